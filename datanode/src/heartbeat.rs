@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use proto::v1;
 use proto::v1::datanodes_client::DatanodesClient;
+use tls::NodeAddress;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -75,7 +76,7 @@ pub(crate) async fn probe_once(node: &Node) -> Vec<Report> {
 pub(crate) async fn report_to_all(node: Arc<Node>, namenodes: Arc<Namenodes>, tasks: Tasks, stop: CancellationToken) {
     let mut members = namenodes.members();
     let mut reporters = JoinSet::new();
-    let mut reported: BTreeMap<SocketAddr, CancellationToken> = BTreeMap::new();
+    let mut reported: BTreeMap<NodeAddress, CancellationToken> = BTreeMap::new();
     loop {
         let known = members.borrow_and_update().clone();
         let contacts = namenodes.contacts(&known);
@@ -88,7 +89,7 @@ pub(crate) async fn report_to_all(node: Arc<Node>, namenodes: Arc<Namenodes>, ta
             stays
         });
         for address in contacts {
-            reported.entry(address).or_insert_with(|| {
+            reported.entry(address.clone()).or_insert_with(|| {
                 let stop = stop.child_token();
                 let reporter = report(Arc::clone(&node), address, tasks.clone(), Arc::clone(&namenodes), stop.clone());
                 reporters.spawn(reporter);
@@ -108,7 +109,7 @@ pub(crate) async fn report_to_all(node: Arc<Node>, namenodes: Arc<Namenodes>, ta
 /// Tells one namenode how this node is doing, until `stop`.
 async fn report(
     node: Arc<Node>,
-    namenode: SocketAddr,
+    namenode: NodeAddress,
     tasks: Tasks,
     namenodes: Arc<Namenodes>,
     stop: CancellationToken,
@@ -151,7 +152,7 @@ async fn report(
 struct Reporter {
     client: DatanodesClient<Channel>,
     node: Arc<Node>,
-    namenode: SocketAddr,
+    namenode: NodeAddress,
     tasks: Tasks,
     namenodes: Arc<Namenodes>,
     /// Whether the last call arrived: a change is logged, every failure is not.

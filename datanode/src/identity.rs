@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read, Write};
-use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
+use tls::NodeAddress;
 use tracing::{info, warn};
 use types::{ClusterId, NodeId, StorageId};
 
@@ -93,7 +93,7 @@ struct UsageFile {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NamenodesFile {
-    addresses: BTreeSet<SocketAddr>,
+    addresses: BTreeSet<NodeAddress>,
 }
 
 /// A volume's identity, and the lock that keeps other processes off it.
@@ -204,12 +204,12 @@ pub(crate) fn record_usage(volume: &Path, Usage { replicas, bytes }: Usage) -> i
 }
 
 /// Records where the namenodes listen.
-pub(crate) fn record_namenodes(volume: &Path, addresses: BTreeSet<SocketAddr>) -> io::Result<()> {
+pub(crate) fn record_namenodes(volume: &Path, addresses: BTreeSet<NodeAddress>) -> io::Result<()> {
     replace(volume, NAMENODES_FILE, &NamenodesFile { addresses })
 }
 
 /// Where the namenodes listened when that was recorded last.
-pub(crate) fn read_namenodes(volume: &Path) -> Result<BTreeSet<SocketAddr>, IdentityError> {
+pub(crate) fn read_namenodes(volume: &Path) -> Result<BTreeSet<NodeAddress>, IdentityError> {
     Ok(read::<NamenodesFile>(volume, NAMENODES_FILE)?.unwrap_or_default().addresses)
 }
 

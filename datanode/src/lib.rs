@@ -43,7 +43,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use prometheus_client::registry::Registry;
-use tls::Acceptor;
+use tls::{Acceptor, NodeAddress};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -73,6 +73,8 @@ pub enum StartError {
     Volume(#[from] IdentityError),
     #[error("cannot listen on {address}: {reason}")]
     Listen { address: SocketAddr, reason: std::io::Error },
+    #[error("cannot resolve {address}: {reason}")]
+    Resolve { address: NodeAddress, reason: std::io::Error },
     #[error("cannot listen on {}: {reason}", path.display())]
     ListenLocal { path: PathBuf, reason: std::io::Error },
 }
@@ -102,11 +104,13 @@ impl Datanode {
         let volume_failed = Arc::new(Notify::new());
         let volumes = Volumes::open(&config, &volume_failed)?;
         let Config { cluster, namenodes, credentials, settings } = config;
-        let address = settings.listen;
+        let address = resolve(&settings.listen).await?;
         let listen = |reason| StartError::Listen { address, reason };
         let listener = TcpListener::bind(address).await.map_err(listen)?;
-        let address = listener.local_addr().map_err(listen)?;
-        let address = settings.advertise.unwrap_or(address);
+        let address = match &settings.advertise {
+            Some(advertise) => resolve(advertise).await?,
+            None => listener.local_addr().map_err(listen)?,
+        };
         let metrics = Metrics::new(registry, volumes.opened.values());
         let namenodes =
             Arc::new(Namenodes::new(namenodes, namenodes::recorded(volumes.opened.values()), credentials.as_ref()));
@@ -201,4 +205,8 @@ async fn watch_volumes(
             () = changed.notified() => {}
         }
     }
+}
+
+async fn resolve(address: &NodeAddress) -> Result<SocketAddr, StartError> {
+    address.resolve_own().await.map_err(|reason| StartError::Resolve { address: address.clone(), reason })
 }

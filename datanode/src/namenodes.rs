@@ -2,10 +2,9 @@
 //! volume keeps the list, so that a datanode finds the cluster when all configured namenodes have been replaced.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tls::{Credentials, RpcConnector};
+use tls::{Credentials, NodeAddress, RpcConnector};
 use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 use tracing::warn;
@@ -18,17 +17,17 @@ const MAX_NAMENODES: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Namenodes {
-    configured: BTreeSet<SocketAddr>,
+    configured: BTreeSet<NodeAddress>,
     /// As far as they are known; the configured ones need not be among them.
-    members: watch::Sender<BTreeSet<SocketAddr>>,
+    members: watch::Sender<BTreeSet<NodeAddress>>,
     /// Without credentials, connections are not encrypted.
     connector: Option<RpcConnector>,
 }
 
 impl Namenodes {
     pub(crate) fn new(
-        configured: impl IntoIterator<Item = SocketAddr>,
-        recorded: BTreeSet<SocketAddr>,
+        configured: impl IntoIterator<Item = NodeAddress>,
+        recorded: BTreeSet<NodeAddress>,
         credentials: Option<&Credentials>,
     ) -> Self {
         let connector = credentials.map(RpcConnector::new);
@@ -65,28 +64,28 @@ impl Namenodes {
     }
 
     /// The members, and again each time they change.
-    pub(crate) fn members(&self) -> watch::Receiver<BTreeSet<SocketAddr>> {
+    pub(crate) fn members(&self) -> watch::Receiver<BTreeSet<NodeAddress>> {
         self.members.subscribe()
     }
 
     /// Whom to report to, if these are the members.
-    pub(crate) fn contacts(&self, members: &BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
-        self.configured.union(members).copied().filter(|address| self.may_reach(*address)).collect()
+    pub(crate) fn contacts(&self, members: &BTreeSet<NodeAddress>) -> BTreeSet<NodeAddress> {
+        self.configured.union(members).filter(|address| self.may_reach(address)).cloned().collect()
     }
 
-    fn parse(&self, addresses: &[String]) -> BTreeSet<SocketAddr> {
+    fn parse(&self, addresses: &[String]) -> BTreeSet<NodeAddress> {
         let addresses = addresses.iter().take(MAX_NAMENODES).filter_map(|text| text.parse().ok());
-        addresses.filter(|address| self.may_reach(*address)).collect()
+        addresses.filter(|address| self.may_reach(address)).collect()
     }
 
     /// Other machines are reached by TLS only.
-    fn may_reach(&self, address: SocketAddr) -> bool {
-        self.connector.is_some() || address.ip().is_loopback()
+    fn may_reach(&self, address: &NodeAddress) -> bool {
+        self.connector.is_some() || address.is_loopback()
     }
 }
 
 /// The members that the volumes have on record.
-pub(crate) fn recorded<'a>(volumes: impl Iterator<Item = &'a Arc<Volume>>) -> BTreeSet<SocketAddr> {
+pub(crate) fn recorded<'a>(volumes: impl Iterator<Item = &'a Arc<Volume>>) -> BTreeSet<NodeAddress> {
     let read = |volume: &Arc<Volume>| {
         identity::read_namenodes(&volume.root).unwrap_or_else(|error| {
             warn!(storage = %volume.storage, %error, "the recorded list of namenodes is not used");
@@ -97,7 +96,7 @@ pub(crate) fn recorded<'a>(volumes: impl Iterator<Item = &'a Arc<Volume>>) -> BT
 }
 
 /// Records the members on every volume.
-pub(crate) async fn record(volumes: impl Iterator<Item = &Arc<Volume>>, members: &BTreeSet<SocketAddr>) {
+pub(crate) async fn record(volumes: impl Iterator<Item = &Arc<Volume>>, members: &BTreeSet<NodeAddress>) {
     for volume in volumes.filter(|volume| !volume.has_failed()) {
         let (on, members) = (Arc::clone(volume), members.clone());
         let written = volume.disk.run(move || identity::record_namenodes(&on.root, members)).await;
@@ -116,8 +115,8 @@ mod tests {
         ports.iter().map(|port| format!("127.0.0.1:{port}")).collect()
     }
 
-    fn ports(members: &BTreeSet<SocketAddr>) -> Vec<u16> {
-        members.iter().map(SocketAddr::port).collect()
+    fn ports(members: &BTreeSet<NodeAddress>) -> Vec<u16> {
+        members.iter().map(NodeAddress::port).collect()
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tls::Credentials;
+use tls::{Credentials, NodeAddress};
 use types::{ByteSize, ClusterId};
 
 use crate::identity;
@@ -15,7 +15,7 @@ use crate::identity;
 pub struct Config {
     pub cluster: ClusterId,
     /// The RPC addresses of all namenodes.
-    pub namenodes: Vec<SocketAddr>,
+    pub namenodes: Vec<NodeAddress>,
     /// With which it connects to namenodes; without, connections are not encrypted.
     pub credentials: Option<Credentials>,
     pub settings: Settings,
@@ -24,11 +24,11 @@ pub struct Config {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Settings {
-    /// Where blocks are served. Port 0 means any free one.
-    pub listen: SocketAddr,
+    /// Where blocks are served. Port 0 means any free one. A host name is resolved at the start.
+    pub listen: NodeAddress,
     /// Where others reach it, if that is another address, as behind a port that is forwarded.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub advertise: Option<SocketAddr>,
+    pub advertise: Option<NodeAddress>,
     /// The machine that this node runs on: no two replicas of a block go to one host. Empty: the machine's own name.
     pub host: String,
     /// Where the machine stands, such as `/room1/rack7`.
@@ -68,7 +68,7 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         Self {
-            listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 9866)),
+            listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 9866)).into(),
             advertise: None,
             host: String::new(),
             rack: "/default".to_owned(),
@@ -111,13 +111,13 @@ impl Config {
             ..
         } = &self.settings;
         let mut addresses = self.namenodes.iter().chain([listen]).chain(advertise);
-        if let Some(address) = addresses.find(|address| self.credentials.is_none() && !address.ip().is_loopback()) {
+        if let Some(address) = addresses.find(|address| self.credentials.is_none() && !address.is_loopback()) {
             return Err(format!(
-                "{address} is not a loopback address, and a cluster without keys is on one machine; ashlar init --keys makes \
-                 one with keys"
+                "{address} is not a loopback address, and a cluster without keys is on one machine; ashlar init DIR \
+                 --add-keys gives it keys"
             ));
         }
-        if let Some(address) = Some(advertise.unwrap_or(*listen)).filter(|address| address.ip().is_unspecified()) {
+        if let Some(address) = Some(advertise.as_ref().unwrap_or(listen)).filter(|address| address.is_unspecified()) {
             return Err(format!(
                 "nobody can connect to {address}; write the address of this machine to advertise in [datanode]"
             ));
@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     fn config(text: &str) -> Config {
-        let namenodes = vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 1))];
+        let namenodes = vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into()];
         let settings = toml::from_str(text).expect("settings");
         Config { cluster: ClusterId::from_bytes([1; 16]), namenodes, credentials: None, settings }
     }

@@ -87,7 +87,7 @@ mod tests {
 
     fn open(paths: &[PathBuf]) -> Result<Volumes, IdentityError> {
         let settings = Settings { volumes: paths.to_vec(), ..Settings::default() };
-        let namenodes = vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 1))];
+        let namenodes = vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into()];
         Volumes::open(&Config { cluster: CLUSTER, namenodes, credentials: None, settings }, &Arc::new(Notify::new()))
     }
 

@@ -48,6 +48,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus_client::registry::Registry;
+use tls::NodeAddress;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::oneshot;
@@ -88,6 +89,8 @@ pub enum StartError {
     Config(String),
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    #[error("cannot resolve {address}: {source}")]
+    Resolve { address: NodeAddress, source: std::io::Error },
     #[error("cannot bind {address}: {source}; is another process there?")]
     Bind { address: SocketAddr, source: std::io::Error },
     #[error(transparent)]
@@ -117,7 +120,8 @@ impl Namenode {
     pub async fn start(config: Config, registry: &mut Registry) -> Result<Self, StartError> {
         config.check().map_err(StartError::Config)?;
         let identity = identity::admit(&config.settings.member.dir, config.cluster, config.settings.member.node)?;
-        let address = config.address();
+        let resolved = config.address().resolve_own().await;
+        let address = resolved.map_err(|source| StartError::Resolve { address: config.address().clone(), source })?;
         let bound = TcpListener::bind(address).await;
         let listener = bound.map_err(|source| StartError::Bind { address, source })?;
         let metrics = Metrics::new(registry);

@@ -10,10 +10,10 @@
 //!    and may have forgotten a vote: it is refused for good.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use tls::NodeAddress;
 use tokio::sync::watch;
 use types::{ClusterId, ClusterLevel, DiskId};
 
@@ -32,7 +32,7 @@ pub(crate) struct LocalMember {
     pub(crate) disk: Option<DiskId>,
     /// Of this process.
     pub(crate) instance: u64,
-    pub(crate) address: SocketAddr,
+    pub(crate) address: NodeAddress,
 }
 
 /// What a member says of itself when it calls.
@@ -43,7 +43,7 @@ pub(crate) struct PeerHello {
     pub(crate) to: u64,
     pub(crate) disk: Option<DiskId>,
     pub(crate) instance: u64,
-    pub(crate) address: Option<SocketAddr>,
+    pub(crate) address: Option<NodeAddress>,
     pub(crate) persisted: u64,
     pub(crate) program: Program,
 }
@@ -99,7 +99,7 @@ impl Refused {
 struct MemberContact {
     instance: u64,
     last: Option<Instant>,
-    address: Option<SocketAddr>,
+    address: Option<NodeAddress>,
     persisted: u64,
     program: Program,
     /// Why it stopped, if it said so or was refused for good.
@@ -117,14 +117,14 @@ pub(crate) struct Roster {
     own: LocalMember,
     /// Where members listen by the configuration, in the order of their numbers. It counts for those that the cluster
     /// began with, until their address is recorded or heard.
-    configured: Vec<SocketAddr>,
+    configured: Vec<NodeAddress>,
     known: Mutex<MemberTable>,
     /// No change of the members is half done.
     settled: watch::Sender<bool>,
 }
 
 impl Roster {
-    pub(crate) fn new(own: LocalMember, configured: Vec<SocketAddr>, group: Group) -> Self {
+    pub(crate) fn new(own: LocalMember, configured: Vec<NodeAddress>, group: Group) -> Self {
         let settled = watch::Sender::new(group.outgoing.is_empty());
         Self { own, configured, known: Mutex::new(MemberTable { group, heard: BTreeMap::new() }), settled }
     }
@@ -184,12 +184,14 @@ impl Roster {
         if greeting.persisted < heard.persisted {
             return Err(Refused::WentBack { node, known: heard.persisted, told: greeting.persisted });
         }
-        let address = greeting.address.or(heard.address);
+        if greeting.address.is_some() && heard.address != greeting.address {
+            heard.address.clone_from(&greeting.address);
+        }
         let PeerHello { instance, persisted, .. } = *greeting;
         if heard.program != greeting.program {
             heard.program.clone_from(&greeting.program);
         }
-        (heard.instance, heard.last, heard.address, heard.persisted) = (instance, Some(now), address, persisted);
+        (heard.instance, heard.last, heard.persisted) = (instance, Some(now), persisted);
         heard.stop = None;
         Ok(())
     }
@@ -239,12 +241,12 @@ impl Roster {
     }
 
     /// Where a member may listen, the likeliest first.
-    pub(crate) fn addresses(&self, node: u64) -> Vec<SocketAddr> {
+    pub(crate) fn addresses(&self, node: u64) -> Vec<NodeAddress> {
         let known = self.known();
-        let heard = known.heard.get(&node).and_then(|heard| heard.address);
+        let heard = known.heard.get(&node).and_then(|heard| heard.address.clone());
         let recorded = known.group.member(node).and_then(|member| member.address.parse().ok());
         let place = usize::try_from(node).ok().and_then(|node| node.checked_sub(1));
-        let configured = place.and_then(|place| self.configured.get(place)).copied();
+        let configured = place.and_then(|place| self.configured.get(place)).cloned();
         let mut addresses = Vec::new();
         for address in [heard, recorded, configured].into_iter().flatten() {
             if !addresses.contains(&address) {
@@ -255,21 +257,21 @@ impl Roster {
     }
 
     /// Where all members listen.
-    pub(crate) fn all(&self) -> Vec<SocketAddr> {
+    pub(crate) fn all(&self) -> Vec<NodeAddress> {
         let members: Vec<u64> = self.known().group.members.iter().map(|member| member.node).collect();
         members.into_iter().filter_map(|node| self.address(node)).collect()
     }
 
     /// Where a member listens, for people and clients.
-    pub(crate) fn address(&self, node: u64) -> Option<SocketAddr> {
-        if node == self.own.node { Some(self.own.address) } else { self.addresses(node).first().copied() }
+    pub(crate) fn address(&self, node: u64) -> Option<NodeAddress> {
+        if node == self.own.node { Some(self.own.address.clone()) } else { self.addresses(node).into_iter().next() }
     }
 
     /// The members whose address, as they tell it, is not the one that is recorded.
     pub(crate) fn unrecorded(&self) -> Vec<(u64, String)> {
         let known = self.known();
         let told = |node: u64| {
-            if node == self.own.node { Some(self.own.address) } else { known.heard.get(&node)?.address }
+            if node == self.own.node { Some(&self.own.address) } else { known.heard.get(&node)?.address.as_ref() }
         };
         let members = known.group.members.iter();
         let differing = members.filter_map(|member| {

@@ -3,13 +3,12 @@
 mod section;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use namespace::placement::Policy;
 use serde::{Deserialize, Serialize};
-use tls::{Credentials, PublicKey};
+use tls::{Credentials, NodeAddress, PublicKey};
 use types::{ByteSize, ClusterId};
 
 use section::section;
@@ -24,7 +23,7 @@ pub struct Config {
     pub cluster: ClusterId,
     /// The RPC addresses of all members, in the order that is the same on every member: a member's id is its position
     /// here, counted from 1.
-    pub namenodes: Vec<SocketAddr>,
+    pub namenodes: Vec<NodeAddress>,
     /// The key pair of the cluster, which all its namenodes have. Without, connections are not encrypted.
     pub credentials: Option<Credentials>,
     pub settings: Settings,
@@ -87,9 +86,9 @@ section! {
             node: u64 = 1,
             /// Where it listens. A member that the cluster began with listens at its position in the list unless this says
             /// otherwise; one that was added later needs it.
-            listen: Option<SocketAddr> = None,
+            listen: Option<NodeAddress> = None,
             /// Where others reach it, if that is neither `listen` nor its position in the list.
-            advertise: Option<SocketAddr> = None,
+            advertise: Option<NodeAddress> = None,
             /// Where the log and the state are kept.
             dir: PathBuf = PathBuf::from("namenode"),
             /// Memory for blocks of the state store.
@@ -278,7 +277,7 @@ impl Config {
     /// Says what is wrong with the configuration, if anything is.
     pub fn check(&self) -> Result<(), String> {
         let Settings { member, files, sessions, datanodes, log, audit, .. } = &self.settings;
-        let MemberSettings { node, listen, advertise, .. } = *member;
+        let MemberSettings { node, ref listen, ref advertise, .. } = *member;
         if !(1..=MEMBERS).contains(&self.namenodes.len()) {
             return Err(format!("there are {} namenodes; a cluster has 1 to {MEMBERS}", self.namenodes.len()));
         }
@@ -289,12 +288,11 @@ impl Config {
             ));
         }
         self.check_keys()?;
-        let own = [listen, advertise];
-        for address in self.namenodes.iter().chain(own.iter().flatten()) {
-            self.check_address(*address)?;
+        for address in self.namenodes.iter().chain(listen).chain(advertise) {
+            self.check_address(address)?;
         }
-        let others_reach = self.namenodes.iter().copied().chain([self.advertised()]);
-        if let Some(address) = others_reach.into_iter().find(|address| address.ip().is_unspecified()) {
+        let others_reach = self.namenodes.iter().chain([self.advertised()]);
+        if let Some(address) = others_reach.into_iter().find(|address| address.is_unspecified()) {
             return Err(format!(
                 "nobody can connect to {address}; write the address of this machine to advertise in [namenode]"
             ));
@@ -353,26 +351,26 @@ impl Config {
     }
 
     /// Refuses an address of another machine if connections are not encrypted.
-    pub(crate) fn check_address(&self, address: SocketAddr) -> Result<(), String> {
-        if self.credentials.is_some() || address.ip().is_loopback() {
+    pub(crate) fn check_address(&self, address: &NodeAddress) -> Result<(), String> {
+        if self.credentials.is_some() || address.is_loopback() {
             return Ok(());
         }
         Err(format!(
-            "{address} is not a loopback address, and a cluster without keys is on one machine; ashlar init --keys makes one \
-             with keys"
+            "{address} is not a loopback address, and a cluster without keys is on one machine; ashlar init DIR --add-keys \
+             gives it keys"
         ))
     }
 
     /// Where this member listens.
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.settings.member.listen.unwrap_or_else(|| self.namenodes[self.settings.member.node as usize - 1])
+    pub(crate) fn address(&self) -> &NodeAddress {
+        self.settings.member.listen.as_ref().unwrap_or_else(|| &self.namenodes[self.settings.member.node as usize - 1])
     }
 
     /// Where others reach this member.
-    pub(crate) fn advertised(&self) -> SocketAddr {
+    pub(crate) fn advertised(&self) -> &NodeAddress {
         let (address, at) = (self.address(), self.settings.member.node as usize - 1);
-        let listed = || self.namenodes.get(at).copied().filter(|_| address.ip().is_unspecified());
-        self.settings.member.advertise.or_else(listed).unwrap_or(address)
+        let listed = || self.namenodes.get(at).filter(|_| address.is_unspecified());
+        self.settings.member.advertise.as_ref().or_else(listed).unwrap_or(address)
     }
 }
 
@@ -406,7 +404,7 @@ mod tests {
             credentials: Some(credentials.clone()),
             ..config(namenodes, settings)
         };
-        let everywhere = |port| Some(SocketAddr::from(([0, 0, 0, 0], port)));
+        let everywhere = |port| Some(NodeAddress::Ip(([0, 0, 0, 0], port).into()));
         let three = ["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"];
         let second = with_keys(
             &three,
@@ -436,7 +434,7 @@ mod tests {
         assert!(later.check().expect_err("nobody reaches it").contains("advertise"));
         let plain =
             config(&["127.0.0.1:1"], Settings::default().but(|settings| settings.member.listen = everywhere(1)));
-        assert!(plain.check().expect_err("it has no keys").contains("init --keys"));
+        assert!(plain.check().expect_err("it has no keys").contains("--add-keys"));
         let keys_only = Settings::default().but(|settings| settings.access.local_access = LocalAccess::Keys);
         assert_eq!(with_keys(&three, keys_only.clone()).check(), Ok(()));
         assert!(config(&["127.0.0.1:1"], keys_only).check().expect_err("it has none").contains("cluster_key"));
@@ -453,7 +451,7 @@ mod tests {
         assert!(refusal(&[], Settings::default()).contains("1 to 9"));
         let later = Settings::default().but(|settings| {
             settings.member.node = 4;
-            settings.member.listen = Some(([127, 0, 0, 1], 4).into());
+            settings.member.listen = "127.0.0.1:4".parse().ok();
         });
         assert_eq!(config(&good, later).check(), Ok(()));
         assert!(refusal(&["10.0.0.1:1"], Settings::default()).contains("without keys is on one machine"));

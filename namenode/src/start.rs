@@ -178,7 +178,7 @@ fn open_member(
         node: config.settings.member.node,
         disk: identity.disk,
         instance: draw_instance()?,
-        address: config.advertised(),
+        address: config.advertised().clone(),
     };
     let founders = identity.founders(config.namenodes.len());
     Ok(Member {

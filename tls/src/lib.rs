@@ -4,6 +4,7 @@
 //! of a client may connect. Addresses and host names prove nothing.
 //!
 //! - [`KeyPair`], [`PublicKey`]: identities; [`key_file`]: how secret halves are kept.
+//! - [`NodeAddress`]: where a node is.
 //! - [`Connector`]: the client's side; [`RpcConnector`]: the same for tonic.
 //! - [`PeerWatch`], [`reachability`]: notices that the machine of a peer is gone.
 //! - [`Acceptor`]: the server's side; [`incoming`]: the same for a server that takes a stream of connections.
@@ -17,6 +18,7 @@
 
 mod accepted;
 mod acceptor;
+mod address;
 mod connector;
 mod data;
 mod handshakes;
@@ -30,6 +32,7 @@ mod rpc;
 
 pub use accepted::Accepted;
 pub use acceptor::{AcceptError, Acceptor, Refusal};
+pub use address::{NodeAddress, ParseAddressError};
 pub use connector::{ConnectError, Connector};
 pub use data::{DataStream, is_damage};
 pub use incoming::incoming;

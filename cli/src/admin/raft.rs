@@ -35,7 +35,7 @@ enum Command {
     /// Make a namenode, which `ashlar init --join` made and which is running, a member, and wait until it votes
     Add {
         /// Where it listens
-        #[arg(value_name = "IP:PORT")]
+        #[arg(value_name = "HOST:PORT")]
         address: String,
     },
     /// Remove a namenode from the cluster for good; its number is not used again

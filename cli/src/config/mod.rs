@@ -9,12 +9,12 @@ mod explain;
 mod tree;
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use access_keys::SealingKey;
 use client::PublicKey;
 use serde::{Deserialize, Serialize};
+use tls::NodeAddress;
 use types::ClusterId;
 use types::text::{self, TextError};
 
@@ -53,7 +53,7 @@ pub(crate) enum ConfigError {
     Wrong(#[from] Problem),
     #[error("{}: has no [{section}] section: it is not the file of a {section}{}", .path.display(), .is.map(|is| format!(" but of a {is}")).unwrap_or_default())]
     OtherRole { path: PathBuf, section: &'static str, is: Option<&'static str> },
-    #[error("{}: namenodes: {text:?} is not an address; write IP:PORT, such as 127.0.0.1:8020", .path.display())]
+    #[error("{}: namenodes: {text:?} is not an address; write HOST:PORT, such as 127.0.0.1:8020", .path.display())]
     Address { path: PathBuf, text: String },
     #[error("{}: {key:?} is missing; write {example}", .path.display())]
     Needed { path: PathBuf, key: &'static str, example: &'static str },
@@ -220,8 +220,8 @@ impl File {
         let text = |error: ConfigError| error.to_string();
         let membership = || -> Result<_, String> {
             let (cluster, texts) = self.membership(path).map_err(text)?;
-            let namenodes: Result<Vec<SocketAddr>, _> = texts.iter().map(|address| address.parse()).collect();
-            Ok((cluster, namenodes.map_err(|_| "an address of a namenode is not IP:PORT".to_owned())?))
+            let namenodes: Result<Vec<NodeAddress>, _> = texts.iter().map(|address| address.parse()).collect();
+            Ok((cluster, namenodes.map_err(|_| "an address of a namenode is not HOST:PORT".to_owned())?))
         };
         let credentials = self.credentials(path).map_err(text)?;
         if let Some(settings) = self.namenode.clone() {
@@ -239,7 +239,7 @@ impl File {
     /// What is wrong with the files and directories that are named, as a server would find out.
     pub(crate) fn check_files(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        let namenodes: Vec<SocketAddr> = self.namenodes.iter().filter_map(|address| address.parse().ok()).collect();
+        let namenodes: Vec<NodeAddress> = self.namenodes.iter().filter_map(|address| address.parse().ok()).collect();
         if let (Some(cluster), Some(settings)) = (self.cluster, self.namenode.clone()) {
             problems.extend(
                 namenode::Config { cluster, namenodes: namenodes.clone(), credentials: None, settings }.check_files(),

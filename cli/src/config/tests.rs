@@ -151,10 +151,10 @@ fn a_missing_file_and_a_file_of_another_role_say_what_to_do() {
 fn every_key_is_documented() {
     let page = include_str!("../../../docs/operations/configuration.md");
     // What is absent by default is not among the keys.
-    let listen = Some("127.0.0.1:8020".parse().expect("an address"));
+    let listen = || "127.0.0.1:8020".parse().ok();
     let (rack_map, rack_script, audit_log) = (Some("racks".into()), Some("racks.sh".into()), Some("audit".into()));
     let namenode = namenode::Settings::default().but(|settings| {
-        (settings.member.listen, settings.member.advertise) = (listen, listen);
+        (settings.member.listen, settings.member.advertise) = (listen(), listen());
         settings.datanodes.rack_map = rack_map;
         settings.datanodes.rack_script = rack_script;
         settings.audit.audit_log = audit_log;
@@ -162,7 +162,7 @@ fn every_key_is_documented() {
     });
     let sections = [
         serde_json::to_value(namenode),
-        serde_json::to_value(datanode::Settings { advertise: listen, ..datanode::Settings::default() }),
+        serde_json::to_value(datanode::Settings { advertise: listen(), ..datanode::Settings::default() }),
         serde_json::to_value(s3_gateway::Settings::default()),
         serde_json::to_value(client::Config::default()),
     ];

@@ -13,6 +13,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use tls::NodeAddress;
+
 use super::keys::{self, CLUSTER_KEY, ClusterKeys};
 use super::layout::{self, Layout};
 use super::ports::Addresses;
@@ -29,18 +31,18 @@ const DATANODE: u16 = 9866;
 pub(super) const NAMENODE_HTTP: i16 = 10;
 pub(super) const DATANODE_HTTP: i16 = -100;
 
-/// Where the HTTP server of a node listens: it has no TLS, so other machines do not reach it.
-pub(super) fn http_address(node: SocketAddr, away: i16, port: Option<u16>) -> SocketAddr {
-    let ip = if node.ip().is_loopback() { node.ip() } else { Ipv4Addr::LOCALHOST.into() };
+/// Where the HTTP server of a node listens: it has no certificate yet, so other machines do not reach it.
+pub(super) fn http_address(node: &NodeAddress, away: i16, port: Option<u16>) -> SocketAddr {
+    let ip = node.socket().filter(|_| node.is_loopback()).map_or(Ipv4Addr::LOCALHOST.into(), |node| node.ip());
     SocketAddr::from((ip, port.unwrap_or(node.port().wrapping_add_signed(away))))
 }
 
-/// `[NAME=]IP[:PORT][,RACK]`
+/// `[NAME=]HOST[:PORT][,RACK]`
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Host {
     name: Option<String>,
-    ip: std::net::IpAddr,
-    port: Option<u16>,
+    /// With port 0 where none is named.
+    address: NodeAddress,
     rack: Option<String>,
 }
 
@@ -65,16 +67,12 @@ impl FromStr for Host {
         if rack.as_ref().is_some_and(|rack| !is_rack(rack)) {
             return Err(format!("{text:?}: a rack is such as /room1/rack7"));
         }
-        let wrong = || format!("{text:?} is not [NAME=]IP[:PORT][,RACK], such as dn1=127.0.2.1,/rack1");
-        let (ip, port) = match (address.parse::<SocketAddr>(), address.parse()) {
-            (Ok(address), _) => (address.ip(), Some(address.port())),
-            (Err(_), Ok(ip)) => (ip, None),
-            (Err(_), Err(_)) => return Err(wrong()),
-        };
-        if ip.is_unspecified() {
+        let wrong = || format!("{text:?} is not [NAME=]HOST[:PORT][,RACK], such as dn1=127.0.2.1,/rack1");
+        let address = NodeAddress::parse_with_default_port(address, 0).map_err(|_| wrong())?;
+        if let Some(ip) = address.socket().map(|address| address.ip()).filter(|ip| ip.is_unspecified()) {
             return Err(format!("{ip} is the address of no host; `listen` in its file can be {ip} later"));
         }
-        Ok(Self { name, ip, port, rack })
+        Ok(Self { name, address, rack })
     }
 }
 
@@ -93,23 +91,24 @@ impl Plan {
         if ![1, 3, 5].contains(&namenodes.len()) {
             return Err(Failure::Usage(format!("{} namenodes: a cluster has 1, 3 or 5 of them", namenodes.len())));
         }
-        let hosts = || namenodes.iter().chain(datanodes);
-        if let (Some(here), Some(there)) =
-            (hosts().find(|host| host.ip.is_loopback()), hosts().find(|host| !host.ip.is_loopback()))
-        {
-            let (here, there) = (here.ip, there.ip);
+        let address = |host: &Host, port| match host.address.port() {
+            0 => host.address.with_port(port),
+            _ => host.address.clone(),
+        };
+        let addresses = |hosts: &[Host], port| hosts.iter().map(|host| address(host, port)).collect::<Vec<_>>();
+        let (namenodes_at, datanodes_at) = (addresses(namenodes, NAMENODE), addresses(datanodes, DATANODE));
+        let all = || namenodes_at.iter().chain(&datanodes_at);
+        let remote = all().find(|address| !address.is_loopback());
+        if let (Some(here), Some(there)) = (all().find(|address| address.is_loopback()), remote) {
             return Err(Failure::Usage(format!(
                 "{here} is another machine for each host, so {there} cannot reach it; give each the address of its network"
             )));
         }
-        let address = |host: &Host, port: u16| SocketAddr::from((host.ip, host.port.unwrap_or(port)));
-        let addresses = |hosts: &[Host], port| hosts.iter().map(|host| address(host, port)).collect::<Vec<_>>();
-        let (namenodes_at, datanodes_at) = (addresses(namenodes, NAMENODE), addresses(datanodes, DATANODE));
-        let http = namenodes_at.iter().map(|at| http_address(*at, NAMENODE_HTTP, http_port)).collect::<Vec<_>>();
+        let http = namenodes_at.iter().map(|at| http_address(at, NAMENODE_HTTP, http_port)).collect::<Vec<_>>();
         let http =
-            http.into_iter().chain(datanodes_at.iter().map(|at| http_address(*at, DATANODE_HTTP, http_port))).collect();
+            http.into_iter().chain(datanodes_at.iter().map(|at| http_address(at, DATANODE_HTTP, http_port))).collect();
         let name = |host: &Host, prefix: &str, at: usize| host.name.clone().unwrap_or(format!("{prefix}{}", at + 1));
-        let keys = (keys || hosts().any(|host| !host.ip.is_loopback()))
+        let keys = (keys || remote.is_some())
             .then(|| ClusterKeys::generate(datanodes.iter().enumerate().map(|(at, host)| name(host, "dn", at))));
         let addresses = Addresses { namenodes: namenodes_at, datanodes: datanodes_at, http };
         let plan = Self {
@@ -123,12 +122,12 @@ impl Plan {
                 .collect(),
         };
         let mut taken = BTreeSet::new();
-        let nodes = || plan.layout.namenodes.iter().chain(&plan.layout.datanodes).copied();
+        let nodes = || plan.layout.namenodes.iter().chain(&plan.layout.datanodes).cloned();
         // Loopback addresses of several machines are the same.
         let servers = nodes().zip(plan.layout.http.iter().flatten());
-        let servers = servers.map(|(node, http)| SocketAddr::from((node.ip(), http.port())));
+        let servers = servers.map(|(node, http)| node.with_port(http.port()));
         for address in nodes().chain(servers) {
-            if !taken.insert(address) {
+            if !taken.insert(address.clone()) {
                 return Err(Failure::Usage(format!("{address} is named twice; give each node its own")));
             }
         }
@@ -268,20 +267,20 @@ mod tests {
     use super::*;
     use crate::config;
 
+    fn address(text: &str) -> NodeAddress {
+        text.parse().expect("an address")
+    }
+
     fn host(text: &str) -> Host {
         text.parse().expect("it makes sense")
     }
 
     #[test]
     fn hosts_are_named_with_address_and_rack() {
-        let full = Host {
-            name: Some("dn1".to_owned()),
-            ip: [127, 0, 2, 1].into(),
-            port: Some(99),
-            rack: Some("/r1".to_owned()),
-        };
+        let full =
+            Host { name: Some("dn1".to_owned()), address: address("127.0.2.1:99"), rack: Some("/r1".to_owned()) };
         assert_eq!(host("dn1=127.0.2.1:99,/r1"), full);
-        let least = Host { name: None, ip: [127, 0, 2, 1].into(), port: None, rack: None };
+        let least = Host { name: None, address: address("127.0.2.1:0"), rack: None };
         assert_eq!(host("127.0.2.1"), least);
         let refused = |text: &str| text.parse::<Host>().expect_err("it makes no sense");
         for text in ["", "dn1=", "=127.0.0.1", "../x=127.0.0.1", "a/b=127.0.0.1", "127.0.0.1,r1", "127.0.0.1,/r\"1"] {
@@ -301,7 +300,7 @@ mod tests {
         assert!(failed(&three(), &[host("nn1=127.0.2.1")]).contains("called nn1"));
         // Its key belongs to its name.
         assert!(failed(&[host("10.0.1.1")], &[host("7=10.0.2.1")]).contains("is no number"));
-        assert!(failed(&three(), &[host("10.0.2.1")]).contains("10.0.2.1 cannot reach it"));
+        assert!(failed(&three(), &[host("10.0.2.1")]).contains("10.0.2.1:9866 cannot reach it"));
     }
 
     #[test]
@@ -319,7 +318,7 @@ mod tests {
             (1, dir.path().join("meta/meta"), 2)
         );
         let settings = load("dn1").datanode.expect("a datanode's");
-        assert_eq!((settings.rack.as_str(), settings.listen), ("/r1", ([127, 0, 2, 1], 9866).into()));
+        assert_eq!((settings.rack.as_str(), settings.listen), ("/r1", address("127.0.2.1:9866")));
         assert_eq!(settings.volumes, [dir.path().join("dn1/dn1")]);
         assert_eq!(load("dn1").http.listen, Some(([127, 0, 2, 1], 9766).into()));
         let page = load("meta").http;
@@ -349,10 +348,7 @@ mod tests {
         assert_eq!(pair, keys.cluster);
         assert_eq!(file.http.listen, Some(([127, 0, 0, 1], 8030).into()), "it has no TLS");
         let (file, pair) = load(layout::node_file(&dir.path().join("dn2"), "dn2"));
-        assert_eq!(
-            (file.datanode.expect("its own").listen, &pair),
-            (([10, 0, 1, 2], 9866).into(), &keys.datanodes[1].1)
-        );
+        assert_eq!((file.datanode.expect("its own").listen, &pair), (address("10.0.1.2:9866"), &keys.datanodes[1].1));
         let on_datanode: Vec<_> = fs::read_dir(dir.path().join("dn2")).expect("a directory").collect();
         assert_eq!(on_datanode.len(), 3, "its files have nothing that a client could use: {on_datanode:?}");
     }

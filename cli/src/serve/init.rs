@@ -2,11 +2,11 @@
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, IsTerminal as _, Read as _};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::builder::TypedValueParser as _;
 use client::{Credentials, Invitation, ParseInvitationError};
+use tls::NodeAddress;
 
 use super::hosts::{self, Host};
 use super::join::{self, NewNamenode};
@@ -34,15 +34,15 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "BASE")]
     ports: Option<u16>,
     /// Make the directory of one more namenode of a running cluster instead; any of its namenodes
-    #[arg(long, value_name = "IP:PORT", conflicts_with_all = ["namenodes", "datanodes", "ports"])]
+    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["namenodes", "datanodes", "ports"])]
     join: Option<String>,
     /// With --join: a configuration file with the key of the cluster, if it has keys
     #[arg(short, long, value_name = "FILE", env = "ASHLAR_CONFIG", hide_env_values = true,
         value_parser = clap::builder::OsStringValueParser::new().map(PathBuf::from))]
     config: Option<PathBuf>,
     /// Where that namenode or datanode will listen [default: a free port of this machine]
-    #[arg(long, value_name = "IP:PORT", requires = "join")]
-    listen: Option<SocketAddr>,
+    #[arg(long, value_name = "HOST:PORT", requires = "join")]
+    listen: Option<NodeAddress>,
     /// With --join: make the directory of one more datanode of this name, which is its host
     #[arg(long, value_name = "NAME", requires = "join")]
     datanode: Option<String>,
@@ -60,7 +60,7 @@ pub(crate) struct InitArgs {
     #[arg(long = "volume", value_name = "DIR", requires = "datanode")]
     volumes: Vec<PathBuf>,
     /// Make a cluster on several hosts: the host of a namenode, 1, 3 or 5 times
-    #[arg(long, value_name = "[NAME=]IP[:PORT]", requires = "datanode_at",
+    #[arg(long, value_name = "[NAME=]HOST[:PORT]", requires = "datanode_at",
         conflicts_with_all = ["namenodes", "datanodes", "ports", "join"])]
     namenode_at: Vec<Host>,
     /// The port of metrics, health and the web page on each of these hosts, or with --join [default: that of the namenode + 10,
@@ -71,7 +71,7 @@ pub(crate) struct InitArgs {
     #[arg(long, conflicts_with = "join")]
     keys: bool,
     /// The host of a datanode, once for each
-    #[arg(long, value_name = "[NAME=]IP[:PORT][,RACK]", requires = "namenode_at")]
+    #[arg(long, value_name = "[NAME=]HOST[:PORT][,RACK]", requires = "namenode_at")]
     datanode_at: Vec<Host>,
 }
 
@@ -113,12 +113,13 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
     if let (Some(seed), Some(name)) = (&args.join, &args.datanode) {
         let invitation = args.invitation.as_deref().map(read_invitation).transpose()?;
         let credentials = if invitation.is_none() { args.credentials()? } else { None };
-        let (listen, http_port, rack, volumes) = (args.listen, args.http_port, args.rack.as_deref(), &args.volumes[..]);
+        let (listen, http_port, rack, volumes) =
+            (args.listen.as_ref(), args.http_port, args.rack.as_deref(), &args.volumes[..]);
         let wanted = NewDatanode { seed, name, listen, http_port, rack, volumes, invitation, credentials };
         return join_datanode::run(&args.dir, &wanted).await;
     }
     if let Some(seed) = &args.join {
-        let (listen, http_port, secrets_key) = (args.listen, args.http_port, args.secrets_key.as_deref());
+        let (listen, http_port, secrets_key) = (args.listen.as_ref(), args.http_port, args.secrets_key.as_deref());
         let credentials = args.credentials()?;
         let wanted = NewNamenode { seed, listen, http_port, secrets_key, credentials: credentials.as_ref() };
         return join::run(&args.dir, &wanted).await;

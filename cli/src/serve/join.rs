@@ -6,6 +6,7 @@ use std::path::Path;
 
 use access_keys::SealingKey;
 use client::{Admin, Config, Credentials, MemberStatus};
+use tls::NodeAddress;
 use types::DiskId;
 
 use super::keys::{self, CLUSTER_KEY};
@@ -14,40 +15,40 @@ use crate::exit::Failure;
 use crate::output::Output;
 
 /// Where a new node listens: where somebody says, else on a free port, if the cluster is on this machine.
-pub(super) fn listen_address(wanted: Option<SocketAddr>, seed: &str) -> Result<SocketAddr, Failure> {
+pub(super) fn listen_address(wanted: Option<&NodeAddress>, seed: &str) -> Result<NodeAddress, Failure> {
     match wanted {
-        Some(listen) if listen.ip().is_unspecified() => {
+        Some(NodeAddress::Ip(listen)) if listen.ip().is_unspecified() => {
             let ip = listen.ip();
             return Err(Failure::Usage(format!(
                 "{ip} is the address of no host; `listen` in its file can be {ip} later"
             )));
         }
-        Some(listen) => return Ok(listen),
+        Some(listen) => return Ok(listen.clone()),
         None => {}
     }
-    if seed.parse().is_ok_and(|seed: SocketAddr| !seed.ip().is_loopback()) {
-        let text = format!("{seed} is another machine, so say where it reaches this one: --listen IP:PORT");
+    if !seed.starts_with("localhost:") && seed.parse().is_ok_and(|seed: NodeAddress| !seed.is_loopback()) {
+        let text = format!("{seed} is another machine, so say where it reaches this one: --listen HOST:PORT");
         return Err(Failure::Usage(text));
     }
     let bound = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
-    bound.map_err(|error| Failure::Failed(format!("no free port: {error}")))
+    bound.map(Into::into).map_err(|error| Failure::Failed(format!("no free port: {error}")))
 }
 
 /// Where the HTTP server of a new member listens: on `port`, else on the usual one, else on a free one of this machine.
-pub(super) fn http_address(node: SocketAddr, away: i16, port: Option<u16>) -> Result<SocketAddr, Failure> {
+pub(super) fn http_address(node: &NodeAddress, away: i16, port: Option<u16>) -> Result<SocketAddr, Failure> {
     let usual = hosts::http_address(node, away, port);
-    if port.is_some() || !node.ip().is_loopback() || TcpListener::bind(usual).is_ok() {
+    if port.is_some() || !node.is_loopback() || TcpListener::bind(usual).is_ok() {
         return Ok(usual);
     }
-    let bound = TcpListener::bind((node.ip(), 0)).and_then(|listener| listener.local_addr());
-    bound.map_err(|error| Failure::Failed(format!("{}: no free port: {error}", node.ip())))
+    let bound = TcpListener::bind((usual.ip(), 0)).and_then(|listener| listener.local_addr());
+    bound.map_err(|error| Failure::Failed(format!("{}: no free port: {error}", usual.ip())))
 }
 
 /// What is said of the new namenode.
 #[derive(Debug)]
 pub(super) struct NewNamenode<'a> {
     pub(super) seed: &'a str,
-    pub(super) listen: Option<SocketAddr>,
+    pub(super) listen: Option<&'a NodeAddress>,
     pub(super) http_port: Option<u16>,
     pub(super) secrets_key: Option<&'a Path>,
     /// Of a client of the cluster, if it has keys.
@@ -103,7 +104,7 @@ pub(super) async fn run(dir: &Path, wanted: &NewNamenode<'_>) -> Result<(), Fail
     if file.exists() {
         return Err(Failure::Failed(format!("{}: is there already; choose another directory", file.display())));
     }
-    let http = http_address(listen, hosts::NAMENODE_HTTP, wanted.http_port)?;
+    let http = http_address(&listen, hosts::NAMENODE_HTTP, wanted.http_port)?;
     let credentials = wanted.credentials.map(|credentials| bring_cluster_key(&dir, credentials)).transpose()?;
     let credentials = credentials.unwrap_or_default();
     let has_page = bring_sealing_key(&dir, wanted.secrets_key)?;

@@ -1,11 +1,10 @@
 //! `ashlar init --join .. --datanode`: the directory of one more datanode of a running cluster.
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use client::{Admin, Config, Credentials, Invitation, KeyPair};
 use datanode::IdentityError;
-use tls::key_file;
+use tls::{NodeAddress, key_file};
 use types::{ClusterId, Code};
 
 use super::join::{http_address, listen_address};
@@ -18,7 +17,7 @@ use crate::output::Output;
 pub(super) struct NewDatanode<'a> {
     pub(super) seed: &'a str,
     pub(super) name: &'a str,
-    pub(super) listen: Option<SocketAddr>,
+    pub(super) listen: Option<&'a NodeAddress>,
     pub(super) http_port: Option<u16>,
     pub(super) rack: Option<&'a str>,
     /// Absolute, or below the directory; none: one with the name of the node.
@@ -113,7 +112,7 @@ pub(super) async fn run(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(), Fail
         Some(invitation) => JoinedCluster::with_keys(&dir, seed, name, invitation).await?,
         None => JoinedCluster::without_keys(seed, &config).await?,
     };
-    let http = http_address(listen, hosts::DATANODE_HTTP, wanted.http_port)?;
+    let http = http_address(&listen, hosts::DATANODE_HTTP, wanted.http_port)?;
     let own = [PathBuf::from(name)];
     let volumes = if wanted.volumes.is_empty() { &own[..] } else { wanted.volumes };
     for volume in volumes {

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::TypedValueParser;
 use client::PublicKey;
 use rustix::fs::{FlockOperation, flock};
+use tls::NodeAddress;
 use types::ClusterId;
 
 use super::keys::{self, CLUSTER_KEY, ClusterKeys};
@@ -105,8 +106,8 @@ pub(crate) fn lock(dir: &Path) -> Result<File, Failure> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Layout {
     pub(crate) cluster: ClusterId,
-    pub(crate) namenodes: Vec<SocketAddr>,
-    pub(crate) datanodes: Vec<SocketAddr>,
+    pub(crate) namenodes: Vec<NodeAddress>,
+    pub(crate) datanodes: Vec<NodeAddress>,
     /// The HTTP servers of the namenodes, then of the datanodes. A cluster that an older program made has none.
     pub(crate) http: Vec<Option<SocketAddr>>,
     /// The public key of a cluster with keys.
@@ -254,7 +255,7 @@ impl Layout {
             }
             let file = config::load_as_written(&path)?;
             let Some(settings) = &file.datanode else { return Err(file.other_role(&path, "datanode").into()) };
-            datanodes.push(settings.listen);
+            datanodes.push(settings.listen.clone());
             http.push(file.http.listen);
         }
         Ok(Self { cluster, namenodes, datanodes, http, cluster_key: client.cluster_key })
@@ -265,10 +266,13 @@ impl Layout {
         let Addresses { namenodes, datanodes, http } = addresses;
         // Who has no HTTP server gets none.
         let http: Vec<_> = self.http.iter().zip(http).map(|(old, new)| old.map(|_| new)).collect();
-        let quoted = |address: &SocketAddr| format!("\"{address}\"");
-        let old = self.namenodes.iter().chain(&self.datanodes).chain(self.http.iter().flatten()).map(quoted);
-        let new = namenodes.iter().chain(&datanodes).chain(http.iter().flatten()).map(quoted);
-        let moves: Vec<(String, String)> = old.zip(new).collect();
+        let quoted = |namenodes: &[NodeAddress], datanodes: &[NodeAddress], http: &[Option<SocketAddr>]| {
+            let servers = http.iter().flatten().copied().map(NodeAddress::Ip);
+            let all = namenodes.iter().chain(datanodes).cloned().chain(servers);
+            all.map(|address| format!("\"{address}\"")).collect::<Vec<_>>()
+        };
+        let old = quoted(&self.namenodes, &self.datanodes, &self.http);
+        let moves: Vec<(String, String)> = old.into_iter().zip(quoted(&namenodes, &datanodes, &http)).collect();
         let gateway = super::s3::node_file(dir);
         let gateway = gateway.exists().then_some(gateway);
         for path in self.files(dir, None).into_iter().map(|(path, _)| path).chain(gateway) {

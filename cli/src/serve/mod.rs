@@ -19,6 +19,7 @@ mod superuser;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use tls::NodeAddress;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::config::{self, ConfigError, File, LogFormat, Setting};
@@ -62,8 +63,8 @@ impl ServerArgs {
     }
 }
 
-/// The addresses of the namenodes as sockets want them.
-fn addresses(path: &Path, texts: &[String]) -> Result<Vec<SocketAddr>, ConfigError> {
+/// Parses the addresses of the namenodes.
+fn addresses(path: &Path, texts: &[String]) -> Result<Vec<NodeAddress>, ConfigError> {
     let parse =
         |text: &String| text.parse().map_err(|_| ConfigError::Address { path: path.to_owned(), text: text.clone() });
     texts.iter().map(parse).collect()

@@ -1,5 +1,7 @@
 //! Which ports the servers of one machine listen on.
 
+use tls::NodeAddress;
+
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 
@@ -32,15 +34,20 @@ pub(crate) enum Ports {
 /// Where the servers of a cluster listen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Addresses {
-    pub(crate) namenodes: Vec<SocketAddr>,
-    pub(crate) datanodes: Vec<SocketAddr>,
+    pub(crate) namenodes: Vec<NodeAddress>,
+    pub(crate) datanodes: Vec<NodeAddress>,
     /// The HTTP servers: of the namenodes, then of the datanodes.
     pub(crate) http: Vec<SocketAddr>,
 }
 
 impl Addresses {
-    fn all(&self) -> impl Iterator<Item = &SocketAddr> {
-        self.namenodes.iter().chain(&self.datanodes).chain(&self.http)
+    fn new(namenodes: Vec<SocketAddr>, datanodes: Vec<SocketAddr>, http: Vec<SocketAddr>) -> Self {
+        let [namenodes, datanodes] = [namenodes, datanodes].map(|nodes| nodes.into_iter().map(Into::into).collect());
+        Self { namenodes, datanodes, http }
+    }
+
+    fn all(&self) -> impl Iterator<Item = SocketAddr> {
+        self.namenodes.iter().chain(&self.datanodes).filter_map(NodeAddress::socket).chain(self.http.iter().copied())
     }
 }
 
@@ -50,7 +57,7 @@ impl Ports {
         let split = |mut all: Vec<SocketAddr>| {
             let http = all.split_off(nodes);
             let datanodes = all.split_off(namenodes);
-            Addresses { namenodes: all, datanodes, http }
+            Addresses::new(all, datanodes, http)
         };
         match self {
             Self::From(base) => {
@@ -64,12 +71,9 @@ impl Ports {
             Self::WellKnown => {
                 let run =
                     |base, count| run_from(base, count).expect("there are enough ports above the well-known ones");
-                let wanted = Addresses {
-                    namenodes: run(NAMENODE, namenodes),
-                    datanodes: run(DATANODE, datanodes),
-                    http: [run(NAMENODE_HTTP, namenodes), run(DATANODE_HTTP, datanodes)].concat(),
-                };
-                let free = wanted.all().all(|address| is_free(*address));
+                let http = [run(NAMENODE_HTTP, namenodes), run(DATANODE_HTTP, datanodes)].concat();
+                let wanted = Addresses::new(run(NAMENODE, namenodes), run(DATANODE, datanodes), http);
+                let free = wanted.all().all(is_free);
                 if free { Ok(wanted) } else { Self::Free.choose(namenodes, datanodes) }
             }
             Self::Free => free_run(2 * nodes).map(split),
@@ -113,7 +117,7 @@ mod tests {
 
         let free = Ports::Free.choose(3, 2).expect("some are free");
         assert_eq!((free.namenodes.len(), free.datanodes.len(), free.http.len()), (3, 2, 5));
-        assert!(free.all().all(|at| at.ip().is_loopback() && is_free(*at)));
+        assert!(free.all().all(|at| at.ip().is_loopback() && is_free(at)));
     }
 
     #[test]

@@ -374,8 +374,8 @@ fn prepare(options: &Options) -> Result<Layout, Failure> {
         Ports::WellKnown | Ports::Free => true,
     };
     let free = || {
-        let nodes = layout.namenodes.iter().chain(&layout.datanodes);
-        nodes.chain(layout.http.iter().flatten()).all(|address| is_free(*address))
+        let nodes = layout.namenodes.iter().chain(&layout.datanodes).filter_map(tls::NodeAddress::socket);
+        nodes.chain(layout.http.iter().flatten().copied()).all(is_free)
     };
     if !as_wanted || !free() {
         let addresses = ports.choose(have_namenodes, have_datanodes)?;

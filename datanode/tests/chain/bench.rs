@@ -106,7 +106,7 @@ impl Node {
 
     pub(crate) async fn launch(&mut self) {
         let settings = Settings {
-            listen: self.address,
+            listen: self.address.into(),
             volumes: vec![self.directory.path().to_owned()],
             heartbeat: Duration::from_millis(50),
             reserve: ByteSize::mib(1),
@@ -115,7 +115,7 @@ impl Node {
         };
         let config = Config {
             cluster: CLUSTER,
-            namenodes: vec![self.namenode],
+            namenodes: vec![self.namenode.into()],
             credentials: self.credentials.clone(),
             settings,
         };

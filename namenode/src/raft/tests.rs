@@ -60,7 +60,7 @@ impl Member {
             node: 1,
             disk: None,
             instance: 1,
-            address: ([127, 0, 0, 1], 1).into(),
+            address: "127.0.0.1:1".parse().expect("an address"),
         };
         let roster = Arc::new(Roster::new(own, vec![], Group::default()));
         let quarantine = Quarantine::new(dir, &Failures::new());

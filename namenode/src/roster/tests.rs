@@ -7,8 +7,8 @@ fn disk(byte: u8) -> DiskId {
     DiskId::from_bytes([byte; 16])
 }
 
-fn address(port: u16) -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], port))
+fn address(port: u16) -> NodeAddress {
+    NodeAddress::Ip(([127, 0, 0, 1], port).into())
 }
 
 /// Member 1 of three, of which the third is recorded elsewhere; node 9 was removed.

@@ -1,10 +1,10 @@
 //! How an operator changes who the members are.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use proto::v1;
 use proto::v1::admin_client::AdminClient;
+use tls::NodeAddress;
 use tonic::Status;
 use tonic::transport::Endpoint;
 use types::{ClusterLevel, DiskId};
@@ -21,8 +21,7 @@ const SETTLE: Duration = Duration::from_secs(10);
 
 /// Makes the namenode at `address` a member: its number.
 pub(super) async fn add(service: &Service, address: &str) -> Result<u64, Status> {
-    let address: SocketAddr =
-        address.parse().map_err(|_| Status::invalid_argument(format!("{address:?} is not an address: IP:PORT")))?;
+    let address = &address.parse::<NodeAddress>().map_err(|error| Status::invalid_argument(error.to_string()))?;
     service.member.config.check_address(address).map_err(Status::invalid_argument)?;
     // Before it is asked who it is: what is refused has no effect.
     if !service.replica.raft.leadership().serving {
@@ -56,7 +55,7 @@ pub(super) async fn add(service: &Service, address: &str) -> Result<u64, Status>
     Ok(status.node)
 }
 
-async fn ask(own: &parts::Member, address: SocketAddr) -> Result<v1::StatusReply, String> {
+async fn ask(own: &parts::Member, address: &NodeAddress) -> Result<v1::StatusReply, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| super::chain(&error))?;
     let connected = own.connect(&endpoint.connect_timeout(PATIENCE)).await;
     let channel = connected.map_err(|error| super::chain(&error))?;

@@ -1,12 +1,12 @@
 //! Raft messages between members: one stream in each direction, made anew when it breaks.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use proto::v1;
 use proto::v1::raft_client::RaftClient;
 use proto::v1::raft_server;
+use tls::NodeAddress;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
@@ -70,7 +70,7 @@ impl Peer {
         let mut connected = true;
         while self.service.member.roster.knows(self.node) {
             let candidates = self.service.member.roster.addresses(self.node);
-            let address = candidates.get(self.attempts % candidates.len().max(1)).copied();
+            let address = candidates.get(self.attempts % candidates.len().max(1));
             let result = tokio::select! {
                 () = stop.cancelled() => return,
                 result = self.connection(address) => result,
@@ -78,13 +78,14 @@ impl Peer {
             if self.service.lifetime.failures.is_stopping() {
                 return;
             }
+            let address = address.map(ToString::to_string);
             match &result {
                 Err(Broken::Status(status)) if status.code() == Code::FailedPrecondition => {
                     self.service.member.quarantine.enter(status.message());
                     return;
                 }
-                Err(error) if connected => info!(node = self.node, ?address, %error, "member not reached"),
-                Err(error) => debug!(node = self.node, ?address, %error, "member not reached"),
+                Err(error) if connected => info!(node = self.node, address, %error, "member not reached"),
+                Err(error) => debug!(node = self.node, address, %error, "member not reached"),
                 Ok(()) => info!(node = self.node, "the stream to a member has ended"),
             }
             connected = result.is_ok();
@@ -101,7 +102,7 @@ impl Peer {
     }
 
     /// Carries messages until the connection breaks.
-    async fn connection(&mut self, address: Option<SocketAddr>) -> Result<(), Broken> {
+    async fn connection(&mut self, address: Option<&NodeAddress>) -> Result<(), Broken> {
         let address = address.ok_or(Broken::Nowhere)?;
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
             .tcp_nodelay(true)
@@ -222,7 +223,7 @@ impl Raft {
             Err(_) => return Err(Status::invalid_argument("a disk id has 16 bytes")),
         };
         let config = &self.0.member.config;
-        let address = hello.address.parse().ok().filter(|address| config.check_address(*address).is_ok());
+        let address = hello.address.parse().ok().filter(|address| config.check_address(address).is_ok());
         let (cluster, to, instance) = (cluster.to_vec(), hello.to, hello.instance);
         let version = hello.version[..hello.version.floor_char_boundary(crate::MAX_VERSION)].to_owned();
         let program = Program { level: ClusterLevel::reported(hello.level), version };

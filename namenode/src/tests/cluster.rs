@@ -119,7 +119,7 @@ impl Cluster {
         let dir = self.dirs[at].path().to_owned();
         let config = Config {
             cluster: self.id,
-            namenodes: self.addresses.clone(),
+            namenodes: self.addresses.iter().copied().map(Into::into).collect(),
             credentials: self.credentials.clone(),
             settings: self.settings.clone().but(|settings| {
                 settings.member.node = node;

@@ -1,7 +1,7 @@
 use super::*;
 
-fn addresses(ports: &[u16]) -> Vec<SocketAddr> {
-    ports.iter().map(|port| SocketAddr::from(([127, 0, 0, 1], *port))).collect()
+fn addresses<T: From<SocketAddr>>(ports: &[u16]) -> Vec<T> {
+    ports.iter().map(|port| SocketAddr::from(([127, 0, 0, 1], *port)).into()).collect()
 }
 
 fn cluster_at(namenodes: &[u16], datanodes: &[u16]) -> Addresses {
