@@ -53,6 +53,14 @@ pub enum Audit {
     All,
 }
 
+/// Where a request comes from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct AuditSource {
+    pub(crate) address: Arc<str>,
+    /// The id of the user's key that the sender has proven to have.
+    pub(crate) key: Option<Arc<str>>,
+}
+
 /// One thing that somebody did, or was not allowed to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Entry {
@@ -62,7 +70,7 @@ pub(crate) struct Entry {
     pub(crate) principal: Option<Arc<Principal>>,
     /// What an operator calls itself.
     pub(crate) by: String,
-    pub(crate) from: Arc<str>,
+    pub(crate) from: AuditSource,
     pub(crate) session: Option<SessionId>,
     pub(crate) refused: Option<Code>,
 }

@@ -16,6 +16,7 @@ mod membership;
 mod metadata;
 mod peers;
 mod policies;
+mod refusals;
 mod snapshots;
 mod space;
 mod upgrade;
@@ -102,7 +103,8 @@ pub(crate) async fn serve(service: Arc<Service>, listener: TcpListener) -> Resul
         let access = Arc::clone(&access);
         Acceptor::new(&credentials.key_pair, move |key| access.check_key(key))
     });
-    let incoming = incoming::accept(listener, acceptor, Arc::clone(&access));
+    let incoming = incoming::accept(listener, acceptor, Arc::clone(&access), Arc::clone(&service.clients.audit));
+    let group = service.replica.raft.clone();
     let limit = proto::MAX_MESSAGE;
     let metadata = MetadataServer::new(metadata::Metadata(service.clone()))
         .max_decoding_message_size(limit)
@@ -118,7 +120,11 @@ pub(crate) async fn serve(service: Arc<Service>, listener: TcpListener) -> Resul
         .max_concurrent_streams(STREAMS)
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
         .http2_keepalive_timeout(Some(Duration::from_secs(20)))
-        .layer(tower::layer::layer_fn(move |inner| access::Guarded { access: Arc::clone(&access), inner }))
+        .layer(tower::layer::layer_fn(move |inner| access::Guarded {
+            access: Arc::clone(&access),
+            raft: group.clone(),
+            inner,
+        }))
         .add_service(metadata)
         .add_service(raft)
         .add_service(datanodes)

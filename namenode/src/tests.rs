@@ -5,6 +5,7 @@ mod bad_input;
 mod client;
 mod cluster;
 mod compaction;
+pub(crate) mod credentials;
 mod follower_reads;
 mod identities;
 mod inventories;

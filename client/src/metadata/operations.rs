@@ -355,6 +355,12 @@ impl Operations {
                 self.unanswered.clear();
                 debug!(session, "session opened");
             }
+            Some(v1::reply::Result::Error(error)) if error.typed_code() == Code::NotPermitted => {
+                self.session = SessionState::Ending;
+                for pending in std::mem::take(&mut self.updates) {
+                    pending.finish(Err(Fault::Refused { code: Code::NotPermitted, message: error.message.clone() }));
+                }
+            }
             // Refused or nonsense: the next sweep asks again, until the deadlines of those who need it.
             other => {
                 debug!(?other, "no session was opened");

@@ -48,7 +48,8 @@ pub(super) fn entry(entry: &Entry, store: &Store, paths: &mut Paths) -> v1::Audi
             groups: principal.groups.clone(),
         }),
         by: by.clone(),
-        from: from.to_string(),
+        from: from.address.to_string(),
+        key: from.key.as_deref().unwrap_or_default().to_owned(),
         session: session.map_or(0, |session| session.get()),
         subject: subject.unwrap_or_default(),
         other: other.unwrap_or_default(),
@@ -87,6 +88,8 @@ struct Line<'a> {
     #[serde(default, skip_serializing_if = "is_empty")]
     by: Cow<'a, str>,
     from: Cow<'a, str>,
+    #[serde(default, skip_serializing_if = "is_empty")]
+    key: Cow<'a, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     session: Option<u64>,
     #[serde(default, skip_serializing_if = "is_empty")]
@@ -120,6 +123,7 @@ pub(super) fn write(entry: &v1::AuditEntry, text: &mut Vec<u8>) {
         gid: entry.principal.as_ref().map(|principal| principal.gid),
         by: entry.by.as_str().into(),
         from: entry.from.as_str().into(),
+        key: entry.key.as_str().into(),
         session: (entry.session != 0).then_some(entry.session),
         path,
         path_hex: as_hex(&entry.subject),
@@ -149,6 +153,7 @@ pub(super) fn read(line: &[u8]) -> Option<v1::AuditEntry> {
         principal: line.uid.zip(line.gid).map(|(uid, gid)| v1::Principal { uid, gid, groups: Vec::new() }),
         by: line.by.into_owned(),
         from: line.from.into_owned(),
+        key: line.key.into_owned(),
         session: line.session.unwrap_or(0),
         subject: bytes(line.path, line.path_hex)?,
         other: bytes(line.to, line.to_hex)?,
@@ -176,6 +181,7 @@ mod tests {
     #[test]
     fn a_line_is_one_line_and_tells_bytes_that_are_no_text() {
         let entry = v1::AuditEntry {
+            key: "KEY".to_owned(),
             time: 1_500_000_000_000_001_000,
             operation: "Rename".to_owned(),
             code: Code::Denied.number(),
@@ -192,7 +198,8 @@ mod tests {
         assert_eq!(
             line,
             "{\"time\":\"2017-07-14T02:40:00.000001Z\",\"operation\":\"Rename\",\"result\":\"Denied\",\"uid\":7,\"gid\":8,\
-             \"from\":\"127.0.0.1:9\",\"session\":3,\"path\":\"/a\\n\\\"}{\",\"to\":\"/\u{fffd}\",\"to_hex\":\"2fff\"}\n",
+             \"from\":\"127.0.0.1:9\",\"key\":\"KEY\",\"session\":3,\
+             \"path\":\"/a\\n\\\"}{\",\"to\":\"/\u{fffd}\",\"to_hex\":\"2fff\"}\n",
             "invariant 3"
         );
         assert_eq!(read(&text), Some(entry));

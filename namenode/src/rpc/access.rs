@@ -39,6 +39,7 @@ pub(super) use self::requester::Requester;
 use self::socket_owner::OwnerError;
 use self::users::{AuthenticatedUser, LocalUsers};
 use super::incoming::{Peer, PeerIdentity};
+use crate::raft::Handle;
 use crate::settings::{Config, LocalAccess, Settings};
 use crate::store::Store;
 
@@ -53,6 +54,9 @@ fn unidentified(error: &OwnerError) -> Arc<str> {
 /// For a client on this machine that does not use TLS.
 const KEY_NEEDED: &str = "the namenodes require a key, and this client has none; use a configuration file with cluster_key \
                           and [credentials], such as the client.toml that ashlar init wrote";
+
+const NO_LEADER: &str = "this namenode knows no leader, and cannot tell whether the key is still valid; try again, or use \
+                         a configuration file with cluster.key";
 
 /// Decides who callers are, by the configuration.
 #[derive(Debug)]
@@ -118,7 +122,7 @@ impl AccessControl {
     }
 
     /// Returns who sends a request, if that one may call the method.
-    async fn admit(&self, method: &str, peer: Option<&Peer>) -> Result<Requester, Status> {
+    async fn admit(&self, method: &str, peer: Option<&Peer>, has_leader: bool) -> Result<Requester, Status> {
         let requester = self.requester(peer).await?;
         // Invariant 3.
         let Some(needed) = permission(method) else {
@@ -129,6 +133,10 @@ impl AccessControl {
             debug!(method, reason, "a request is refused");
             Status::permission_denied(reason)
         })?;
+        // Invariant 5: a member that is cut off has not heard of a revocation.
+        if needed == Permission::Superuser && requester.has_key() && !has_leader {
+            return Err(Status::unavailable(NO_LEADER));
+        }
         Ok(requester)
     }
 
@@ -166,6 +174,7 @@ pub(crate) fn trusted_users(settings: &Settings) -> Result<BTreeSet<u32>, String
 #[derive(Debug, Clone)]
 pub(super) struct Guarded<S> {
     pub(super) access: Arc<AccessControl>,
+    pub(super) raft: Handle,
     pub(super) inner: S,
 }
 
@@ -186,9 +195,9 @@ where
         // The one that is ready takes the request; its clone may have to wait first.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
-        let access = Arc::clone(&self.access);
+        let (access, has_leader) = (Arc::clone(&self.access), self.raft.leadership().leader != 0);
         Box::pin(async move {
-            match access.admit(request.uri().path(), request.extensions().get()).await {
+            match access.admit(request.uri().path(), request.extensions().get(), has_leader).await {
                 Ok(requester) => {
                     request.extensions_mut().insert(requester);
                     inner.call(request).await

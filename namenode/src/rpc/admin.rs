@@ -20,7 +20,7 @@ use types::{ClusterLevel, Code, InodeId, NodeId, Timestamp};
 use super::Service;
 use super::access::Requester;
 use super::incoming::Peer;
-use crate::audit::Entry;
+use crate::audit::{AuditSource, Entry};
 use crate::identity::Founder;
 use crate::raft::wall_clock;
 use crate::store::Store;
@@ -61,7 +61,7 @@ impl v1::admin_server::Admin for Admin {
     type BackupStream = super::backup::Chunks;
 
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        let (from, v1::BackupRequest { by, any_member }) = (Peer::address_of(&request), request.into_inner());
+        let (from, v1::BackupRequest { by, any_member }) = (Peer::source_of(&request), request.into_inner());
         let done = super::backup::start(&self.0, any_member);
         self.0.audit_operator(from, by, "Backup", "the metadata".to_owned(), done).await.map(Response::new)
     }
@@ -82,14 +82,14 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::RaftTransferRequest>,
     ) -> Result<Response<v1::RaftTransferReply>, Status> {
-        let (from, request) = (Peer::address_of(&request), request.into_inner());
+        let (from, request) = (Peer::source_of(&request), request.into_inner());
         let (what, by) = (format!("namenode {}", request.node), String::new());
         let done = self.raft_transfer_now(request).await;
         self.0.audit_operator(from, by, "RaftTransfer", what, done).await.map(Response::new)
     }
 
     async fn raft_add(&self, request: Request<v1::RaftAddRequest>) -> Result<Response<v1::RaftAddReply>, Status> {
-        let (from, request) = (Peer::address_of(&request), request.into_inner());
+        let (from, request) = (Peer::source_of(&request), request.into_inner());
         let (what, by) = (request.address.clone(), String::new());
         let done = self.raft_add_now(request).await;
         self.0.audit_operator(from, by, "RaftAdd", what, done).await.map(Response::new)
@@ -99,7 +99,7 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::RaftRemoveRequest>,
     ) -> Result<Response<v1::RaftRemoveReply>, Status> {
-        let (from, request) = (Peer::address_of(&request), request.into_inner());
+        let (from, request) = (Peer::source_of(&request), request.into_inner());
         let (what, by) = (format!("namenode {}", request.node), String::new());
         let done = self.raft_remove_now(request).await;
         self.0.audit_operator(from, by, "RaftRemove", what, done).await.map(Response::new)
@@ -114,7 +114,7 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn scrub(&self, request: Request<v1::ScrubRequest>) -> Result<Response<v1::ScrubReply>, Status> {
-        let (from, request) = (Peer::address_of(&request), request.into_inner());
+        let (from, request) = (Peer::source_of(&request), request.into_inner());
         let (what, by) = (datanode_or_all(request.node), request.by.clone());
         let done = self.scrub_now(request).await;
         self.0.audit_operator(from, by, "Scrub", what, done).await.map(Response::new)
@@ -125,7 +125,7 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn set_policy(&self, request: Request<v1::SetPolicyRequest>) -> Result<Response<v1::SetPolicyReply>, Status> {
-        let (from, request) = (Peer::address_of(&request), request.into_inner());
+        let (from, request) = (Peer::source_of(&request), request.into_inner());
         let value = request.value.map_or_else(|| "as configured".to_owned(), |value| value.to_string());
         let (what, by) = (format!("{}: {value}", request.name), request.by.clone());
         let done = super::policies::set(&self.0, request).await.map(|()| v1::SetPolicyReply {});
@@ -140,7 +140,7 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::FinalizeUpgradeRequest>,
     ) -> Result<Response<v1::FinalizeUpgradeReply>, Status> {
-        let (from, by) = (Peer::address_of(&request), request.into_inner().by);
+        let (from, by) = (Peer::source_of(&request), request.into_inner().by);
         let done = super::upgrade::finalize(&self.0).await;
         let what = format!("cluster level {}", ClusterLevel::HIGHEST);
         let level = self.0.audit_operator(from, by, "FinalizeUpgrade", what, done).await?;
@@ -163,7 +163,7 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn balance(&self, request: Request<v1::BalanceRequest>) -> Result<Response<v1::BalanceReply>, Status> {
-        let (from, request) = (Peer::address_of(&request), request.into_inner());
+        let (from, request) = (Peer::source_of(&request), request.into_inner());
         let by = request.by.clone();
         let done = super::balance::start(&self.0, request).await;
         self.0.audit_operator(from, by, "Balance", "all datanodes".to_owned(), done).await.map(Response::new)
@@ -173,7 +173,7 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::ControlJobRequest>,
     ) -> Result<Response<v1::ControlJobReply>, Status> {
-        let (from, request) = (Peer::address_of(&request), request.into_inner());
+        let (from, request) = (Peer::source_of(&request), request.into_inner());
         let of = if request.task.is_empty() { format!("job {}", request.job) } else { format!("{:?}", request.task) };
         let (what, by) = (format!("{of}: {}", request.action().as_str_name()), request.by.clone());
         let done = self.control_job_now(request).await;
@@ -193,7 +193,7 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn reclaim(&self, request: Request<v1::ReclaimRequest>) -> Result<Response<v1::ReclaimReply>, Status> {
-        let (from, v1::ReclaimRequest { until, by }) = (Peer::address_of(&request), request.into_inner());
+        let (from, v1::ReclaimRequest { until, by }) = (Peer::source_of(&request), request.into_inner());
         let done = super::space::reclaim(&self.0, Timestamp::from_nanos(until)).await;
         // Who asks how many are left changes nothing.
         match until {
@@ -207,14 +207,14 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::InviteNodeRequest>,
     ) -> Result<Response<v1::InviteNodeReply>, Status> {
-        let (from, request) = (Peer::address_of(&request), request.into_inner());
+        let (from, request) = (Peer::source_of(&request), request.into_inner());
         let (what, by) = (format!("node {}", request.name), request.by.clone());
         let done = super::identities::invite(&self.0, request).await;
         self.0.audit_operator(from, by, "InviteNode", what, done).await.map(Response::new)
     }
 
     async fn expel_node(&self, request: Request<v1::ExpelNodeRequest>) -> Result<Response<v1::ExpelNodeReply>, Status> {
-        let (from, request) = (Peer::address_of(&request), request.into_inner());
+        let (from, request) = (Peer::source_of(&request), request.into_inner());
         let (what, by) = (format!("node {}", request.name), request.by.clone());
         let done = super::identities::expel(&self.0, request).await;
         self.0.audit_operator(from, by, "ExpelNode", what, done).await.map(Response::new)
@@ -224,7 +224,7 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::ForgetDatanodeRequest>,
     ) -> Result<Response<v1::ForgetDatanodeReply>, Status> {
-        let (from, v1::ForgetDatanodeRequest { node, by }) = (Peer::address_of(&request), request.into_inner());
+        let (from, v1::ForgetDatanodeRequest { node, by }) = (Peer::source_of(&request), request.into_inner());
         let done = self.forget_datanode_now(NodeId::new(node)).await;
         self.0.audit_operator(from, by, "ForgetDatanode", format!("datanode {node}"), done).await.map(Response::new)
     }
@@ -233,7 +233,7 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::SetServiceRequest>,
     ) -> Result<Response<v1::SetServiceReply>, Status> {
-        let (from, request) = (Peer::address_of(&request), request.into_inner());
+        let (from, request) = (Peer::source_of(&request), request.into_inner());
         let (what, by) =
             (format!("datanode {}: {}", request.node, request.service().as_str_name()), request.by.clone());
         let done = self.set_service_now(request).await;
@@ -242,10 +242,10 @@ impl v1::admin_server::Admin for Admin {
 }
 
 impl Service {
-    /// Writes a line of what an operator did into the audit log. Nobody proves who it is: the name is what it calls itself.
+    /// Writes a line of what an operator did into the audit log. `by` is what the operator calls itself.
     pub(super) async fn audit_operator<T>(
         &self,
-        from: Arc<str>,
+        from: AuditSource,
         by: String,
         operation: &'static str,
         what: String,

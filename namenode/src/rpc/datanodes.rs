@@ -31,7 +31,7 @@ pub(super) struct Datanodes(pub(super) Arc<Service>);
 #[tonic::async_trait]
 impl v1::datanodes_server::Datanodes for Datanodes {
     async fn join(&self, request: Request<v1::JoinNodeRequest>) -> Result<Response<v1::JoinNodeReply>, Status> {
-        let (from, requester) = (Peer::address_of(&request), Requester::of(&request));
+        let (from, requester) = (Peer::source_of(&request), Requester::of(&request));
         let what =
             if let Requester::Invited { name, .. } = &requester { format!("node {name}") } else { String::new() };
         let joined = super::identities::join(&self.0, &requester, request.get_ref()).await;

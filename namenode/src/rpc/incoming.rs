@@ -13,9 +13,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tonic::Request;
 use tonic::transport::server::Connected;
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
-use super::access::AccessControl;
+use super::access::{AccessControl, Requester};
+use super::refusals::RefusalLog;
+use crate::audit::{AuditLog, AuditSource};
 
 /// Connections whose users are looked up at a time.
 const LOOKUPS: usize = 16;
@@ -41,10 +43,11 @@ pub(super) enum PeerIdentity {
 }
 
 impl Peer {
-    /// Returns the address that a request comes from, as the audit log has it.
-    pub(super) fn address_of<T>(request: &Request<T>) -> Arc<str> {
+    /// Returns where a request comes from, as the audit log has it.
+    pub(super) fn source_of<T>(request: &Request<T>) -> AuditSource {
         let peer = request.extensions().get::<Self>();
-        peer.map_or_else(String::new, |peer| peer.address.to_string()).into()
+        let address = peer.map_or_else(String::new, |peer| peer.address.to_string()).into();
+        AuditSource { address, key: Requester::of(request).key_id() }
     }
 
     /// Returns the key that the sender of a request has proven to have.
@@ -112,8 +115,10 @@ pub(super) fn accept(
     listener: TcpListener,
     acceptor: Option<Acceptor>,
     access: Arc<AccessControl>,
+    audit: Arc<AuditLog>,
 ) -> impl Stream<Item = Result<Connection, Infallible>> + Send + Unpin {
-    let identified = move |(address, accepted)| identify(address, accepted, Arc::clone(&access));
+    let refusals = Arc::new(RefusalLog::new(audit));
+    let identified = move |(address, accepted)| identify(address, accepted, Arc::clone(&access), Arc::clone(&refusals));
     let connections = tls::incoming(listener, acceptor).map(identified).buffer_unordered(LOOKUPS);
     Box::pin(connections.filter_map(async |connection| connection.map(Ok)))
 }
@@ -122,11 +127,12 @@ async fn identify(
     address: SocketAddr,
     accepted: Result<Accepted, AcceptError>,
     access: Arc<AccessControl>,
+    refusals: Arc<RefusalLog>,
 ) -> Option<Connection> {
     let (identity, stream) = match accepted {
         Ok(Accepted::Plain(stream)) if !address.ip().to_canonical().is_loopback() => {
-            info!(%address, "a connection from another machine is closed, because it is not encrypted");
             drop(stream);
+            refusals.record(address, "it comes from another machine, and is not encrypted".to_owned()).await;
             return None;
         }
         Ok(Accepted::Plain(stream)) if access.is_checked() => {
@@ -144,7 +150,7 @@ async fn identify(
         }
         Ok(stream) => (access.identity_without_lookup(&stream), stream),
         Err(error @ AcceptError::Refused { .. }) => {
-            info!(%address, %error, "a connection is refused");
+            refusals.record(address, error.to_string()).await;
             return None;
         }
         Err(error) => {

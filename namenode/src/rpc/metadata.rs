@@ -32,7 +32,7 @@ use types::{BlockId, ClusterLevel, SessionId, StorageId};
 use super::Service;
 use super::access::Requester;
 use super::incoming::Peer;
-use crate::audit::Entry;
+use crate::audit::{AuditSource, Entry};
 use crate::queries::Query;
 use crate::raft::{Answers, ENTRY_BYTES, ENTRY_REQUESTS, Leadership, Refusal};
 use crate::readers::Job;
@@ -59,7 +59,7 @@ impl metadata_server::Metadata for Metadata {
     ) -> Result<Response<Self::StreamStream>, Status> {
         let (sender, receiver) = mpsc::channel(16);
         let (done, answers) = mpsc::unbounded_channel();
-        let (requester, from) = (Requester::of(&request), Peer::address_of(&request));
+        let (requester, from) = (Requester::of(&request), Peer::source_of(&request));
         let client = Client {
             service: self.0.clone(),
             identity: StreamIdentity {
@@ -132,8 +132,7 @@ struct StreamIdentity {
     session: Option<SessionId>,
     /// The session that the client named is not its own.
     is_foreign: bool,
-    /// The address of the client.
-    from: Arc<str>,
+    from: AuditSource,
 }
 
 /// What comes from the client and goes to it.

@@ -15,13 +15,13 @@ use super::cluster::{CLUSTER, Cluster, eventually};
 use super::keys::connect;
 
 /// A cluster of one namenode, and the key pair that has all rights.
-struct ClusterWithKeys {
-    cluster: Cluster,
-    operator: Credentials,
+pub(super) struct ClusterWithKeys {
+    pub(super) cluster: Cluster,
+    pub(super) operator: Credentials,
 }
 
 impl ClusterWithKeys {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let key_pair = KeyPair::generate();
         let operator = Credentials { cluster_key: key_pair.public(), key_pair };
         let keyed = Self { cluster: Cluster::with_keys(1, &operator).await, operator };
@@ -38,21 +38,21 @@ impl ClusterWithKeys {
         Credentials { key_pair: key_pair.clone(), ..self.operator.clone() }
     }
 
-    async fn channel(&self, key_pair: &KeyPair) -> Channel {
+    pub(super) async fn channel(&self, key_pair: &KeyPair) -> Channel {
         connect(&self.cluster, 1, &self.credentials(key_pair)).await.expect("the key is known")
     }
 
     /// Why no connection with this key is accepted.
-    async fn refusal(&self, key_pair: &KeyPair) -> String {
+    pub(super) async fn refusal(&self, key_pair: &KeyPair) -> String {
         let refused = connect(&self.cluster, 1, &self.credentials(key_pair)).await.expect_err("the key is refused");
         std::error::Error::source(&refused).expect("the connector's error").to_string()
     }
 
-    async fn admin(&self) -> AdminClient<Channel> {
+    pub(super) async fn admin(&self) -> AdminClient<Channel> {
         AdminClient::new(self.channel(&self.operator.key_pair).await)
     }
 
-    async fn greet(&self, key_pair: &KeyPair, uid: u32) -> Client {
+    pub(super) async fn greet(&self, key_pair: &KeyPair, uid: u32) -> Client {
         let principal = Some(v1::Principal { uid, gid: uid, groups: Vec::new() });
         let hello = v1::Hello { principal, ..superuser() };
         let client = MetadataClient::new(self.channel(key_pair).await);

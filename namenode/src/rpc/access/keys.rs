@@ -16,6 +16,8 @@ use crate::raft::wall_clock;
 /// The key of a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::rpc) struct UserKey {
+    /// As `admin key ls` shows it.
+    pub(super) id: Arc<str>,
     pub(super) public: PublicKey,
     /// For whom it acts besides its user.
     pub(super) acts_for: Vec<UidRange>,
@@ -83,7 +85,8 @@ impl AccessControl {
         match self.identity(&public).map_err(|error| Status::internal(error.to_string()))? {
             Identity::Node { name, datanode } => Ok(Requester::Datanode { name: name.into(), node: datanode }),
             Identity::User { access_key, principal, acts_for } => {
-                let key = Some(UserKey { public, acts_for, supergroup: self.supergroup()? });
+                let key =
+                    Some(UserKey { id: access_key.as_str().into(), public, acts_for, supergroup: self.supergroup()? });
                 let name = Some(format!("the key {access_key}"));
                 Ok(Requester::User(Arc::new(AuthenticatedUser { principal, name, key })))
             }

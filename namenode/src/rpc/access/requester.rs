@@ -90,6 +90,21 @@ impl Requester {
         }
     }
 
+    /// Refuses who can do nothing with a session, which would only take space in the state.
+    pub(in crate::rpc) fn check_is_client(&self) -> Result<(), Refused> {
+        match self {
+            Self::Trusted(_) | Self::User(_) => Ok(()),
+            Self::Datanode { .. } | Self::Invited { .. } | Self::Unidentified(_) => {
+                Err(Self::not_permitted(self.no_user()))
+            }
+        }
+    }
+
+    /// Returns the id of the user's key that the requester has proven to have, if any.
+    pub(in crate::rpc) fn key_id(&self) -> Option<Arc<str>> {
+        self.user_key().map(|key| Arc::clone(&key.id))
+    }
+
     /// Returns why the requester is no user.
     fn no_user(&self) -> String {
         let (key, way_out) = match self {

@@ -2,12 +2,11 @@ use std::collections::BTreeSet;
 
 use namespace::command::{Command, Principal, SetSupergroup};
 use namespace::identity::{PublicKey, SessionOwner, UidRange};
-use prost::Message as _;
-use prost_types::FileDescriptorSet;
 use types::{Code, NodeId};
 
 use super::keys::UserKey;
 use super::*;
+use crate::tests::credentials::methods;
 
 const SUPERGROUP: u32 = 600;
 
@@ -21,7 +20,7 @@ const KEY: PublicKey = PublicKey::from_bytes([7; 32]);
 /// A user with a key that acts for others, if any are given.
 fn keyed(uid: u32, others: &[UidRange]) -> Requester {
     let principal = Principal { uid, gid: uid, groups: Vec::new() };
-    let key = Some(UserKey { public: KEY, acts_for: others.to_vec(), supergroup: Some(SUPERGROUP) });
+    let key = Some(UserKey { id: "K".into(), public: KEY, acts_for: others.to_vec(), supergroup: Some(SUPERGROUP) });
     Requester::User(Arc::new(AuthenticatedUser { principal, name: Some("the key K".to_owned()), key }))
 }
 
@@ -31,16 +30,6 @@ fn datanode() -> Requester {
 
 fn invited() -> Requester {
     Requester::Invited { name: "dn2".into(), invitation: KEY }
-}
-
-/// Every method of every service, as a request names it.
-fn methods() -> BTreeSet<String> {
-    let described = FileDescriptorSet::decode(proto::DESCRIPTORS).expect("protoc wrote it");
-    let services = described.file.iter().flat_map(|file| file.service.iter().map(|service| (file.package(), service)));
-    let named = services.flat_map(|(package, service)| {
-        service.method.iter().map(move |method| format!("/{package}.{}/{}", service.name(), method.name()))
-    });
-    named.collect()
 }
 
 fn allowed(requester: &Requester) -> BTreeSet<String> {

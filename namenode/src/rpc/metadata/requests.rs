@@ -191,6 +191,7 @@ impl Client {
                 sorted.answered.push(v1::Reply { tag, applied, result: Some(wire::done()) });
             }
             ClientRequest::OpenSession { client } => {
+                self.identity.requester.check_is_client()?;
                 let command = Command::OpenSession(OpenSession { client, owner: self.session_owner() });
                 sorted.updates.push((tag, Request { time, origin: None, command, principal: None }));
             }

@@ -1,0 +1,71 @@
+//! Logs refused connections, so seldom that nobody can fill a disk with them.
+
+use std::collections::HashSet;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use namespace::audit::AuditedOperation;
+use tracing::info;
+use types::Code;
+
+use crate::audit::{AuditLog, AuditSource, Entry};
+
+/// In each interval an address is logged once, and only so many addresses are.
+const INTERVAL: Duration = Duration::from_secs(60);
+const MAX_ADDRESSES: usize = 1024;
+
+#[derive(Debug)]
+pub(super) struct RefusalLog {
+    audit: Arc<AuditLog>,
+    limit: Mutex<RateLimit>,
+}
+
+impl RefusalLog {
+    pub(super) fn new(audit: Arc<AuditLog>) -> Self {
+        Self { audit, limit: Mutex::new(RateLimit { since: Instant::now(), logged: HashSet::new() }) }
+    }
+
+    pub(super) async fn record(&self, address: SocketAddr, reason: String) {
+        if !self.limit.lock().unwrap_or_else(PoisonError::into_inner).admit(address.ip(), Instant::now()) {
+            return;
+        }
+        info!(%address, reason, "a connection is refused");
+        let (operation, refused) = (AuditedOperation::read("Connect").on(reason), Some(Code::NotPermitted));
+        if self.audit.takes(operation.class, refused) {
+            let (at, from) = (SystemTime::now(), AuditSource { address: address.to_string().into(), key: None });
+            let entry = Entry { at, operation, principal: None, by: String::new(), from, session: None, refused };
+            self.audit.write(vec![entry]).await;
+        }
+    }
+}
+
+#[derive(Debug)]
+struct RateLimit {
+    since: Instant,
+    logged: HashSet<IpAddr>,
+}
+
+impl RateLimit {
+    fn admit(&mut self, address: IpAddr, now: Instant) -> bool {
+        if now.duration_since(self.since) >= INTERVAL {
+            self.since = now;
+            self.logged.clear();
+        }
+        self.logged.len() < MAX_ADDRESSES && self.logged.insert(address)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn few_addresses_are_logged_once_in_each_interval() {
+        let (since, address) = (Instant::now(), |number: u32| IpAddr::from(number.to_be_bytes()));
+        let mut limit = RateLimit { since, logged: HashSet::new() };
+        assert!(limit.admit(address(1), since) && !limit.admit(address(1), since + INTERVAL / 2));
+        let later = since + INTERVAL;
+        assert_eq!((1..5000).filter(|number| limit.admit(address(*number), later)).count(), MAX_ADDRESSES);
+    }
+}

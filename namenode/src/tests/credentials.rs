@@ -1,0 +1,128 @@
+//! Every RPC method with every kind of credentials, over real connections.
+
+use std::collections::BTreeSet;
+
+use prost::Message as _;
+use prost_types::FileDescriptorSet;
+use proto::v1;
+use proto::v1::datanodes_client::DatanodesClient;
+use proto::v1::metadata_client::MetadataClient;
+use proto::v1::op::Kind;
+use tls::KeyPair;
+use tonic::transport::{Channel, Endpoint};
+use tonic_prost::ProstCodec;
+use types::Code;
+
+use super::client::{Client, code, superuser};
+use super::cluster::eventually;
+use super::identities::ClusterWithKeys;
+
+const OF_USERS: &str = "Describe Fsck Jobs Policies Report Status Upgrade Stream";
+
+/// Every method of every service, as a request names it.
+pub(crate) fn methods() -> BTreeSet<String> {
+    let described = FileDescriptorSet::decode(proto::DESCRIPTORS).expect("protoc wrote it");
+    let services = described.file.iter().flat_map(|file| file.service.iter().map(|service| (file.package(), service)));
+    let named = services.flat_map(|(package, service)| {
+        service.method.iter().map(move |method| format!("/{package}.{}/{}", service.name(), method.name()))
+    });
+    named.collect()
+}
+
+/// Calls every method with an empty message, and returns the names of those that reach their handlers.
+async fn admitted(channel: &Channel) -> String {
+    let mut names = Vec::new();
+    for method in methods() {
+        let mut client = tonic::client::Grpc::new(channel.clone());
+        client.ready().await.expect("it is connected");
+        let (path, codec) = (method.parse().expect("a path"), ProstCodec::<(), ()>::default());
+        let reply = client.server_streaming(tonic::Request::new(()), path, codec).await;
+        // The handler of `Fsck` checks the owner itself.
+        let is_refusal = |status: tonic::Status| {
+            status.code() == tonic::Code::PermissionDenied && !status.message().contains("is not its owner")
+        };
+        if !reply.is_err_and(is_refusal) {
+            names.push(method.rsplit('/').next().expect("a name").to_owned());
+        }
+    }
+    names.join(" ")
+}
+
+/// The stream itself is admitted, so that each operation can return the reason.
+async fn assert_stream_is_useless(channel: Channel) {
+    let (_, mut client) = Client::greet(MetadataClient::new(channel), superuser()).await.expect("a stream");
+    for operation in [super::stat("/"), Kind::OpenSession(v1::OpenSession::default())] {
+        assert_eq!(code(&client.read(operation).await), Some(Code::NotPermitted));
+    }
+}
+
+fn public(pair: &KeyPair) -> Vec<u8> {
+    pair.public().as_bytes().to_vec()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cve_2026_72920_no_service_is_open_without_credentials() {
+    let keyed = ClusterWithKeys::start().await;
+    let endpoint = Endpoint::from_shared(format!("http://{}", keyed.cluster.address(1))).expect("an address");
+    let plain = endpoint.connect().await.expect("it listens");
+    assert_eq!(admitted(&plain).await, "Stream");
+    assert_stream_is_useless(plain).await;
+    keyed.cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cve_2025_68926_credentials_of_one_cluster_open_no_other() {
+    let (keyed, other) = (ClusterWithKeys::start().await, ClusterWithKeys::start().await);
+    assert!(keyed.refusal(&other.operator.key_pair).await.contains("does not know the key"));
+    eventually("the audit log has the key", async || {
+        let log = keyed.admin().await.audit(v1::AuditRequest::default()).await.expect("a reply").into_inner();
+        let subject = format!("the key {} is unknown", other.operator.cluster_key);
+        log.entries.iter().any(|entry| entry.operation == "Connect" && entry.subject == subject.as_bytes())
+    })
+    .await;
+    keyed.cluster.stop_all().await;
+    other.cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cve_2021_39231_users_and_gateways_call_no_method_of_nodes_or_operators() {
+    let keyed = ClusterWithKeys::start().await;
+    let mut operator = keyed.greet(&keyed.operator.key_pair, 0).await;
+    operator.open_session().await;
+    let all = vec![v1::UidRange { first: 0, last: u32::MAX }];
+    let of_gateways = OF_USERS.replace("Report ", "Report ");
+    for (sequence, uid, acts_for, expected) in [(1, 1001, Vec::new(), OF_USERS), (3, 0, all, &of_gateways)] {
+        let (pair, id) = (KeyPair::generate(), format!("KEY{uid}"));
+        let principal = Some(v1::Principal { uid, gid: uid, groups: Vec::new() });
+        let key =
+            v1::AccessKey { id: id.clone(), principal, public_key: public(&pair), acts_for, ..Default::default() };
+        assert_eq!(
+            code(&operator.update(sequence, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await),
+            None
+        );
+        let channel = keyed.channel(&pair).await;
+        assert_eq!(admitted(&channel).await, expected);
+        assert_eq!(code(&operator.update(sequence + 1, Kind::RemoveAccessKey(v1::RemoveAccessKey { id })).await), None);
+        assert_eq!(admitted(&channel).await, "", "on the connection that it had");
+    }
+    keyed.cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn invitations_and_datanodes_call_their_own_methods_alone() {
+    let keyed = ClusterWithKeys::start().await;
+    let (invitation, own, name) = (KeyPair::generate(), KeyPair::generate(), "dn5".to_owned());
+    let invite = v1::InviteNodeRequest { name: name.clone(), key: public(&invitation), ..Default::default() };
+    keyed.admin().await.invite_node(invite).await.expect("invited");
+    let invited = keyed.channel(&invitation).await;
+    DatanodesClient::new(invited.clone()).join(v1::JoinNodeRequest { key: public(&own) }).await.expect("joined");
+    assert_eq!(admitted(&invited).await, "Join Stream");
+    assert_stream_is_useless(invited).await;
+
+    let datanode = keyed.channel(&own).await;
+    assert_eq!(admitted(&datanode).await, "Heartbeat Register Stream");
+    assert_stream_is_useless(datanode.clone()).await;
+    keyed.admin().await.expel_node(v1::ExpelNodeRequest { name, ..Default::default() }).await.expect("expelled");
+    assert_eq!(admitted(&datanode).await, "");
+    keyed.cluster.stop_all().await;
+}
