@@ -215,6 +215,10 @@ impl Connection {
                 self.search.hopeless(address, reason, now);
                 self.give_up_if_hopeless();
             }
+            DialError::KeyMismatch(reason) => {
+                self.search.key_mismatch(address, reason, now);
+                self.give_up_if_hopeless();
+            }
             DialError::Revoked(reason) => {
                 self.search.revoked(address, reason, now);
                 self.give_up_if_hopeless();

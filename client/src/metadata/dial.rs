@@ -25,6 +25,9 @@ const PATIENCE: Duration = Duration::from_millis(400);
 /// The pause after all addresses were tried in vain, doubled each time.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(400));
 
+/// Rounds in which members may still be applying the creation of a key.
+const KEY_ROUNDS: u32 = 3;
+
 /// An open stream to a member that says it leads.
 #[derive(Debug)]
 pub(super) struct Live {
@@ -42,8 +45,10 @@ pub(super) enum DialError {
     NotLeader {
         leader: String,
     },
-    /// Waiting does not help: another kind of server listens there, or the key of this client is refused.
+    /// Waiting does not help: another kind of server listens there.
     Hopeless(String),
+    /// This member and this client do not accept each other's keys.
+    KeyMismatch(String),
     /// The key of this client is over, for every member.
     Revoked(String),
     Failed(String),
@@ -89,7 +94,7 @@ async fn attempt(connector: NamenodeConnector, address: String, hello: v1::Hello
     let is_first = hello.cluster.is_empty();
     let connected = connector.connect(&endpoint).await.map_err(|error| match credentials::refusal(&error) {
         Some(refusal) if credentials::is_over(refusal) => DialError::Revoked(format!("refuses this client: {refusal}")),
-        Some(refusal) if is_first => DialError::Hopeless(format!("refuses this client: {refusal}")),
+        Some(refusal) if is_first => DialError::KeyMismatch(format!("refuses this client: {refusal}")),
         _ => failed(chain(&error)),
     });
     let greeted = match connected {
@@ -209,6 +214,14 @@ impl Search {
         self.hopeless.insert(address.to_owned());
     }
 
+    /// Notes that the keys do not fit at `address`. Once a majority has said so for some rounds, members that are down are not waited for.
+    pub(super) fn key_mismatch(&mut self, address: &str, reason: String, now: Instant) {
+        self.hopeless(address, reason, now);
+        if self.rounds >= KEY_ROUNDS && 2 * self.hopeless.len() > self.addresses.len() {
+            self.hopeless.extend(self.failed.keys().cloned());
+        }
+    }
+
     /// Notes that no member will serve this client, as `address` has told it.
     pub(super) fn revoked(&mut self, address: &str, reason: String, now: Instant) {
         self.hopeless(address, reason, now);
@@ -297,6 +310,20 @@ mod tests {
         assert!(!search.is_hopeless());
         search.revoked("b:1", "refuses this client".to_owned(), now);
         assert!(search.is_hopeless(), "one that knows is enough");
+    }
+
+    #[test]
+    fn a_key_that_most_members_refuse_does_not_wait_for_one_that_is_down() {
+        let (now, mut search) = (Instant::now(), three());
+        while !search.is_hopeless() {
+            assert!(search.rounds <= KEY_ROUNDS, "it still waits");
+            match search.address().as_str() {
+                "c:1" => search.failed("c:1", "is silent".to_owned(), now),
+                address => search.key_mismatch(address, "refuses this client".to_owned(), now),
+            }
+            search.pause();
+        }
+        assert_eq!(search.rounds, KEY_ROUNDS);
     }
 
     #[test]
