@@ -16,6 +16,7 @@
 //! 3. Nothing changes without the session's own token in the request: another site cannot make a browser do it.
 //! 4. No name, whatever bytes it has, becomes markup.
 //! 5. Secrets are compared in constant time, and not more often than a few times a minute.
+//! 6. A session has the rights that its key has now. While no namenode can confirm them, it only shows how the cluster is.
 
 mod api;
 mod attempts;
@@ -50,7 +51,7 @@ use axum::http::header::{
 use axum::http::{HeaderName, HeaderValue};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::{MethodRouter, get, post};
 use client::{Client, Config, User};
 use tokio::sync::OnceCell;
 
@@ -108,42 +109,49 @@ impl Site {
 }
 
 pub(crate) fn router(site: Arc<Site>) -> Router {
-    Router::new()
-        .route("/", get(overview::page))
-        .route("/datanodes", get(datanodes::page))
-        .route("/namenodes", get(namenodes::page))
-        .route("/jobs", get(jobs::page).post(jobs::control))
-        .route("/audit", get(audit::page))
-        .route("/trash", get(trash::page).post(trash::control))
-        .route("/files", get(files::root))
-        .route("/files/", get(files::root))
-        .route("/files/{*path}", get(files::page))
-        .route("/sign-in", get(sign_in::page).post(sign_in::submit))
-        .route("/sign-out", post(sign_in::leave))
-        .route("/make-directory", post(forms::make_directory))
-        .route("/make-directory/", get(forms::page_of_form).post(forms::make_directory))
-        .route("/make-directory/{*path}", get(forms::page_of_form).post(forms::make_directory))
-        .route("/rename/{*path}", get(forms::page_of_form).post(forms::rename))
-        .route("/remove/{*path}", get(forms::page_of_form).post(forms::remove))
-        .route("/api/v1/status", get(api::status))
-        .route("/api/v1/datanodes", get(api::datanodes))
-        .route("/api/v1/namenodes", get(api::namenodes))
-        .route("/api/v1/jobs", get(api::jobs))
-        .route("/api/v1/audit", get(api::audit))
-        .route("/api/v1/files", get(api::root))
-        .route("/api/v1/files/", get(api::root))
-        .route("/api/v1/files/{*path}", get(api::file))
+    let router = routes().into_iter().fold(Router::new(), |router, (path, handlers)| router.route(path, handlers));
+    router
         .layer(DefaultBodyLimit::max(FORM))
-        .route("/download/{*path}", get(transfer::download))
-        .route("/upload", post(transfer::upload).layer(DefaultBodyLimit::disable()))
-        .route("/upload/", get(forms::page_of_form).post(transfer::upload).layer(DefaultBodyLimit::disable()))
-        .route("/upload/{*path}", get(forms::page_of_form).post(transfer::upload).layer(DefaultBodyLimit::disable()))
-        .route("/assets/style.css", get(|| asset("text/css; charset=utf-8", include_str!("../assets/style.css"))))
-        .route("/assets/page.js", get(|| asset("text/javascript; charset=utf-8", include_str!("../assets/page.js"))))
-        .route("/assets/mark.svg", get(|| asset("image/svg+xml", include_str!("../assets/mark.svg"))))
         .fallback(failure::nothing_here)
         .layer(map_response(guarded))
         .with_state(site)
+}
+
+/// A list, so that a test can try each route without credentials (invariant 1).
+fn routes() -> Vec<(&'static str, MethodRouter<Arc<Site>>)> {
+    vec![
+        ("/", get(overview::page)),
+        ("/datanodes", get(datanodes::page)),
+        ("/namenodes", get(namenodes::page)),
+        ("/jobs", get(jobs::page).post(jobs::control)),
+        ("/audit", get(audit::page)),
+        ("/trash", get(trash::page).post(trash::control)),
+        ("/files", get(files::root)),
+        ("/files/", get(files::root)),
+        ("/files/{*path}", get(files::page)),
+        ("/sign-in", get(sign_in::page).post(sign_in::submit)),
+        ("/sign-out", post(sign_in::leave)),
+        ("/make-directory", post(forms::make_directory)),
+        ("/make-directory/", get(forms::page_of_form).post(forms::make_directory)),
+        ("/make-directory/{*path}", get(forms::page_of_form).post(forms::make_directory)),
+        ("/rename/{*path}", get(forms::page_of_form).post(forms::rename)),
+        ("/remove/{*path}", get(forms::page_of_form).post(forms::remove)),
+        ("/api/v1/status", get(api::status)),
+        ("/api/v1/datanodes", get(api::datanodes)),
+        ("/api/v1/namenodes", get(api::namenodes)),
+        ("/api/v1/jobs", get(api::jobs)),
+        ("/api/v1/audit", get(api::audit)),
+        ("/api/v1/files", get(api::root)),
+        ("/api/v1/files/", get(api::root)),
+        ("/api/v1/files/{*path}", get(api::file)),
+        ("/download/{*path}", get(transfer::download)),
+        ("/upload", post(transfer::upload).layer(DefaultBodyLimit::disable())),
+        ("/upload/", get(forms::page_of_form).post(transfer::upload).layer(DefaultBodyLimit::disable())),
+        ("/upload/{*path}", get(forms::page_of_form).post(transfer::upload).layer(DefaultBodyLimit::disable())),
+        ("/assets/style.css", get(|| asset("text/css; charset=utf-8", include_str!("../assets/style.css")))),
+        ("/assets/page.js", get(|| asset("text/javascript; charset=utf-8", include_str!("../assets/page.js")))),
+        ("/assets/mark.svg", get(|| asset("image/svg+xml", include_str!("../assets/mark.svg")))),
+    ]
 }
 
 async fn asset(kind: &'static str, text: &'static str) -> Response {

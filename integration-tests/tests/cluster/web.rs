@@ -201,3 +201,17 @@ async fn whoever_signs_in_sees_the_cluster_and_moves_files_with_the_own_rights()
     ensure!(last == 429, "{last}");
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_of_the_page_ends_with_its_key_and_its_user() -> Result<()> {
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    cluster.ashlar(&["admin", "user", "add", "alice", "--uid", "1001"])?;
+    for revoke in ["ashlar admin key rm ID", "ashlar admin user disable alice"] {
+        let key: Value = serde_json::from_str(&cluster.shell("ashlar admin key create --user alice --json")?)?;
+        let browser = Browser::sign_in(cluster.web_address("nn1")?, &key).await?;
+        ensure!(browser.get("/api/v1/files").await?.status == 200);
+        cluster.shell(&revoke.replace("ID", text(&key, "access_key")?))?;
+        ensure!(browser.get("/api/v1/files").await?.status == 401, "after {revoke}");
+    }
+    cluster.finish(&[]).await
+}

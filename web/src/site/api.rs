@@ -31,7 +31,7 @@ impl FromRequestParts<Arc<Site>> for Caller {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Response> {
-        if let Some(session) = site.sessions.of(parts) {
+        if let Some(session) = site.session_of(parts).await {
             return Ok(Self { session });
         }
         let Some((id, secret)) = http_listener::basic_credentials(&parts.headers) else {
@@ -101,7 +101,7 @@ pub(super) async fn audit(State(site): State<Arc<Site>>, caller: Caller) -> Resp
     if !caller.session.superuser {
         return Failure::superusers_only().json();
     }
-    answer(site.recent_audit().await)
+    answer(site.recent_audit(&caller.session).await)
 }
 
 /// `path` is for people; `url` has every byte.

@@ -59,7 +59,8 @@ impl From<&AuditEntry> for Line {
 
 impl Site {
     /// What the namenodes remember, the newest first. One that does not answer remembers nothing here.
-    pub(super) async fn recent_audit(&self) -> Result<Vec<AuditEntry>, Failure> {
+    pub(super) async fn recent_audit(&self, session: &Session) -> Result<Vec<AuditEntry>, Failure> {
+        session.check_confirmed()?;
         Ok(self.superuser().await?.admin().recent_audit(SHOWN).await?)
     }
 }
@@ -68,7 +69,7 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
     if !session.superuser {
         return Failure::superusers_only().page(&session);
     }
-    match site.recent_audit().await {
+    match site.recent_audit(&session).await {
         Ok(entries) => {
             let lines = entries.iter().map(Line::from).collect();
             ok(&Page { frame: Frame::new("Audit", "audit", &session), lines })

@@ -83,6 +83,7 @@ fn parse(encoded: &str) -> Result<Path, Failure> {
 impl Site {
     /// The user's own connection (invariant 2).
     pub(super) async fn client_of(&self, session: &Session) -> Result<Client, Failure> {
+        session.check_confirmed()?;
         Ok(self.superuser().await?.as_user(session.user.clone()))
     }
 }

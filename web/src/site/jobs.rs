@@ -174,6 +174,7 @@ impl Order {
                 return Err(Failure::new(StatusCode::BAD_REQUEST, format!("a job cannot be asked to {other:?}")));
             }
         };
+        session.check_confirmed()?;
         let admin = site.superuser().await?.admin();
         let who = format!("uid {} ({})", session.user.uid, session.access_key);
         Ok(admin.on_behalf_of(who).control_job(JobId::new(self.job), action).await?)

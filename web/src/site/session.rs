@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 use axum::extract::{FromRequestParts, OptionalFromRequestParts};
 use axum::http::header::{COOKIE, REFERER, SET_COOKIE};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method, Uri};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use client::User;
 use subtle::ConstantTimeEq as _;
+use types::Code;
 
 use super::Site;
 use super::failure::Failure;
@@ -25,6 +26,8 @@ const ENCRYPTED_COOKIE_NAME: &str = "__Host-ashlar_session";
 const MANY: usize = 1000;
 /// Bytes of a token.
 const TOKEN: usize = 32;
+/// Longer than an election, and short enough for an operator who looks at an outage.
+const CONFIRMATION: Duration = Duration::from_millis(2500);
 
 /// One browser of a user.
 #[derive(Clone)]
@@ -35,6 +38,8 @@ pub(crate) struct Session {
     pub(crate) form_token: String,
     /// Whether it may do what root may.
     pub(crate) superuser: bool,
+    /// Why the key could not be looked up for this request, if so.
+    unconfirmed: Option<String>,
     used: Instant,
 }
 
@@ -50,12 +55,17 @@ impl fmt::Debug for Session {
 impl Session {
     /// Of one request that carries its key: nothing is changed by it.
     pub(super) fn of_request(user: User, access_key: String, superuser: bool) -> Self {
-        Self { user, access_key, form_token: String::new(), superuser, used: Instant::now() }
+        Self { user, access_key, form_token: String::new(), superuser, unconfirmed: None, used: Instant::now() }
     }
 
     /// Refuses a form that was not made for this session (invariant 3 of the site).
     pub(super) fn check(&self, form_token: &str) -> Result<(), Failure> {
         if self.vouches_for(form_token) { Ok(()) } else { Err(Failure::forged()) }
+    }
+
+    /// Refuses unless the key was found valid for this request (invariant 6 of the site).
+    pub(super) fn check_confirmed(&self) -> Result<(), Failure> {
+        self.unconfirmed.clone().map_or(Ok(()), |reason| Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, reason)))
     }
 
     pub(crate) fn vouches_for(&self, form_token: &str) -> bool {
@@ -94,16 +104,11 @@ impl Sessions {
         {
             open.remove(&oldest);
         }
-        open.insert(token.clone(), Session { user, access_key, form_token, superuser, used: now });
+        open.insert(token.clone(), Session { user, access_key, form_token, superuser, unconfirmed: None, used: now });
         Ok(cookie(&token, encrypted, ""))
     }
 
     /// The session of a request. It lives on from now.
-    pub(super) fn of(&self, parts: &Parts) -> Option<Session> {
-        let origin = parts.extensions.get::<Origin>()?;
-        self.find(&parts.headers, origin.encrypted)
-    }
-
     pub(super) fn find(&self, headers: &HeaderMap, encrypted: bool) -> Option<Session> {
         let token = token(headers, encrypted)?;
         let mut open = self.open();
@@ -119,6 +124,32 @@ impl Sessions {
             self.open().remove(&token);
         }
         cookie("", encrypted, "; Max-Age=0")
+    }
+}
+
+impl Site {
+    /// Returns the session of a request, with the present rights of its key. Ends it if the key is gone or its user is disabled.
+    pub(super) async fn session_of(&self, parts: &Parts) -> Option<Session> {
+        let encrypted = parts.extensions.get::<Origin>()?.encrypted;
+        let session = self.sessions.find(&parts.headers, encrypted)?;
+        match self.rights_of(&session.access_key).await {
+            Ok(Some((user, superuser))) => Some(Session { user, superuser, ..session }),
+            Ok(None) => {
+                self.sessions.end(&parts.headers, encrypted);
+                None
+            }
+            Err(error) => Some(Session { unconfirmed: Some(error.to_string()), ..session }),
+        }
+    }
+
+    /// Returns the user of a valid key, and whether that is a superuser.
+    async fn rights_of(&self, id: &str) -> Result<Option<(User, bool)>, client::Error> {
+        match self.superuser().await?.with_op_timeout(CONFIRMATION).objects().access_key(id).await {
+            Ok(key) if key.disabled => Ok(None),
+            Ok(key) => Ok(Some((key.user.clone(), self.is_superuser(&key.user).await?))),
+            Err(error) if error.code() == Code::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 }
 
@@ -150,7 +181,7 @@ impl FromRequestParts<Arc<Site>> for Session {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Response> {
-        site.sessions.of(parts).ok_or_else(|| {
+        site.session_of(parts).await.ok_or_else(|| {
             let back = match parts.method {
                 Method::GET | Method::HEAD => parts.uri.path_and_query().map(|path| path.as_str().to_owned()),
                 // Where the form was.
@@ -165,7 +196,7 @@ impl OptionalFromRequestParts<Arc<Site>> for Session {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Option<Self>, Response> {
-        Ok(site.sessions.of(parts))
+        Ok(site.session_of(parts).await)
     }
 }
 

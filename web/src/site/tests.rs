@@ -55,31 +55,27 @@ async fn text(response: Response) -> String {
     String::from_utf8(bytes.to_vec()).expect("text")
 }
 
-const PAGES: [&str; 9] =
-    ["/", "/trash", "/jobs", "/datanodes", "/namenodes", "/audit", "/files", "/files/a/b", "/download/a"];
-const API: [&str; 7] = ["status", "jobs", "datanodes", "namenodes", "audit", "files", "files/a"];
-const CHANGES: [&str; 7] = ["/trash", "/rename/a", "/remove/a", "/upload/", "/jobs", "/make-directory/", "/sign-out"];
-
+/// Invariant 1.
 #[tokio::test]
-async fn without_a_session_everything_leads_to_signing_in() {
-    let site = site();
-    for path in PAGES {
-        let (status, response) = ask(&site, "GET", path, None, "").await;
-        let to = response.headers().get(LOCATION).expect("a way").to_str().expect("text").to_owned();
-        assert!(status.is_redirection() && to.starts_with("/sign-in"), "invariant 1: {path}: {status} {to}");
+async fn without_a_session_every_route_leads_to_signing_in() {
+    let (site, other) = (site(), site());
+    let (ended, token) = sign_in(&site, 0);
+    ask(&site, "POST", "/sign-out", Some(&ended), &format!("form_token={token}")).await;
+    let (invented, (foreign, _)) = (format!("ashlar_session={}", "0".repeat(64)), sign_in(&other, 0));
+    let paths = routes().into_iter().map(|(path, _)| path.replace("{*path}", "a/b"));
+    for path in paths.filter(|path| path != "/sign-in" && !path.starts_with("/assets/")) {
+        for cookie in [None, Some(&*invented), Some(&*ended), Some(&*foreign)] {
+            for method in ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"] {
+                let (status, response) = ask(&site, method, &path, cookie, &format!("form_token={token}&name=d")).await;
+                let is_refused = match response.headers().get(LOCATION).map(|to| to.to_str().expect("text")) {
+                    // Loading the address of a form again leads to its page.
+                    Some(to) => to.starts_with("/sign-in") || (method != "POST" && to.starts_with("/files")),
+                    None => [StatusCode::UNAUTHORIZED, StatusCode::METHOD_NOT_ALLOWED].contains(&status),
+                };
+                assert!(is_refused && response.headers().get(SET_COOKIE).is_none(), "{method} {path}: {response:?}");
+            }
+        }
     }
-    for path in API {
-        let (status, _) = ask(&site, "GET", &format!("/api/v1/{path}"), None, "").await;
-        assert_eq!(status, StatusCode::UNAUTHORIZED, "invariant 1: {path}");
-    }
-    for path in CHANGES {
-        let (status, response) = ask(&site, "POST", path, None, "form_token=x&name=d").await;
-        assert!(status.is_redirection() || status.is_client_error(), "invariant 1: {path}: {status}");
-        assert!(response.headers().get(SET_COOKIE).is_none());
-    }
-    // A cookie that was made up is none.
-    let (status, _) = ask(&site, "GET", "/", Some(&format!("ashlar_session={}", "0".repeat(64))), "").await;
-    assert!(status.is_redirection());
 }
 
 #[tokio::test]
