@@ -16,7 +16,7 @@ import socket
 import urllib.parse
 
 import boto3
-import botocore
+import botocore.session
 import claims
 from botocore.config import Config
 from botocore.exceptions import ClientError
@@ -282,6 +282,38 @@ def a_request_that_is_not_rightly_signed_does_nothing():
     expect(send("GET", at("ranged") + "?response-content-type=x", {"host": HOST}), 403, "AccessDenied")
 
 
+def no_operation_is_done_without_valid_credentials():
+    """Every operation that the client library knows, so also those that the gateway gets later."""
+    s3.put_object(Bucket=BUCKET, Key="guarded", Body=b"as it was")
+    late = datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=1)
+    signers = {"wrong": Signer(secret="another"), "late": Signer(at=late), "foreign": Signer(key="OFANOTHERCLUSTER")}
+    # A policy may decide by what these contain.
+    documents = {"DeleteObjects": b"<Delete><Object><Key>guarded</Key></Object></Delete>", "PutObjectTagging": b"<Tagging><TagSet/></Tagging>"}
+    # Not that of a client, which rewrites the routes.
+    model = botocore.session.Session().get_service_model("s3")
+    assert len(model.operation_names) > 90
+    for operation in map(model.operation_model, model.operation_names):
+        if operation.name == "WriteGetObjectResponse":
+            continue  # Of another service: here its path is an invalid name of a bucket.
+        method, target = operation.http["method"], operation.http["requestUri"]
+        target, headers = target.replace("{Bucket}", BUCKET).replace("{Key+}", "guarded"), {}
+        for name in operation.input_shape.required_members:
+            place = operation.input_shape.members[name].serialization
+            if place.get("location") == "querystring":
+                target += f"{'&' if '?' in target else '?'}{place['name']}=1"
+            elif place.get("location") == "header":
+                headers[place["name"]] = f"{BUCKET}/guarded"
+        answers = {kind: ask(method, target, headers=headers, signer=signer) for kind, signer in signers.items()}
+        body = documents.get(operation.name, b"")
+        digest = base64.b64encode(hashlib.md5(body).digest()).decode()
+        answers["no"] = send(method, target, headers | {"host": HOST, "content-length": str(len(body)), "content-md5": digest}, body)
+        if operation.name == "DeleteObjects":
+            assert b"<Code>AccessDenied</Code>" in answers.pop("no")[2], "each key has an answer of its own"
+        for kind, (status, _, body) in answers.items():
+            assert status in (403, 501), f"{operation.name} with {kind} credentials: {status} {body[:200]}"
+    assert s3.get_object(Bucket=BUCKET, Key="guarded")["Body"].read() == b"as it was"
+
+
 def chunks_are_verified_one_by_one():
     pieces = [random.Random(2).randbytes(70_000), b"tail"]
     whole = b"".join(pieces)
@@ -502,7 +534,7 @@ CLAIMS = [a_body_says_its_length_and_is_what_was_meant, documents_are_held_again
           conditions_decide_in_their_order, a_request_that_is_not_rightly_signed_does_nothing, chunks_are_verified_one_by_one,
           an_error_says_where_it_comes_from, a_refusal_is_heard_by_who_is_still_sending, buckets_are_what_they_can_be,
           forms_put_what_their_policy_lets, an_object_gets_another_key_in_one_step, who_has_signed_nothing_gets_what_was_stored,
-          what_was_made_is_removed]
+          no_operation_is_done_without_valid_credentials, what_was_made_is_removed]
 
 if __name__ == "__main__":
     claims.run(CLAIMS)
