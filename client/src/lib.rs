@@ -56,6 +56,7 @@ mod local;
 mod memory;
 mod metadata;
 mod namenodes;
+mod network;
 mod object;
 pub mod objects;
 mod other_server;
@@ -91,6 +92,7 @@ pub use jobs::{
 };
 pub use listing::Listing;
 pub use namenodes::{NamenodeDetails, StopNotice};
+pub use network::NetworkReport;
 pub use object::{
     AppendOptions, AttrChange, Attributes, CreateOptions, DatanodeReport, Defaults, Durability, Entry, HandleOptions,
     Held, HeldLock, Kind, Liveness, LockFamily, LockKind, LockRequest, LogStatistics, Member, MemberStatus,

@@ -17,6 +17,8 @@ use crate::certificate::{Identity, TlsError, TlsSettings};
 /// How often the files are looked at. They are used once two looks in a row have found the same: whoever writes two files
 /// may be between them.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// How long before its expiry a certificate is a reason to warn.
+const NOTICE: Duration = Duration::from_secs(21 * 24 * 60 * 60);
 
 /// The certificate that a server presents. Clones are the same one.
 #[derive(Debug, Clone)]
@@ -45,6 +47,16 @@ pub struct CertificateStatus {
     pub expires: SystemTime,
     /// Why the files cannot be used as they are, if so: the server presents what they held before.
     pub problem: Option<String>,
+}
+
+impl CertificateStatus {
+    /// Returns why an operator has to act, if so.
+    pub fn warning(&self, now: SystemTime) -> Option<String> {
+        let verb = if self.expires <= now { "expired" } else { "expires" };
+        let expiry =
+            || format!("{} {verb} at {}", self.file.display(), humantime::format_rfc3339_seconds(self.expires));
+        self.problem.clone().or_else(|| (self.expires < now + NOTICE).then(expiry))
+    }
 }
 
 impl ServerCertificate {

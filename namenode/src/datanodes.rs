@@ -291,6 +291,15 @@ impl Datanodes {
         }
     }
 
+    /// Returns the datanodes that were heard just now, and those that are silent. One that stops is neither for a while, so that
+    /// members differ only if a connection is blocked.
+    pub(crate) fn heard_and_silent(&self) -> [Vec<NodeId>; 2] {
+        let known = self.known();
+        let heard = known.heard.iter().filter(|(_, heard)| heard.at.elapsed() < self.suspect_after / 2);
+        let silent = known.rows.keys().filter(|node| self.silence(known.heard.get(node)) > self.suspect_after);
+        [heard.map(|(node, _)| *node).collect(), silent.copied().collect()]
+    }
+
     /// Where the datanode that a registration is for speaks from, if that is elsewhere: two processes would be one node.
     /// A process that was started again has the address of the old one, or finds it silent.
     pub(crate) fn speaks_elsewhere(&self, registration: &NodeRow) -> Option<(NodeId, String)> {

@@ -16,6 +16,7 @@
 mod active_settings;
 mod audit;
 mod backup;
+mod certificates;
 mod datanodes;
 mod diagnostics;
 mod failure;

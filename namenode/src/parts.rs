@@ -11,6 +11,7 @@ use tonic::transport::{Channel, Endpoint, Error};
 
 use crate::active_settings::ActiveSettings;
 use crate::audit::AuditLog;
+use crate::certificates::CertificateWarnings;
 use crate::failure::Failures;
 use crate::identity::Founder;
 use crate::locks::LockQueue;
@@ -69,6 +70,7 @@ pub(crate) struct Clients {
     pub(crate) watches: Arc<Watches>,
     pub(crate) access: Arc<AccessControl>,
     pub(crate) audit: Arc<AuditLog>,
+    pub(crate) certificates: CertificateWarnings,
     /// Numbers their streams.
     pub(crate) next_stream: AtomicU64,
 }

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use crate::active_settings::ActiveSettings;
 use crate::audit::AuditLog;
+use crate::certificates::CertificateWarnings;
 use crate::datanodes::Datanodes;
 use crate::failure::Failures;
 use crate::identity::{self, Identity};
@@ -144,7 +145,15 @@ pub(crate) fn open(
     let service = Arc::new(Service {
         member,
         replica: Replica { raft: raft.handle(), store, progress, readers: queries, exports },
-        clients: Clients { sessions, locks, watches, access, audit, next_stream: AtomicU64::new(1) },
+        clients: Clients {
+            sessions,
+            locks,
+            watches,
+            access,
+            audit,
+            certificates: CertificateWarnings::default(),
+            next_stream: AtomicU64::new(1),
+        },
         datanodes,
         leader: status,
         events,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use client::{Client, MkdirOptions, User};
-use http_listener::{CertificateStatus, ServerCertificate, TlsError};
+use http_listener::{ServerCertificate, TlsError};
 use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::host::MultiDomain;
 use s3s::service::S3ServiceBuilder;
@@ -109,9 +109,9 @@ impl Gateway {
         self.address
     }
 
-    /// What is known of the certificate; nothing without TLS.
-    pub fn certificate(&self) -> Option<CertificateStatus> {
-        self.certificate.as_ref().map(ServerCertificate::status)
+    /// Returns the certificate that it presents, if it uses TLS.
+    pub fn certificate(&self) -> Option<ServerCertificate> {
+        self.certificate.clone()
     }
 
     /// Lets requests under way end, for a while, and leaves.

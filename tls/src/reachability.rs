@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -13,13 +13,13 @@ use tokio_util::task::AbortOnDropHandle;
 /// packet is sent again within this time.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(1500);
 
-async fn open(address: SocketAddr) -> io::Result<TcpStream> {
+async fn open(address: impl ToSocketAddrs) -> io::Result<TcpStream> {
     let silent = |_| io::Error::new(ErrorKind::TimedOut, format!("no answer within {ANSWERS_WITHIN:?}"));
     timeout(ANSWERS_WITHIN, TcpStream::connect(address)).await.map_err(silent)?
 }
 
 /// Whether a machine accepts connections; the reason if it seems not to be there, or behind a firewall.
-pub async fn check(address: SocketAddr) -> io::Result<()> {
+pub async fn check(address: impl ToSocketAddrs) -> io::Result<()> {
     use ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
     match open(address).await {
         Err(error) if matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable) => Err(error),

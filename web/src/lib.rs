@@ -22,6 +22,7 @@ mod site;
 mod tests;
 
 pub use cluster::Cluster;
+pub use http_listener::ServerCertificate;
 pub use probes::{Judge, Observe, Verdict};
 pub use server::{Error, HttpServer, Pages, Role};
 pub use settings::Settings;

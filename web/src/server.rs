@@ -8,7 +8,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
 use axum::routing::get;
-use http_listener::{CertificateStatus, Connections, Networks, Peer, Server, ServerCertificate, TlsError};
+use http_listener::{Connections, Networks, Peer, Server, ServerCertificate, TlsError};
 use hyper::body::Incoming;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
@@ -32,7 +32,7 @@ pub enum Error {
     Secret(#[from] SecretError),
     #[error(transparent)]
     Tls(#[from] TlsError),
-    #[error("{address} cannot be listened on: {source}; is another process there?")]
+    #[error("cannot bind {address}: {source}; is another process there?")]
     Listen { address: SocketAddr, source: std::io::Error },
 }
 
@@ -108,9 +108,9 @@ impl HttpServer {
         self.address
     }
 
-    /// What is known of the certificate; nothing without TLS.
-    pub fn certificate(&self) -> Option<CertificateStatus> {
-        self.certificate.as_ref().map(ServerCertificate::status)
+    /// Returns the certificate that it presents, if it uses TLS.
+    pub fn certificate(&self) -> Option<ServerCertificate> {
+        self.certificate.clone()
     }
 
     /// Whether there is a web page.

@@ -39,9 +39,14 @@ pub(crate) async fn run(config: Config, args: DoctorArgs) -> Result<(), Failure>
     let tasks = Admin::unconnected(&config).background_tasks().await.map(|(_, tasks)| tasks).unwrap_or_default();
     let datanodes: Vec<_> =
         facts.datanodes.iter().flatten().filter_map(|datanode| datanode.transfer.parse().ok()).collect();
-    let links = Admin::unconnected(&config).broken_links(&datanodes).await.unwrap_or_default();
+    let admin = Admin::unconnected(&config);
+    let (links, network) = tokio::join!(admin.broken_links(&datanodes), admin.examine_network());
+    let links = links.unwrap_or_default();
+    let network: Vec<_> = network.into_iter().filter_map(|(address, report)| Some((address, report.ok()?))).collect();
     let source = Source::of_process();
-    let mut found = Chart { cluster: &cluster, examined: &examined, links: &links, tasks: &tasks, source }.diagnose();
+    let mut found =
+        Chart { cluster: &cluster, examined: &examined, links: &links, network: &network, tasks: &tasks, source }
+            .diagnose();
     if found.is_empty()
         && let Some(Err(reason)) = facts.leader_address().and_then(|leader| examined.get(&leader))
     {

@@ -52,7 +52,8 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
     let mut stop = Stop::listen()?;
     let starting = Datanode::start(Config { cluster, namenodes, credentials, settings }, &mut registry).map_err(failed);
     let server = stop.or(starting).await?;
-    let web = match http::datanode(&file.http, registry, &server).await {
+    let client = client::Config { namenodes: texts, ..file.client };
+    let web = match http::datanode(&file.http, registry, &server, &client).await {
         Ok(web) => web,
         Err(failure) => {
             server.shutdown().await;

@@ -9,6 +9,7 @@ use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 use web::{Cluster, HttpServer, Pages, Role, Settings, Verdict};
 
+use super::certificate;
 use crate::exit::Failure;
 
 fn failed(error: web::Error) -> Failure {
@@ -29,9 +30,10 @@ pub(super) async fn namenode(
         async move { probe.observe().await }.boxed()
     });
     let judge = cluster.judge();
-    let pages = Some(Pages { cluster, config });
+    let pages = Some(Pages { cluster, config: config.clone() });
     let role = Role { verdict_of: "cluster", registry, observe, judge, pages };
-    HttpServer::open(settings, role, stop).await.map_err(failed)
+    let http = HttpServer::open(settings, role, stop).await.map_err(failed)?;
+    Ok(http.inspect(|http| certificate::watch(http.certificate(), "namenode", http.address(), &config)))
 }
 
 /// Starts the HTTP server of a datanode: its verdict is that on itself.
@@ -39,6 +41,7 @@ pub(super) async fn datanode(
     settings: &Settings,
     registry: Registry,
     server: &Datanode,
+    config: &client::Config,
 ) -> Result<Option<HttpServer>, Failure> {
     let (probe, looked) = (server.probe(), server.probe());
     let observe = Arc::new(move || {
@@ -50,5 +53,6 @@ pub(super) async fn datanode(
         async move { Verdict::of(serves, reasons) }.boxed()
     });
     let role = Role { verdict_of: "datanode", registry, observe, judge, pages: None };
-    HttpServer::open(settings, role, CancellationToken::new()).await.map_err(failed)
+    let http = HttpServer::open(settings, role, CancellationToken::new()).await.map_err(failed)?;
+    Ok(http.inspect(|http| certificate::watch(http.certificate(), "datanode", http.address(), config)))
 }

@@ -285,7 +285,7 @@ impl Cluster {
             let started = Datanode::start(config, &mut registry).await;
             let server = started.map_err(|error| Failure::Failed(format!("datanode {name}: {error}")))?;
             self.addresses.push((name.clone(), server.address()));
-            let web = http::datanode(&file.http, registry, &server).await;
+            let web = http::datanode(&file.http, registry, &server, &self.client).await;
             self.datanodes.push((name, server));
             self.http_servers.extend(web?);
         }

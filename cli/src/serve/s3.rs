@@ -16,7 +16,7 @@ use client::{Client, User};
 use s3_gateway::{Gateway, Settings};
 use types::Code;
 
-use super::{ServerArgs, Stop, say_ready};
+use super::{ServerArgs, Stop, certificate, say_ready};
 use crate::config;
 use crate::exit::Failure;
 
@@ -38,7 +38,10 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
 }
 
 pub(crate) async fn start(settings: Settings, config: client::Config) -> Result<Gateway, Failure> {
-    Gateway::start(settings, config).await.map_err(|error| Failure::Failed(format!("s3 gateway: {error}")))
+    let started = Gateway::start(settings, config.clone()).await;
+    let gateway = started.map_err(|error| Failure::Failed(format!("s3 gateway: {error}")))?;
+    certificate::watch(gateway.certificate(), "S3 gateway", gateway.address(), &config);
+    Ok(gateway)
 }
 
 pub(crate) fn node_file(dir: &Path) -> PathBuf {

@@ -151,6 +151,21 @@ impl v1::admin_server::Admin for Admin {
         super::examine::run(&self.0).await.map(Response::new)
     }
 
+    async fn examine_network(
+        &self,
+        _: Request<v1::ExamineNetworkRequest>,
+    ) -> Result<Response<v1::ExamineNetworkReply>, Status> {
+        Ok(Response::new(super::examine::network(&self.0).await))
+    }
+
+    async fn report_certificate(
+        &self,
+        request: Request<v1::CertificateWarning>,
+    ) -> Result<Response<v1::ReportCertificateReply>, Status> {
+        self.0.clients.certificates.record(request.get_ref(), Instant::now());
+        Ok(Response::new(v1::ReportCertificateReply {}))
+    }
+
     async fn jobs(&self, request: Request<v1::JobsRequest>) -> Result<Response<v1::JobsReply>, Status> {
         let mut reply = super::jobs::list(&self.0).await?;
         if let Requester::User(user) = Requester::of(&request)

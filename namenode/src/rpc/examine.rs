@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use namespace::query;
 use namespace::view::ViewError;
 use proto::v1;
 use tonic::Status;
-use types::SessionId;
+use types::{NodeId, SessionId};
 
 use super::Service;
 use crate::raft::wall_clock;
@@ -52,6 +53,17 @@ pub(super) async fn run(service: &Arc<Service>) -> Result<v1::ExamineReply, Stat
         stuck,
         broken_links,
     })
+}
+
+pub(super) async fn network(service: &Service) -> v1::ExamineNetworkReply {
+    let roster = &service.member.roster;
+    let others = roster.all().into_iter().filter(|address| *address != roster.own().address).map(String::from);
+    let attempts = others.map(|address| async { tls::reachability::check(&address).await.is_err().then_some(address) });
+    let unreachable_members = join_all(attempts).await.into_iter().flatten().collect();
+    let [heard_datanodes, silent_datanodes] =
+        service.datanodes.heard_and_silent().map(|nodes| nodes.into_iter().map(NodeId::get).collect());
+    let certificates = service.clients.certificates.current(Instant::now());
+    v1::ExamineNetworkReply { unreachable_members, heard_datanodes, silent_datanodes, certificates }
 }
 
 /// Files of writers that are silent, and those whose recovery does not end.

@@ -15,7 +15,7 @@ mod space;
 use std::collections::BTreeMap;
 
 use client::health::Assessment;
-use client::{BackgroundTask, BrokenLink, DatanodeReport, DatanodeSigns, Examined, MemberStatus};
+use client::{BackgroundTask, BrokenLink, DatanodeReport, DatanodeSigns, Examined, MemberStatus, NetworkReport};
 use types::NodeId;
 
 use crate::cluster::Source;
@@ -32,6 +32,8 @@ pub(super) struct Chart<'a> {
     pub(super) examined: &'a BTreeMap<String, Result<Examined, String>>,
     /// Connections between nodes, and from here, that cannot be made.
     pub(super) links: &'a [BrokenLink],
+    /// By the addresses of the namenodes that answered.
+    pub(super) network: &'a [(String, NetworkReport)],
     /// Of the leader.
     pub(super) tasks: &'a [BackgroundTask],
     /// Where this command has the addresses of the namenodes from.
@@ -52,6 +54,8 @@ impl Chart<'_> {
             self.look_at_datanode(datanode, &mut found);
         }
         self.look_at_links(&mut found);
+        self.look_at_links_to_namenodes(&mut found);
+        self.look_at_certificates(&mut found);
         self.look_at_space(&mut found);
         self.look_at_racks(&mut found);
         self.look_at_files(&mut found);
@@ -97,6 +101,14 @@ impl Chart<'_> {
                 let finding = Finding::new(Cause::PausedTask, what, "resume it when what it was for is over");
                 found.push(finding.run(format!("ashlar admin job resume {}", task.name)));
             }
+        }
+    }
+
+    fn look_at_certificates(&self, found: &mut Vec<Finding>) {
+        let warnings: BTreeMap<_, _> = self.network.iter().flat_map(|(_, report)| &report.certificates).collect();
+        for (server, problem) in warnings {
+            let way_out = "replace the files of the certificate and its key; the server needs no restart";
+            found.push(Finding::new(Cause::Certificate, format!("{server}: {problem}"), way_out));
         }
     }
 

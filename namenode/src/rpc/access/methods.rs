@@ -9,6 +9,8 @@ pub(super) enum Permission {
     User,
     /// To be uid 0, trusted, or in the supergroup.
     Superuser,
+    /// To be a node or a gateway.
+    Server,
     /// To be a datanode with a key, or whoever may be a namenode.
     Datanode,
     /// To have the key of the cluster, or to be trusted on this machine.
@@ -19,19 +21,20 @@ pub(super) enum Permission {
 
 /// Returns what a caller needs for a method, which is named as in the request line.
 pub(super) fn permission(method: &str) -> Option<Permission> {
-    use Permission::{Datanode, EachOperation, Invitation, Namenode, Superuser, User};
+    use Permission::{Datanode, EachOperation, Invitation, Namenode, Server, Superuser, User};
     Some(match method.strip_prefix("/ashlar.v1.")? {
         "Metadata/Stream" => EachOperation,
 
         "Admin/Status" | "Admin/Report" | "Admin/Policies" | "Admin/Jobs" | "Admin/Describe" | "Admin/Upgrade" => User,
         // Only of what belongs to the user: the handler checks that.
         "Admin/Fsck" => User,
-        "Admin/Audit" | "Admin/Examine" | "Admin/Backup" => Superuser,
+        "Admin/Audit" | "Admin/Examine" | "Admin/ExamineNetwork" | "Admin/Backup" => Superuser,
         "Admin/RaftTransfer" | "Admin/RaftAdd" | "Admin/RaftRemove" | "Admin/RaftSnapshot" => Superuser,
         "Admin/SetService" | "Admin/ForgetDatanode" | "Admin/Scrub" | "Admin/Balance" => Superuser,
         "Admin/SetPolicy" | "Admin/ControlJob" | "Admin/FinalizeUpgrade" | "Admin/Reclaim" => Superuser,
         "Admin/InviteNode" | "Admin/ExpelNode" => Superuser,
 
+        "Admin/ReportCertificate" => Server,
         "Datanodes/Register" | "Datanodes/Heartbeat" => Datanode,
         "Datanodes/Join" => Invitation,
         "Raft/Send" | "Raft/ReadSnapshot" => Namenode,

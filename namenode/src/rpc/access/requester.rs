@@ -77,15 +77,17 @@ impl Requester {
             (Self::Trusted(_), _)
             | (_, Permission::EachOperation)
             | (Self::User(_), Permission::User)
-            | (Self::Datanode { .. }, Permission::Datanode)
+            | (Self::Datanode { .. }, Permission::Datanode | Permission::Server)
             | (Self::Invited { .. }, Permission::Invitation) => Ok(()),
+            (Self::User(user), Permission::Server) if user.principal.uid == 0 => Ok(()),
             (Self::User(user), Permission::Superuser) if user.is_superuser(supergroup) => Ok(()),
             (Self::User(user), Permission::Superuser) => {
                 Err(format!("{user} is no superuser of the cluster; {}", user.way_out()))
             }
-            (Self::User(user), Permission::Datanode | Permission::Namenode | Permission::Invitation) => {
-                Err(format!("{user} may not run a node of the cluster; {}", user.way_out()))
-            }
+            (
+                Self::User(user),
+                Permission::Server | Permission::Datanode | Permission::Namenode | Permission::Invitation,
+            ) => Err(format!("{user} may not run a node of the cluster; {}", user.way_out())),
             (Self::Datanode { .. } | Self::Invited { .. } | Self::Unidentified(_), _) => Err(self.no_user()),
         }
     }

@@ -57,18 +57,19 @@ fn each_kind_of_caller_may_call_its_methods_and_no_others() {
         "Admin/Upgrade",
     ]);
     let datanode_methods = named(&["Datanodes/Heartbeat", "Datanodes/Register"]);
+    let report = named(&["Admin/ReportCertificate"]);
     let join = named(&["Datanodes/Join"]);
     let node_methods = &(&datanode_methods | &join) | &named(&["Raft/ReadSnapshot", "Raft/Send"]);
 
     assert_eq!(allowed(&Requester::Trusted(None)), methods());
     assert_eq!(allowed(&nobody), stream);
     assert_eq!(allowed(&user(1001, &[])), &stream | &user_methods);
-    assert_eq!(allowed(&user(1001, &[SUPERGROUP])), &methods() - &node_methods);
-    assert_eq!(allowed(&datanode()), &stream | &datanode_methods);
+    assert_eq!(allowed(&user(1001, &[SUPERGROUP])), &(&methods() - &node_methods) - &report);
+    assert_eq!(allowed(&datanode()), &(&stream | &datanode_methods) | &report);
     assert_eq!(allowed(&invited()), &stream | &join);
     assert_eq!(allowed(&keyed(1001, &[])), &stream | &user_methods);
     assert_eq!(allowed(&keyed(0, &[])), &methods() - &node_methods);
-    assert_eq!(allowed(&keyed(0, &[UidRange::ALL])), &stream | &user_methods, "a gateway is no operator");
+    assert_eq!(allowed(&keyed(0, &[UidRange::ALL])), &(&stream | &user_methods) | &report, "a gateway is no operator");
     assert_eq!(permission("/ashlar.v1.Admin/Unheard"), None);
     assert_eq!(permission("/other.v1.Admin/Status"), None);
 }

@@ -38,7 +38,7 @@ impl Chart<'_> {
             let way_out = "its log says why it stops; until it stays, take it out of service";
             let command = format!("ashlar admin maintenance {} --for 2h", datanode.node.get());
             found.push(Finding::new(Cause::FlappingDatanode, what, way_out).run(command));
-        } else if datanode.liveness != Liveness::Alive && !is_away {
+        } else if datanode.liveness != Liveness::Alive && !is_away && !self.is_blocked(datanode.node) {
             let silent = humantime::format_duration(Duration::from_secs(datanode.last_heartbeat.as_secs()));
             let what = format!("{who} is silent since {silent}");
             let way_out = "start it again, after ending a process that hangs; if it will not return, have its replicas made anew \

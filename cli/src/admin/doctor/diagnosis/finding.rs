@@ -24,6 +24,7 @@ pub(in super::super) enum Cause {
     SlowDatanode,
     StuckDecommission,
     StuckFile,
+    Certificate,
     VersionSkew,
     DifferentSettings,
     WrongRackMap,
@@ -55,6 +56,7 @@ impl Cause {
             Self::SlowDatanode => "slow datanode",
             Self::StuckDecommission => "stuck decommission",
             Self::StuckFile => "stuck file",
+            Self::Certificate => "certificate",
             Self::VersionSkew => "version skew",
             Self::DifferentSettings => "different settings",
             Self::WrongRackMap => "wrong rack map",
@@ -86,6 +88,7 @@ impl Cause {
             | Self::CopiedDatanode
             | Self::BlockedConnection
             | Self::StuckFile
+            | Self::Certificate
             | Self::VersionSkew
             | Self::DifferentSettings
             | Self::WrongRackMap

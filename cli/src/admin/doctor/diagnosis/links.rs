@@ -4,10 +4,36 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use client::{BrokenLink, Liveness};
+use types::NodeId;
 
 use super::{Cause, Chart, Finding, name};
 
 impl Chart<'_> {
+    /// Whether the heartbeats of a datanode reach some namenodes and not others.
+    pub(super) fn is_blocked(&self, node: NodeId) -> bool {
+        let reports = || self.network.iter().map(|(_, report)| report);
+        reports().any(|report| report.heard_datanodes.contains(&node))
+            && reports().any(|report| report.silent_datanodes.contains(&node))
+    }
+
+    /// Finds namenodes that answer this machine, but not all nodes that run.
+    pub(super) fn look_at_links_to_namenodes(&self, found: &mut Vec<Finding>) {
+        for (address, report) in self.network {
+            let members = self.network.iter().filter(|(_, other)| other.unreachable_members.contains(address));
+            let is_missed = |node| report.silent_datanodes.contains(&node) && self.is_blocked(node);
+            let datanodes = self.datanodes().filter(|datanode| is_missed(datanode.node)).map(name);
+            let from: Vec<_> = members.map(|(other, _)| format!("namenode {other}")).chain(datanodes).collect();
+            if !from.is_empty() {
+                let what = format!("namenode {address} runs, but is not reached by {}", from.join(", "));
+                let way_out =
+                    "open that port in the firewalls between them, and check that its address is right on their hosts";
+                let mut finding = Finding::new(Cause::BlockedConnection, what, way_out);
+                finding.explains.push("it takes them for lost when it leads".to_owned());
+                found.push(finding);
+            }
+        }
+    }
+
     /// A datanode that is alive but not reached has a firewall before it, or gives out a wrong address.
     pub(super) fn look_at_links(&self, found: &mut Vec<Finding>) {
         let mut links: BTreeMap<SocketAddr, Vec<&BrokenLink>> = BTreeMap::new();

@@ -32,7 +32,7 @@ fn seen(facts: &Facts) -> Seen {
 
 fn chart<'a>(cluster: &'a Assessment, examined: &'a Seen) -> Chart<'a> {
     static SOURCE: Source = Source { file: None, flags: String::new() };
-    Chart { cluster, examined, links: &[], tasks: &[], source: &SOURCE }
+    Chart { cluster, examined, links: &[], network: &[], tasks: &[], source: &SOURCE }
 }
 
 /// What is found when something is done to a healthy cluster.

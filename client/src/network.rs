@@ -1,0 +1,59 @@
+//! The connections of namenodes, and the certificates of HTTP servers.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use proto::v1;
+use proto::v1::admin_client::AdminClient;
+use types::NodeId;
+
+use crate::admin::Admin;
+use crate::error::Error;
+
+/// What one namenode knows of the network.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NetworkReport {
+    /// Addresses of other namenodes that do not answer its attempt to connect.
+    pub unreachable_members: Vec<String>,
+    /// Datanodes whose heartbeats arrive.
+    pub heard_datanodes: Vec<NodeId>,
+    /// Datanodes whose heartbeats have not arrived for `suspect_after`.
+    pub silent_datanodes: Vec<NodeId>,
+    /// What is wrong with certificates, by their servers.
+    pub certificates: BTreeMap<String, String>,
+}
+
+fn report(reply: v1::ExamineNetworkReply) -> NetworkReport {
+    NetworkReport {
+        unreachable_members: reply.unreachable_members,
+        heard_datanodes: reply.heard_datanodes.into_iter().map(NodeId::new).collect(),
+        silent_datanodes: reply.silent_datanodes.into_iter().map(NodeId::new).collect(),
+        certificates: reply.certificates.into_iter().map(|warning| (warning.server, warning.problem)).collect(),
+    }
+}
+
+impl Admin {
+    /// Returns the report of each configured namenode, by its address. Namenodes before version 0.2.0 refuse.
+    pub async fn examine_network(&self) -> Vec<(String, Result<NetworkReport, Error>)> {
+        let reports = self.namenodes().iter().map(|address| async move {
+            let call =
+                |mut member: AdminClient<_>| async move { member.examine_network(v1::ExamineNetworkRequest {}).await };
+            let reply = self.ask_one(address, call).await.map_err(|fault| Error::new("examine", address, fault));
+            (address.clone(), reply.map(|reply| report(reply.into_inner())))
+        });
+        join_all(reports).await
+    }
+
+    /// Reports a problem with the certificate of a node or a gateway. A namenode keeps it for 15 seconds.
+    pub async fn report_certificate(&self, server: &str, problem: &str) -> Result<(), Error> {
+        let call = |mut member: AdminClient<_>| {
+            let warning = v1::CertificateWarning { server: server.to_owned(), problem: problem.to_owned() };
+            async move { member.report_certificate(warning).await }
+        };
+        self.ask_leader_first(call)
+            .await
+            .map(drop)
+            .map_err(|fault| Error::new("report the certificate of", server, fault))
+    }
+}
