@@ -31,7 +31,6 @@ use std::time::Duration;
 use consensus::{AppliedState, StartError};
 use crossbeam_channel::{Sender as Notice, TrySendError};
 use namespace::command::{Reply, Request};
-use namespace::identity::NodeKey;
 use telemetry::Queue as Waiting;
 use tokio::sync::watch;
 use types::{BlockId, ClusterId, InodeId, SessionId};
@@ -120,8 +119,6 @@ pub(crate) struct Membership {
     pub(crate) node: u64,
     /// With whom the cluster began.
     pub(crate) founders: Group,
-    /// The keys of the datanodes with which it began.
-    pub(crate) node_keys: Vec<NodeKey>,
     pub(crate) tick: Duration,
     pub(crate) flush_interval: Duration,
     pub(crate) flush_log: u64,

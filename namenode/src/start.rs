@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::thread::JoinHandle;
 
-use namespace::identity::{NodeKey, PublicKey};
 use namespace::view::ViewError;
 use tls::RpcConnector;
 use tokio::runtime::Handle as Runtime;
@@ -200,17 +199,12 @@ fn open_member(
     })
 }
 
-fn node_key(name: &str, key: tls::PublicKey) -> NodeKey {
-    NodeKey { name: name.to_owned(), key: PublicKey::from_bytes(*key.as_bytes()) }
-}
-
 fn membership(member: &Member, identity: &Identity) -> Membership {
     let (config, settings) = (&member.config, &member.config.settings);
     Membership {
         cluster: config.cluster,
         node: settings.member.node,
         founders: identity.founders(config.namenodes.len()),
-        node_keys: settings.access.node_keys.iter().flatten().map(|(name, key)| node_key(name, *key)).collect(),
         tick: settings.log.tick,
         flush_interval: settings.log.flush_interval,
         flush_log: settings.log.flush_log.get(),

@@ -4,6 +4,7 @@
 //! nobody knows is an error, never ignored.
 
 mod credentials;
+mod edit;
 mod environment;
 mod explain;
 mod tree;
@@ -18,6 +19,7 @@ use tls::NodeAddress;
 use types::ClusterId;
 use types::text::{self, TextError};
 
+pub(crate) use edit::{ConfigEditor, write_key_like};
 pub(crate) use explain::{Explained, explain};
 pub(crate) use tree::{Node, Origin};
 
@@ -140,12 +142,15 @@ fn load_with(path: &Path, variables: Vec<environment::Variable>, flags: &[Settin
 
 /// A file with what was put over it.
 fn load_tree(path: &Path, variables: Vec<environment::Variable>, flags: &[Setting]) -> Result<Node, ConfigError> {
+    Ok(tree_of(&read_text(path)?, path, variables, flags)?)
+}
+
+fn read_text(path: &Path) -> Result<String, ConfigError> {
     let bytes = std::fs::read(path).map_err(|reason| match reason.kind() {
         std::io::ErrorKind::NotFound => ConfigError::Missing(path.to_owned()),
         _ => ConfigError::Unreadable { path: path.to_owned(), reason },
     })?;
-    let text = text::decode(&bytes).map_err(|reason| ConfigError::NotText { path: path.to_owned(), reason })?;
-    Ok(tree_of(&text, path, variables, flags)?)
+    text::decode(&bytes).map_err(|reason| ConfigError::NotText { path: path.to_owned(), reason })
 }
 
 fn tree_of(text: &str, path: &Path, variables: Vec<environment::Variable>, flags: &[Setting]) -> Result<Node, Problem> {

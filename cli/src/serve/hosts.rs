@@ -200,9 +200,10 @@ impl Plan {
 }
 
 /// Whether the cluster takes a key under this name.
-fn is_key_name(name: &str) -> bool {
+pub(super) fn is_key_name(name: &str) -> bool {
     let is_number = name.bytes().all(|byte| byte.is_ascii_digit());
-    name.len() <= 64 && !is_number && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+    let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
+    name.len() <= 64 && is_plain && !is_number && name.starts_with(|first: char| first.is_ascii_alphanumeric())
 }
 
 fn run_it(role: &str, name: &str) -> String {

@@ -14,7 +14,7 @@ use super::join_datanode::{self, NewDatanode};
 use super::keys::{CLUSTER_KEY, ClusterKeys};
 use super::layout::{self, Layout};
 use super::ports::Ports;
-use super::s3;
+use super::{add_keys, s3};
 use crate::config;
 use crate::exit::{self, Failure};
 use crate::output::Output;
@@ -73,6 +73,18 @@ pub(crate) struct InitArgs {
     /// The host of a datanode, once for each
     #[arg(long, value_name = "[NAME=]HOST[:PORT][,RACK]", requires = "namenode_at")]
     datanode_at: Vec<Host>,
+    /// Give keys to the running cluster whose files are in DIR instead; all its nodes need a restart then
+    #[arg(long, conflicts_with_all = ["namenodes", "datanodes", "ports", "hosts", "keys"])]
+    add_keys: bool,
+    /// With --add-keys: the address or name of this machine, where its nodes listen from then on
+    #[arg(long, value_name = "HOST", requires = "add_keys", value_parser = host_without_port)]
+    host: Option<NodeAddress>,
+}
+
+fn host_without_port(text: &str) -> Result<NodeAddress, &'static str> {
+    let host = NodeAddress::parse_with_default_port(text, 0).ok();
+    host.filter(|host| host.port() == 0 && !host.is_unspecified())
+        .ok_or("write the IP address or the name of one host, without a port")
 }
 
 impl InitArgs {
@@ -110,6 +122,9 @@ fn read_invitation(path: &Path) -> Result<Invitation, Failure> {
 }
 
 pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
+    if args.add_keys {
+        return add_keys::run(&args.dir, args.host.as_ref()).await;
+    }
     if let (Some(seed), Some(name)) = (&args.join, &args.datanode) {
         let invitation = args.invitation.as_deref().map(read_invitation).transpose()?;
         let credentials = if invitation.is_none() { args.credentials()? } else { None };

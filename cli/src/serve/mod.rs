@@ -1,5 +1,6 @@
 //! The servers: every role in one process, or each in its own.
 
+mod add_keys;
 mod certificate;
 pub(crate) mod datanode;
 mod hosts;

@@ -377,7 +377,8 @@ fn prepare(options: &Options) -> Result<Layout, Failure> {
         let nodes = layout.namenodes.iter().chain(&layout.datanodes).filter_map(tls::NodeAddress::socket);
         nodes.chain(layout.http.iter().flatten().copied()).all(is_free)
     };
-    if !as_wanted || !free() {
+    // Other hosts know the addresses of a cluster on a network.
+    if layout.namenodes.iter().all(tls::NodeAddress::is_loopback) && (!as_wanted || !free()) {
         let addresses = ports.choose(have_namenodes, have_datanodes)?;
         tracing::info!(?addresses, "the cluster moves to other ports");
         layout.move_to(dir, addresses)?;

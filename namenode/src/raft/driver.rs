@@ -6,8 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use consensus::{AppliedState, Change, Core, LogStore, Manifest, Output, Progressed, Proposal};
 use crossbeam_channel::RecvTimeoutError;
-use namespace::command::{AdoptNodeKeys, Command, Format, Request, SetLevel};
-use namespace::identity::NodeKey;
+use namespace::command::{Command, Format, Request, SetLevel};
 use protobuf::Message as _;
 use raft::eraftpb::Message;
 use tokio::sync::watch;
@@ -48,7 +47,6 @@ pub(super) struct Driver {
     channels: Channels,
     progress: Arc<Progress>,
     cluster: ClusterId,
-    node_keys: Vec<NodeKey>,
     clock: Clock,
     next_record: Duration,
     /// Empty between two turns; kept for its memory.
@@ -95,8 +93,7 @@ impl Driver {
         };
         let core = Core::new(settings, Duration::ZERO, applied, log, exports)?;
         let (cluster, clock, outputs) = (membership.cluster, Clock::start(), Vec::new());
-        let node_keys = membership.node_keys.clone();
-        Ok(Self { core, channels, progress, cluster, node_keys, clock, next_record: RECORD, outputs })
+        Ok(Self { core, channels, progress, cluster, clock, next_record: RECORD, outputs })
     }
 
     pub(super) fn run(mut self) -> Result<(), String> {
@@ -209,11 +206,8 @@ impl Driver {
         // Who runs the namenode owns the root directory, so that somebody can begin without being uid 0.
         let owner = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
         // A new cluster has no older nodes to wait for.
-        let mut commands: Vec<Command> =
+        let commands: Vec<Command> =
             vec![Format { cluster, owner: Some(owner) }.into(), SetLevel { level: ClusterLevel::HIGHEST }.into()];
-        if !self.node_keys.is_empty() {
-            commands.push(AdoptNodeKeys { nodes: self.node_keys.clone() }.into());
-        }
         let time = wall_clock();
         let requests = commands.into_iter().map(|command| Request { time, origin: None, command, principal: None });
         info!(%cluster, "formatting the namespace");

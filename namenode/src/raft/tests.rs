@@ -47,7 +47,6 @@ impl Member {
             cluster: ClusterId::from_bytes([1; 16]),
             node: 1,
             founders: Group::of(&voters),
-            node_keys: Vec::new(),
             tick: Duration::from_millis(5),
             flush_interval: Duration::from_millis(50),
             flush_log: u64::MAX,

@@ -6,6 +6,7 @@ mod deletion;
 mod garbage;
 mod inventory;
 pub(super) mod jobs;
+mod node_keys;
 pub(super) mod recovery;
 pub(super) mod repair;
 mod replicas;
@@ -79,6 +80,7 @@ pub(super) fn all(now: Instant, settings: &Settings) -> Vec<Box<dyn Task>> {
     let look = Timer(now);
     vec![
         Box::new(replicas::ReplicaReports),
+        Box::new(node_keys::NodeKeys { look, is_done: false }),
         Box::new(token_keys::TokenKeys { look }),
         Box::new(sessions::Sessions { look }),
         Box::new(uploads::Uploads::new(now)),

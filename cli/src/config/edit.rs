@@ -1,0 +1,109 @@
+//! Changes values in a configuration file, and keeps its comments, layout, owner and mode.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt as _, chown, fchown};
+use std::path::{Path, PathBuf};
+
+use client::KeyPair;
+use tls::key_file;
+use toml_edit::{DocumentMut, InlineTable, Item, TableLike, Value};
+
+use super::{ConfigError, File, load_as_written};
+use crate::exit::Failure;
+use crate::fs::NewFile;
+
+/// Has no `Debug`, because the text may contain a secret key.
+pub(crate) struct ConfigEditor {
+    pub(crate) path: PathBuf,
+    /// The values before any change.
+    pub(crate) file: File,
+    document: DocumentMut,
+}
+
+impl ConfigEditor {
+    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
+        let file = load_as_written(path)?;
+        let parsed = super::read_text(path)?.parse::<DocumentMut>();
+        let document = parsed.map_err(|error| Failure::Failed(format!("{}: {}", path.display(), error.message())))?;
+        Ok(Self { path: path.to_owned(), file, document })
+    }
+
+    fn table(&mut self, section: &[&str]) -> &mut dyn TableLike {
+        let mut item = self.document.as_item_mut();
+        for name in section {
+            let empty = if item.is_table() { toml_edit::table() } else { toml_edit::value(InlineTable::new()) };
+            item = item[name].or_insert(empty);
+        }
+        item.as_table_like_mut().expect("the file was loaded, so sections are tables")
+    }
+
+    /// Sets a value, and returns the one before.
+    pub(crate) fn set(&mut self, section: &[&str], key: &str, value: impl Into<Value>) -> Option<Value> {
+        let (table, mut value) = (self.table(section), value.into());
+        let Some(old) = table.get_mut(key).and_then(Item::as_value_mut) else {
+            table.insert(key, Item::Value(value));
+            return None;
+        };
+        *value.decor_mut() = std::mem::take(old.decor_mut());
+        Some(std::mem::replace(old, value))
+    }
+
+    pub(crate) fn remove(&mut self, section: &[&str], key: &str) {
+        self.table(section).remove(key);
+    }
+
+    /// Replaces the file in one durable step.
+    pub(crate) fn save(&self) -> Result<(), Failure> {
+        let replace = || -> io::Result<()> {
+            let path = self.path.canonicalize()?;
+            let (old, new) = (fs::metadata(&path)?, NewFile::create(&path, 0o600)?);
+            new.file().write_all(self.document.to_string().as_bytes())?;
+            fchown(new.file(), Some(old.uid()), Some(old.gid()))?;
+            new.file().set_permissions(old.permissions())?;
+            new.file().sync_all()?;
+            new.publish(true)?;
+            fs::File::open(path.parent().expect("the path of a file is absolute"))?.sync_all()
+        };
+        replace().map_err(|error| Failure::local(&self.path, &error))
+    }
+}
+
+/// Writes a key for the users who can read the file `model`: root may do this for the user of a server. May be repeated.
+pub(crate) fn write_key_like(path: &Path, pair: &KeyPair, model: &Path) -> Result<(), Failure> {
+    if !key_file::read(path).is_ok_and(|found| found == *pair) {
+        key_file::write_new(path, pair).map_err(ConfigError::Key)?;
+    }
+    let hand_over = || -> io::Result<()> {
+        let metadata = fs::metadata(model)?;
+        chown(path, Some(metadata.uid()), Some(metadata.gid()))?;
+        if key_file::check_private(model, &metadata).is_ok() {
+            fs::set_permissions(path, metadata.permissions())?;
+        }
+        fs::File::open(path)?.sync_all()
+    };
+    hand_over().map_err(|error| Failure::local(path, &error))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn comments_mode_and_links_survive_a_change() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (path, link) = (dir.path().join("node.toml"), dir.path().join("link.toml"));
+        fs::write(&path, "\u{feff}# ours\r\n[datanode]\r\n# why\r\nrack = \"/a\" # here\r\n").expect("written");
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).expect("changed");
+        std::os::unix::fs::symlink(&path, &link).expect("linked");
+        let mut editor = ConfigEditor::open(&link).expect("it is valid");
+        editor.set(&["datanode"], "rack", "/b");
+        editor.set(&["log"], "level", "warn");
+        editor.save().expect("saved");
+        let text = fs::read_to_string(&path).expect("read");
+        assert_eq!(text, "# ours\n[datanode]\n# why\nrack = \"/b\" # here\n\n[log]\nlevel = \"warn\"\n");
+        assert_eq!(fs::metadata(&path).expect("there").mode() & 0o777, 0o640);
+    }
+}
