@@ -2,7 +2,7 @@
 
 use std::sync::{PoisonError, RwLock};
 
-use tls::{ConnectError, Credentials, RpcConnector};
+use tls::{ConnectError, Credentials, KeyPair, RpcConnector};
 use tonic::transport::{Channel, Endpoint, Error};
 
 /// Those of this process.
@@ -11,6 +11,12 @@ static OF_PROCESS: RwLock<NamenodeConnector> = RwLock::new(NamenodeConnector(Non
 /// Makes these the credentials of the process. Like its uid, they hold for every connection that names no others.
 pub fn use_credentials(credentials: &Credentials) {
     *OF_PROCESS.write().unwrap_or_else(PoisonError::into_inner) = NamenodeConnector::new(credentials);
+}
+
+/// Adds the old key pair of the cluster to the credentials of the process, for the time in which the key is being replaced.
+pub fn use_old_cluster_key(old: KeyPair) {
+    let NamenodeConnector(connector) = &mut *OF_PROCESS.write().unwrap_or_else(PoisonError::into_inner);
+    *connector = connector.take().map(|connector| connector.with_old_key(Some(old)));
 }
 
 /// Returns why this client and the server at an address will never agree, if that is why there is no channel.

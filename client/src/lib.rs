@@ -81,7 +81,7 @@ pub use backup::Backup;
 pub use balance::{BalanceOptions, BalanceOutline, BalanceVolume};
 pub use config::{Config, ReadFrom, User};
 pub use content::{ContentOptions, Edit, ExtentMap, Written};
-pub use credentials::use_credentials;
+pub use credentials::{use_credentials, use_old_cluster_key};
 pub use directory_policy::{Copies, DirectoryPolicy, DirectorySetting, InForce, ParseSpreadError, Spread};
 pub use error::Error;
 pub use examine::{BrokenLink, DatanodeSigns, Examined, StuckFile};
@@ -92,7 +92,7 @@ pub use jobs::{
 };
 pub use listing::Listing;
 pub use namenodes::{NamenodeDetails, StopNotice};
-pub use network::NetworkReport;
+pub use network::{NetworkReport, OldKeyPeer};
 pub use object::{
     AppendOptions, AttrChange, Attributes, CreateOptions, DatanodeReport, Defaults, Durability, Entry, HandleOptions,
     Held, HeldLock, Kind, Liveness, LockFamily, LockKind, LockRequest, LogStatistics, Member, MemberStatus,

@@ -1,10 +1,12 @@
 //! The connections of namenodes, and the certificates of HTTP servers.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures::future::join_all;
 use proto::v1;
 use proto::v1::admin_client::AdminClient;
+use tls::PublicKey;
 use types::NodeId;
 
 use crate::admin::Admin;
@@ -22,10 +24,37 @@ pub struct NetworkReport {
     pub silent_datanodes: Vec<NodeId>,
     /// What is wrong with certificates, by their servers.
     pub certificates: BTreeMap<String, String>,
+    pub cluster_key: Option<PublicKey>,
+    /// The key that it also accepts, while that is being replaced.
+    pub old_cluster_key: Option<PublicKey>,
+    pub old_key_peers: Vec<OldKeyPeer>,
+}
+
+/// A node or a client that has connected with the old key of the cluster since the namenode started.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OldKeyPeer {
+    /// Its IP address.
+    pub host: String,
+    /// Who it is, for people.
+    pub holder: String,
+    /// Whether such a connection is still open.
+    pub connected: bool,
+    /// Of the newest one.
+    pub age: Duration,
 }
 
 fn report(reply: v1::ExamineNetworkReply) -> NetworkReport {
+    let peer = |v1::OldKeyPeer { host, holder, connected, age_ms }| OldKeyPeer {
+        host,
+        holder,
+        connected,
+        age: Duration::from_millis(age_ms),
+    };
     NetworkReport {
+        cluster_key: reply.cluster_key.parse().ok(),
+        old_cluster_key: reply.old_cluster_key.parse().ok(),
+        old_key_peers: reply.old_key_peers.into_iter().map(peer).collect(),
         unreachable_members: reply.unreachable_members,
         heard_datanodes: reply.heard_datanodes.into_iter().map(NodeId::new).collect(),
         silent_datanodes: reply.silent_datanodes.into_iter().map(NodeId::new).collect(),

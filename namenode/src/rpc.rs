@@ -102,6 +102,7 @@ pub(crate) async fn serve(service: Arc<Service>, listener: TcpListener) -> Resul
     let acceptor = service.member.config.credentials.as_ref().map(|credentials| {
         let access = Arc::clone(&access);
         Acceptor::new(&credentials.key_pair, move |key| access.check_key(key))
+            .with_old_key(service.member.config.old_key.clone())
     });
     let incoming = incoming::accept(listener, acceptor, Arc::clone(&access), Arc::clone(&service.clients.audit));
     let group = service.replica.raft.clone();

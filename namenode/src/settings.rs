@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use namespace::placement::Policy;
 use serde::{Deserialize, Serialize};
-use tls::{Credentials, NodeAddress, PublicKey};
+use tls::{Credentials, KeyPair, NodeAddress, PublicKey};
 use types::{ByteSize, ClusterId};
 
 use section::section;
@@ -26,6 +26,8 @@ pub struct Config {
     pub namenodes: Vec<NodeAddress>,
     /// The key pair of the cluster, which all its namenodes have. Without, connections are not encrypted.
     pub credentials: Option<Credentials>,
+    /// The key pair that this one replaces, for peers that do not know the new one yet.
+    pub old_key: Option<KeyPair>,
     pub settings: Settings,
 }
 
@@ -393,12 +395,12 @@ mod tests {
 
     fn config(namenodes: &[&str], settings: Settings) -> Config {
         let namenodes = namenodes.iter().map(|text| text.parse().expect("an address")).collect();
-        Config { cluster: ClusterId::from_bytes([1; 16]), namenodes, credentials: None, settings }
+        Config { cluster: ClusterId::from_bytes([1; 16]), namenodes, credentials: None, old_key: None, settings }
     }
 
     #[test]
     fn other_machines_need_keys_and_an_address_that_they_reach() {
-        let key_pair = tls::KeyPair::generate();
+        let key_pair = KeyPair::generate();
         let credentials = Credentials { cluster_key: key_pair.public(), key_pair };
         let with_keys = |namenodes: &[&str], settings| Config {
             credentials: Some(credentials.clone()),
@@ -438,7 +440,7 @@ mod tests {
         let keys_only = Settings::default().but(|settings| settings.access.local_access = LocalAccess::Keys);
         assert_eq!(with_keys(&three, keys_only.clone()).check(), Ok(()));
         assert!(config(&["127.0.0.1:1"], keys_only).check().expect_err("it has none").contains("cluster_key"));
-        let other = Credentials { cluster_key: credentials.cluster_key, key_pair: tls::KeyPair::generate() };
+        let other = Credentials { cluster_key: credentials.cluster_key, key_pair: KeyPair::generate() };
         let stranger = Config { credentials: Some(other), ..second };
         assert!(stranger.check().expect_err("the key of a node").contains("cluster.key"));
     }

@@ -194,7 +194,7 @@ fn open_member(
         roster: Arc::new(Roster::new(own, config.namenodes.clone(), founders)),
         quarantine: Quarantine::new(&config.settings.member.dir, failures),
         founders: identity.founders.clone(),
-        connector: config.credentials.as_ref().map(RpcConnector::new),
+        connector: config.credentials.as_ref().map(|own| RpcConnector::new(own).with_old_key(config.old_key.clone())),
         config,
     })
 }

@@ -21,6 +21,14 @@ pub enum Accepted {
 }
 
 impl Accepted {
+    /// The key by which the client knows this server.
+    pub fn server_key(&self) -> Option<PublicKey> {
+        match self {
+            Self::Plain(_) => None,
+            Self::Tls { stream, .. } => stream.get_ref().1.server_name()?.parse().ok(),
+        }
+    }
+
     /// The key that the client has proven to have.
     pub fn client_key(&self) -> Option<PublicKey> {
         match self {

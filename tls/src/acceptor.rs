@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{AlwaysResolvesServerRawPublicKeys, NoServerSessionStorage};
+use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -55,7 +56,7 @@ type Admit = dyn Fn(PublicKey) -> Result<(), Refusal> + Send + Sync;
 /// Accepts connections with and without TLS on one port, and proves to clients who the server is.
 #[derive(Clone)]
 pub struct Acceptor {
-    key: Arc<AlwaysResolvesServerRawPublicKeys>,
+    keys: Arc<ServerKeys>,
     provider: Arc<CryptoProvider>,
     /// Without: clients are not asked for a key.
     admit: Option<Arc<Admit>>,
@@ -70,8 +71,14 @@ impl Acceptor {
 
     /// Requires no key of clients: each of their requests proves its rights.
     pub fn for_anyone(own: &KeyPair) -> Self {
-        let key = Arc::new(AlwaysResolvesServerRawPublicKeys::new(own.certified()));
-        Self { key, provider: provider(), admit: None, handshakes: Handshakes::default() }
+        let keys = Arc::new(ServerKeys { current: own.clone(), old: None });
+        Self { keys, provider: provider(), admit: None, handshakes: Handshakes::default() }
+    }
+
+    /// Also proves to have a key that is being replaced, to clients that expect that one.
+    #[must_use]
+    pub fn with_old_key(self, old: Option<KeyPair>) -> Self {
+        Self { keys: Arc::new(ServerKeys { current: self.keys.current.clone(), old }), ..self }
     }
 
     /// Waits for the first byte of a new connection, and for the handshake if that byte begins one.
@@ -124,7 +131,7 @@ impl Acceptor {
             })),
             None => builder.with_no_client_auth(),
         };
-        let mut config = builder.with_cert_resolver(Arc::clone(&self.key) as _);
+        let mut config = builder.with_cert_resolver(Arc::clone(&self.keys) as _);
         // Invariant 3.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
@@ -136,6 +143,23 @@ impl Acceptor {
 impl fmt::Debug for Acceptor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Acceptor").field("requires_key", &self.admit.is_some()).finish_non_exhaustive()
+    }
+}
+
+#[derive(Debug)]
+struct ServerKeys {
+    current: KeyPair,
+    old: Option<KeyPair>,
+}
+
+impl ResolvesServerCert for ServerKeys {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let expected = hello.server_name().and_then(|name| name.parse().ok());
+        Some(self.old.as_ref().filter(|old| Some(old.public()) == expected).unwrap_or(&self.current).certified())
+    }
+
+    fn only_raw_public_keys(&self) -> bool {
+        true
     }
 }
 

@@ -28,20 +28,37 @@ pub struct Credentials {
 pub struct RpcConnector {
     connector: Connector,
     cluster_key: PublicKey,
+    /// For namenodes that have only the key that is being replaced.
+    old: Option<KeyPair>,
 }
 
 impl RpcConnector {
     pub fn new(credentials: &Credentials) -> Self {
         let Credentials { cluster_key, key_pair } = credentials;
-        Self { connector: Connector::new(key_pair), cluster_key: *cluster_key }
+        Self { connector: Connector::new(key_pair), cluster_key: *cluster_key, old: None }
+    }
+
+    /// Falls back to the old key pair of the cluster with namenodes that do not have the new one yet.
+    #[must_use]
+    pub fn with_old_key(self, old: Option<KeyPair>) -> Self {
+        Self { old, ..self }
     }
 
     async fn connect(self, uri: Uri) -> Result<TlsStream<TcpStream>, ConnectError> {
         let address = uri.authority().ok_or(io::ErrorKind::InvalidInput).map_err(io::Error::from)?;
-        let stream = TcpStream::connect(address.as_str()).await?;
-        stream.set_nodelay(true)?;
-        self.connector.connect(stream, self.cluster_key).await
+        match (self.connector.connect(open(address.as_str()).await?, self.cluster_key).await, &self.old) {
+            (Err(ConnectError::WrongKey { found, .. }), Some(old)) if found == old.public() => {
+                Connector::new(old).connect(open(address.as_str()).await?, found).await
+            }
+            (connected, _) => connected,
+        }
     }
+}
+
+async fn open(address: &str) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
 }
 
 impl Service<Uri> for RpcConnector {

@@ -7,9 +7,9 @@ use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "For a node that was stolen or broken into: its key opens no connection to a namenode from then on. Whoever copied \
-the keys of block tokens from it can read and change blocks until these are replaced, within two days; keep its host off the network. To \
-retire a node that works, use `ashlar admin decommission`, which also copies what only that node has."
+    after_help = "For a node that was stolen or broken into: its key opens no connection to a namenode from then on. The keys of \
+block tokens that it has open nothing on other datanodes. To retire a node that works, use `ashlar admin decommission`, \
+which also copies what only that node has."
 )]
 pub(crate) struct ExpelArgs {
     /// Name of the node as in its invitation, or number of its datanode as `admin report` shows it

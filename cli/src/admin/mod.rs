@@ -3,6 +3,7 @@
 mod backup;
 mod balance;
 mod check_config;
+mod cluster_key;
 mod doctor;
 mod expel;
 mod fsck;
@@ -79,6 +80,8 @@ enum Command {
     User(user::UserArgs),
     /// Make, list and remove the keys of users and of S3 clients
     Key(key::KeyArgs),
+    /// Replace the key of the cluster while it runs
+    ClusterKey(cluster_key::ClusterKeyArgs),
     /// Show every value of a configuration file and where it came from, and what is wrong with it
     CheckConfig(check_config::CheckConfigArgs),
     /// Show or set the group whose members may do what root may
@@ -94,6 +97,9 @@ enum Command {
 pub(crate) async fn run(args: AdminArgs) -> Result<(), Failure> {
     if let Command::CheckConfig(check) = args.command {
         return check_config::run(check, args.cluster.file());
+    }
+    if let Command::ClusterKey(command) = args.command {
+        return cluster_key::run(command, &args.cluster).await;
     }
     let config = args.cluster.client_config()?;
     let file = args.cluster.file();
@@ -143,6 +149,7 @@ async fn without_session(config: Config, command: Command) -> Result<(), Failure
         | Command::Policy(_)
         | Command::User(_)
         | Command::Key(_)
+        | Command::ClusterKey(_)
         | Command::Invite(_)
         | Command::Supergroup(_)
         | Command::CheckConfig(_) => unreachable!("done above"),

@@ -14,14 +14,16 @@ use super::{ConfigError, File};
 pub(crate) struct Section {
     #[serde(skip_serializing)]
     pub(super) key: Option<KeyPair>,
-    pub(super) key_file: Option<PathBuf>,
+    pub(crate) key_file: Option<PathBuf>,
+    /// The key of the cluster that the one in `key_file` replaces.
+    pub(crate) old_key_file: Option<PathBuf>,
 }
 
 impl File {
     /// Reads the keys that the file at `path` has or names. None: the cluster uses no keys.
     pub(crate) fn credentials(&self, path: &Path) -> Result<Option<Credentials>, ConfigError> {
         let needed = |key, example| ConfigError::Needed { path: path.to_owned(), key, example };
-        let Section { key, key_file } = &self.credentials;
+        let Section { key, key_file, .. } = &self.credentials;
         let key_pair = match (key, key_file) {
             (None, None) if self.cluster_key.is_none() => return Ok(None),
             (None, None) => {
@@ -49,7 +51,13 @@ impl File {
     pub(crate) fn use_credentials(&self, path: &Path) -> Result<Option<Credentials>, ConfigError> {
         let credentials = self.credentials(path)?;
         credentials.iter().for_each(client::use_credentials);
+        self.old_key()?.into_iter().for_each(client::use_old_cluster_key);
         Ok(credentials)
+    }
+
+    /// Reads the key of the cluster that is being replaced, if the file names one.
+    pub(crate) fn old_key(&self) -> Result<Option<KeyPair>, ConfigError> {
+        Ok(self.credentials.old_key_file.as_deref().map(key_file::read).transpose()?)
     }
 }
 

@@ -76,7 +76,7 @@ pub(crate) struct File {
     pub(crate) namenodes: Vec<String>,
     /// Of a cluster that requires keys: the public key of its namenodes.
     pub(crate) cluster_key: Option<PublicKey>,
-    credentials: credentials::Section,
+    pub(crate) credentials: credentials::Section,
     pub(crate) namenode: Option<namenode::Settings>,
     pub(crate) datanode: Option<datanode::Settings>,
     pub(crate) s3: Option<s3_gateway::Settings>,
@@ -184,6 +184,7 @@ fn read_tree(tree: &Node, path: &Path) -> Result<File, Problem> {
         settings.datanodes.rack_script = settings.datanodes.rack_script.take().map(found);
     }
     file.credentials.key_file = file.credentials.key_file.take().map(|path| base.join(path));
+    file.credentials.old_key_file = file.credentials.old_key_file.take().map(|path| base.join(path));
     file.http.secrets_key = file.http.secrets_key.take().map(|path| base.join(path));
     file.http.tls.iter_mut().for_each(|tls| tls.resolve(base));
     if let Some(settings) = &mut file.s3 {
@@ -228,10 +229,10 @@ impl File {
             let namenodes: Result<Vec<NodeAddress>, _> = texts.iter().map(|address| address.parse()).collect();
             Ok((cluster, namenodes.map_err(|_| "an address of a namenode is not HOST:PORT".to_owned())?))
         };
-        let credentials = self.credentials(path).map_err(text)?;
+        let (credentials, old_key) = (self.credentials(path).map_err(text)?, self.old_key().map_err(text)?);
         if let Some(settings) = self.namenode.clone() {
             let (cluster, namenodes) = membership()?;
-            namenode::Config { cluster, namenodes, credentials: credentials.clone(), settings }.check()?;
+            namenode::Config { cluster, namenodes, credentials: credentials.clone(), old_key, settings }.check()?;
         }
         if let Some(settings) = self.datanode.clone() {
             let (cluster, namenodes) = membership()?;
@@ -247,7 +248,8 @@ impl File {
         let namenodes: Vec<NodeAddress> = self.namenodes.iter().filter_map(|address| address.parse().ok()).collect();
         if let (Some(cluster), Some(settings)) = (self.cluster, self.namenode.clone()) {
             problems.extend(
-                namenode::Config { cluster, namenodes: namenodes.clone(), credentials: None, settings }.check_files(),
+                namenode::Config { cluster, namenodes: namenodes.clone(), credentials: None, old_key: None, settings }
+                    .check_files(),
             );
         }
         if let (Some(cluster), Some(settings)) = (self.cluster, self.datanode.clone()) {

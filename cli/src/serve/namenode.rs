@@ -11,14 +11,15 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     let file = args.load()?;
     let (cluster, texts) = file.membership(&args.config)?;
     let namenodes = addresses(&args.config, &texts)?;
-    let credentials = file.credentials(&args.config)?;
+    let (credentials, old_key) = (file.credentials(&args.config)?, file.old_key()?);
     let Some(settings) = file.namenode.clone() else { return Err(file.other_role(&args.config, "namenode").into()) };
     let name = format!("nn{}", settings.member.node);
 
     let failed = |error: namenode::StartError| Failure::Failed(format!("namenode {name}: {error}"));
     let mut registry = Registry::default();
     let mut stop = Stop::listen()?;
-    let starting = Namenode::start(Config { cluster, namenodes, credentials, settings }, &mut registry).map_err(failed);
+    let starting =
+        Namenode::start(Config { cluster, namenodes, credentials, old_key, settings }, &mut registry).map_err(failed);
     let server = stop.or(starting).await?;
     let client = client::Config { namenodes: texts, ..file.client };
     let web = match http::namenode(&file.http, registry, &server, client).await {

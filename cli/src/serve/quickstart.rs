@@ -266,7 +266,8 @@ impl Cluster {
             let namenodes = super::addresses(&path, &texts)?;
             let Some(settings) = file.namenode.clone() else { return Err(file.other_role(&path, "namenode").into()) };
             let mut registry = Registry::default();
-            let config = namenode::Config { cluster, namenodes, credentials: file.credentials(&path)?, settings };
+            let (credentials, old_key) = (file.credentials(&path)?, file.old_key()?);
+            let config = namenode::Config { cluster, namenodes, credentials, old_key, settings };
             let started = Namenode::start(config, &mut registry).await;
             let server = started.map_err(|error| Failure::Failed(format!("namenode {name}: {error}")))?;
             self.addresses.push((name.clone(), server.address()));

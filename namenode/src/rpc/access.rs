@@ -12,6 +12,7 @@
 
 mod keys;
 mod methods;
+mod old_key;
 mod requester;
 mod socket_owner;
 #[cfg(test)]
@@ -35,6 +36,8 @@ use tracing::{debug, warn};
 use types::InodeId;
 
 use self::methods::{Permission, permission};
+pub(super) use self::old_key::ConnectionGuard;
+use self::old_key::OldKey;
 pub(super) use self::requester::Requester;
 use self::socket_owner::OwnerError;
 use self::users::{AuthenticatedUser, LocalUsers};
@@ -64,6 +67,8 @@ pub(crate) struct AccessControl {
     mode: LocalAccess,
     /// Who has it may do everything.
     cluster_key: Option<PublicKey>,
+    /// The same, while it is being replaced.
+    old_key: Option<OldKey>,
     /// Uid 0, the user of this process, and those of the configuration.
     trusted: BTreeSet<u32>,
     users: LocalUsers,
@@ -77,7 +82,8 @@ impl AccessControl {
         trusted.extend([0, rustix::process::geteuid().as_raw()]);
         let cluster_key = config.credentials.as_ref().map(|credentials| credentials.cluster_key);
         let mode = config.settings.access.local_access;
-        Ok(Self { mode, cluster_key, trusted, users: LocalUsers::default(), store })
+        let old_key = config.old_key.as_ref().map(|old| OldKey::new(old.public()));
+        Ok(Self { mode, cluster_key, old_key, trusted, users: LocalUsers::default(), store })
     }
 
     /// Whether it matters which process has the other end of a connection without TLS.

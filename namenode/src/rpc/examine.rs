@@ -63,7 +63,16 @@ pub(super) async fn network(service: &Service) -> v1::ExamineNetworkReply {
     let [heard_datanodes, silent_datanodes] =
         service.datanodes.heard_and_silent().map(|nodes| nodes.into_iter().map(NodeId::get).collect());
     let certificates = service.clients.certificates.current(Instant::now());
-    v1::ExamineNetworkReply { unreachable_members, heard_datanodes, silent_datanodes, certificates }
+    let config = &service.member.config;
+    v1::ExamineNetworkReply {
+        unreachable_members,
+        heard_datanodes,
+        silent_datanodes,
+        certificates,
+        cluster_key: config.credentials.as_ref().map(|own| own.cluster_key.to_string()).unwrap_or_default(),
+        old_cluster_key: config.old_key.as_ref().map(|old| old.public().to_string()).unwrap_or_default(),
+        old_key_peers: service.clients.access.old_key_peers(),
+    }
 }
 
 /// Files of writers that are silent, and those whose recovery does not end.

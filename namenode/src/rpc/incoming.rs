@@ -15,7 +15,7 @@ use tonic::Request;
 use tonic::transport::server::Connected;
 use tracing::{debug, warn};
 
-use super::access::{AccessControl, Requester};
+use super::access::{AccessControl, ConnectionGuard, Requester};
 use super::refusals::RefusalLog;
 use crate::audit::{AuditLog, AuditSource};
 
@@ -64,6 +64,7 @@ impl Peer {
 pub(super) struct Connection {
     stream: Accepted,
     peer: Peer,
+    _old_key: Option<ConnectionGuard>,
 }
 
 impl Connected for Connection {
@@ -137,6 +138,7 @@ async fn identify(
         }
         Ok(Accepted::Plain(stream)) if access.is_checked() => {
             // Looking up a user may take a while, and others should not wait for it.
+            let access = Arc::clone(&access);
             let identified = tokio::task::spawn_blocking(move || (access.identify(&stream), stream)).await;
             match identified {
                 Ok((Ok(identity), stream)) => (identity, Accepted::Plain(stream)),
@@ -158,5 +160,5 @@ async fn identify(
             return None;
         }
     };
-    Some(Connection { stream, peer: Peer { address, identity } })
+    Some(Connection { _old_key: access.track_old_key(address.ip(), &stream), stream, peer: Peer { address, identity } })
 }

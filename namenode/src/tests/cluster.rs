@@ -118,6 +118,7 @@ impl Cluster {
         let at = node as usize - 1;
         let dir = self.dirs[at].path().to_owned();
         let config = Config {
+            old_key: None,
             cluster: self.id,
             namenodes: self.addresses.iter().copied().map(Into::into).collect(),
             credentials: self.credentials.clone(),

@@ -55,9 +55,13 @@ impl AccessControl {
         query::identity(&*self.store, key, wall_clock())
     }
 
+    fn is_cluster_key(&self, key: tls::PublicKey) -> bool {
+        self.cluster_key == Some(key) || self.old_key.as_ref().is_some_and(|old| old.public == key)
+    }
+
     /// Decides about the key of a client, before anything else is read from it.
     pub(in crate::rpc) fn check_key(&self, key: tls::PublicKey) -> Result<(), tls::Refusal> {
-        if self.cluster_key == Some(key) {
+        if self.is_cluster_key(key) {
             return Ok(());
         }
         match self.identity(&stored(key)) {
@@ -74,7 +78,7 @@ impl AccessControl {
 
     /// Returns who has a key now: it may have been revoked since the connection was made.
     pub(super) fn holder(&self, key: tls::PublicKey) -> Result<Requester, Status> {
-        if self.cluster_key == Some(key) {
+        if self.is_cluster_key(key) {
             return Ok(Requester::Trusted(None));
         }
         self.identified(stored(key))

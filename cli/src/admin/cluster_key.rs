@@ -1,0 +1,141 @@
+//! `ashlar admin cluster-key`: replaces the key of the cluster while it runs.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use client::health::Assessment;
+use client::{Admin, Config, KeyPair, PublicKey};
+use tls::key_file;
+
+use crate::cluster::{ClusterArgs, quoted};
+use crate::config::{ConfigEditor, ConfigError, write_key_like};
+use crate::exit::Failure;
+use crate::output::Output;
+
+const CREDENTIALS: &[&str] = &["credentials"];
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "In this order: create; install on each namenode, with a restart; install for datanodes, gateways and \
+clients; status; retire on each namenode, with a restart."
+)]
+pub(crate) struct ClusterKeyArgs {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Write a new key to a file, and print its public half
+    Create { file: PathBuf },
+    /// Change configuration files to the new key; namenodes accept the old one, too, until it is retired
+    Install {
+        /// The file of the new key; for datanodes and users its public half is enough
+        #[arg(value_name = "KEYFILE|PUBLIC")]
+        key: PathBuf,
+        /// Configuration files on this machine
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+    },
+    /// Show the keys of the namenodes, and who uses the old one; exit code 3 while it is needed
+    Status,
+    /// Remove the old key from configuration files
+    Retire {
+        /// Configuration files on this machine
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+    },
+}
+
+pub(crate) async fn run(args: ClusterKeyArgs, cluster: &ClusterArgs) -> Result<(), Failure> {
+    let mut out = Output::stdout();
+    match args.command {
+        Command::Create { file } => {
+            let pair = KeyPair::generate();
+            key_file::write_new(&file, &pair).map_err(ConfigError::Key)?;
+            out.line(pair.public().to_string())?;
+        }
+        Command::Install { key, files } => {
+            let (public, pair) = match key.to_str().and_then(|text| text.parse().ok()) {
+                Some(public) => (public, None),
+                None => key_file::read(&key).map(|pair| (pair.public(), Some(pair))).map_err(ConfigError::Key)?,
+            };
+            for path in &files {
+                install(path, public, pair.as_ref())?;
+                out.line(format!("{} has the new key; restart what uses this file", path.display()))?;
+            }
+        }
+        Command::Status => return status(cluster.client_config()?, out).await,
+        Command::Retire { files } => files.iter().try_for_each(|path| out.line(retire(path)?))?,
+    }
+    out.flush()
+}
+
+fn install(path: &Path, public: PublicKey, pair: Option<&KeyPair>) -> Result<(), Failure> {
+    let failed = |reason: &str| Failure::Failed(format!("{}: {reason}", path.display()));
+    let mut editor = ConfigEditor::open(path)?;
+    let credentials = editor.file.credentials(path)?;
+    let credentials =
+        credentials.ok_or_else(|| failed("has no keys; ashlar init DIR --add-keys gives a cluster keys"))?;
+    if credentials.cluster_key == public {
+        return Ok(());
+    }
+    if credentials.key_pair.public() == credentials.cluster_key {
+        let pair = pair.ok_or_else(|| failed("needs the secret half of the new key; name its file"))?;
+        if editor.file.old_key()?.is_some_and(|old| old != *pair) {
+            let file = quoted(&path.display().to_string());
+            return Err(failed(&format!("has two keys already; run first: ashlar admin cluster-key retire {file}")));
+        }
+        let old = editor.file.credentials.key_file.as_ref();
+        let old = old.ok_or_else(|| failed("contains the key itself; move it to a file, and name that in key_file"))?;
+        let name = format!("cluster-{}.key", &public.to_string()[..8]);
+        write_key_like(&path.with_file_name(&name), pair, old)?;
+        let old = editor.set(CREDENTIALS, "key_file", name).expect("the file has this value");
+        editor.set(CREDENTIALS, "old_key_file", old);
+    }
+    editor.set(&[], "cluster_key", public.to_string());
+    editor.save()
+}
+
+/// Returns what the operator is to know.
+fn retire(path: &Path) -> Result<String, Failure> {
+    let mut editor = ConfigEditor::open(path)?;
+    let Some(old) = editor.file.credentials.old_key_file.clone() else {
+        return Ok(format!("{} has no old key", path.display()));
+    };
+    editor.remove(CREDENTIALS, "old_key_file");
+    editor.save()?;
+    Ok(format!("{} does not use {} any more; restart what uses this file", path.display(), old.display()))
+}
+
+async fn status(config: Config, mut out: Output) -> Result<(), Failure> {
+    // Members that the configuration does not list, too.
+    let namenodes = Assessment::ask(&config).await.facts.namenodes.into_iter().map(|answer| answer.address).collect();
+    let reports = Admin::unconnected(&Config { namenodes, ..config }).examine_network().await;
+    // The time since each peer connected; none while it is connected.
+    let mut peers: BTreeMap<String, Option<Duration>> = BTreeMap::new();
+    for (address, report) in &reports {
+        out.line(match report.as_ref().map(|report| (report.cluster_key, report.old_cluster_key)) {
+            Ok((None, _)) => format!("namenode {address} has no key"),
+            Ok((Some(key), None)) => format!("namenode {address} has {key}"),
+            Ok((Some(key), Some(_))) => format!("namenode {address} has {key}, and accepts the old key"),
+            Err(error) => error.to_string(),
+        })?;
+        for peer in report.iter().flat_map(|report| &report.old_key_peers) {
+            let age = (!peer.connected).then(|| Duration::from_secs(peer.age.as_secs()));
+            let least = peers.entry(format!("{} on {}", peer.holder, peer.host)).or_insert(age);
+            *least = age.min(*least);
+        }
+    }
+    for (peer, age) in &peers {
+        out.line(match age.map(humantime::format_duration) {
+            None => format!("{peer} is connected with the old key"),
+            Some(age) => format!("{peer} last connected with the old key {age} ago"),
+        })?;
+    }
+    out.flush()?;
+    let keys: Option<Vec<_>> = reports.iter().map(|(_, report)| Some(report.as_ref().ok()?.cluster_key)).collect();
+    let all_agree = keys.is_some_and(|keys| keys.windows(2).all(|pair| pair[0] == pair[1]));
+    if all_agree && peers.values().all(Option::is_some) { Ok(()) } else { Err(Failure::Unhealthy) }
+}

@@ -1,0 +1,80 @@
+//! Tracks who still uses the key of the cluster that is being replaced.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use proto::v1;
+use tls::{Accepted, PublicKey};
+
+use super::{AccessControl, Requester};
+
+/// Past so many, peers without an open connection are forgotten.
+const MAX_PEERS: usize = 10_000;
+
+/// Held by a connection for as long as it is open.
+#[derive(Debug, Clone, Default)]
+pub(in crate::rpc) struct ConnectionGuard(Arc<()>);
+
+impl ConnectionGuard {
+    fn is_held(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+}
+
+/// By the address and the own key of each peer, with the time of its newest connection.
+type Peers = BTreeMap<(IpAddr, PublicKey), (Instant, ConnectionGuard)>;
+
+#[derive(Debug)]
+pub(super) struct OldKey {
+    pub(super) public: PublicKey,
+    peers: Mutex<Peers>,
+}
+
+impl OldKey {
+    pub(super) fn new(public: PublicKey) -> Self {
+        Self { public, peers: Mutex::default() }
+    }
+
+    fn peers(&self) -> MutexGuard<'_, Peers> {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl AccessControl {
+    /// Records a connection on which either side has proven the old key.
+    pub(in crate::rpc) fn track_old_key(&self, host: IpAddr, stream: &Accepted) -> Option<ConnectionGuard> {
+        let (old, client) = (self.old_key.as_ref()?, stream.client_key()?);
+        if client != old.public && stream.server_key() != Some(old.public) {
+            return None;
+        }
+        let (mut peers, peer) = (old.peers(), (host.to_canonical(), client));
+        if peers.len() >= MAX_PEERS {
+            peers.retain(|_, (_, guard)| guard.is_held());
+        }
+        let guard = peers.remove(&peer).map(|(_, guard)| guard).unwrap_or_default();
+        peers.insert(peer, (Instant::now(), guard.clone()));
+        Some(guard)
+    }
+
+    pub(in crate::rpc) fn old_key_peers(&self) -> Vec<v1::OldKeyPeer> {
+        let Some(old) = &self.old_key else { return Vec::new() };
+        let peers: Vec<_> = old.peers().iter().map(|(peer, (since, guard))| (*peer, *since, guard.is_held())).collect();
+        let listed = peers.into_iter().filter_map(|((host, key), since, connected)| {
+            let holder = match self.holder(key).ok()? {
+                Requester::Trusted(_) => "a holder of the cluster key".to_owned(),
+                Requester::User(user) => user.to_string(),
+                Requester::Datanode { name, .. } | Requester::Invited { name, .. } => format!("datanode {name}"),
+                Requester::Unidentified(_) => return None,
+            };
+            Some(v1::OldKeyPeer {
+                host: host.to_string(),
+                holder,
+                connected,
+                age_ms: since.elapsed().as_millis() as u64,
+            })
+        });
+        listed.collect()
+    }
+}
