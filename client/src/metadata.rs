@@ -6,6 +6,7 @@ mod dial;
 mod follow;
 mod operations;
 
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use crate::object::{Attributes, Defaults};
 use crate::watcher::Watching;
 use crate::wire;
 
-use connection::{Connection, Lead};
+use connection::{Connection, Lead, Welcome};
 pub(crate) use dial::chain;
 use operations::LatestIndex;
 
@@ -73,6 +74,7 @@ pub(crate) struct Metadata {
     op_timeout: Duration,
     cluster: ClusterId,
     defaults: Defaults,
+    acts_for: Arc<[RangeInclusive<u32>]>,
     leader: watch::Receiver<Option<String>>,
     open_session: watch::Receiver<Option<SessionId>>,
     stop: CancellationToken,
@@ -100,7 +102,7 @@ impl Metadata {
         let connection =
             Connection::new((config.clone(), connector.clone()), receiver, Some(lead), stop.clone(), newest.clone());
         let mut tasks = vec![AbortOnDropHandle::new(tokio::spawn(connection.run()))];
-        let (cluster, defaults) = welcome.await.map_err(|_| Fault::Closed)??;
+        let Welcome { cluster, defaults, acts_for } = welcome.await.map_err(|_| Fault::Closed)??;
         let reads = (config.read_from == ReadFrom::Any).then(|| {
             let (reads, receiver) = mpsc::channel(QUEUE);
             let connection =
@@ -115,6 +117,7 @@ impl Metadata {
             op_timeout,
             cluster,
             defaults,
+            acts_for,
             leader,
             open_session,
             stop,
@@ -152,6 +155,10 @@ impl Metadata {
 
     pub(crate) fn defaults(&self) -> &Defaults {
         &self.defaults
+    }
+
+    pub(crate) fn acts_for(&self) -> &[RangeInclusive<u32>] {
+        &self.acts_for
     }
 
     pub(crate) fn watching(&self) -> &Watching {

@@ -1,6 +1,7 @@
 //! The client: one connection to the metadata, and the operations on places: paths, mostly.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -99,6 +100,11 @@ impl Client {
     /// On whose behalf this client asks.
     pub fn acting_user(&self) -> &User {
         &self.0.config.user
+    }
+
+    /// The uids for which the key of this client acts besides its own user.
+    pub fn acts_for(&self) -> &[RangeInclusive<u32>] {
+        self.0.metadata.acts_for()
     }
 
     /// The same connection and session, on behalf of another user.

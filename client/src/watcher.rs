@@ -18,9 +18,11 @@ use proto::v1::op::Kind as Op;
 use tokio::sync::Notify;
 use types::InodeId;
 
+use crate::config::User;
 use crate::error::{Error, Fault};
 use crate::metadata::Metadata;
 use crate::store::Client;
+use crate::wire;
 
 /// Inodes with changes, and names and children in them, that wait to be taken by one watcher.
 const PENDING: usize = 4096;
@@ -93,6 +95,12 @@ impl Watcher {
         asked.map_err(|fault| Error::new("watch", inode, fault))
     }
 
+    /// As [`Self::watch`], with the rights of a user for whom this client acts.
+    pub async fn watch_as(&self, inode: InodeId, user: &User) -> Result<(), Error> {
+        self.metadata().watching().state().principals.insert(inode, wire::principal(user));
+        self.watch(inode).await
+    }
+
     /// Tells of it no more.
     pub async fn unwatch(&self, inode: InodeId) -> Result<(), Error> {
         let watching = self.metadata().watching();
@@ -162,7 +170,9 @@ impl Drop for Watcher {
 }
 
 async fn ask(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
-    metadata.ask_leader(Op::Watch(v1::Watch { inode: inode.get() })).await.map(drop)
+    let principal = metadata.watching().state().principals.get(&inode).cloned();
+    let of_user = principal.map(|principal| metadata.speaking_for(principal));
+    of_user.as_ref().unwrap_or(metadata).ask_leader(Op::Watch(v1::Watch { inode: inode.get() })).await.map(drop)
 }
 
 /// Nobody wanted to know of it any more. Who began to meanwhile may have been overtaken: then it is watched again.
@@ -189,6 +199,8 @@ struct State {
     next: u64,
     watchers: BTreeMap<u64, WatchedInodes>,
     by_inode: HashMap<InodeId, BTreeSet<u64>>,
+    /// On whose behalf inodes are watched, where that is not the client's own user.
+    principals: HashMap<InodeId, v1::Principal>,
 }
 
 #[derive(Debug)]
@@ -337,6 +349,7 @@ impl State {
         let nobody = watchers.is_empty();
         if nobody {
             self.by_inode.remove(&inode);
+            self.principals.remove(&inode);
         }
         nobody
     }

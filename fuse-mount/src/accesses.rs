@@ -6,6 +6,8 @@
 //! 1. A time that a program sets is not overtaken by a read before that.
 //! 2. What is gathered is bounded: past that, reads are not noted. They are hints, and nothing waits for them.
 
+use crate::users::Actor;
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
@@ -25,7 +27,7 @@ pub(crate) struct Accesses {
     client: Client,
     /// Each read counts.
     is_strict: bool,
-    noted: Mutex<HashMap<InodeId, Timestamp>>,
+    noted: Mutex<HashMap<InodeId, (Timestamp, Actor)>>,
     /// Held while the cluster is told (invariant 1).
     telling: tokio::sync::Mutex<()>,
 }
@@ -39,30 +41,30 @@ impl Accesses {
         accesses
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<InodeId, Timestamp>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<InodeId, (Timestamp, Actor)>> {
         self.noted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Something with these attributes is read now. Gives the new access time, if it changes.
-    pub(crate) fn note(&self, attributes: &Attributes) -> Option<Timestamp> {
+    pub(crate) fn note(&self, attributes: &Attributes, reader: &Actor) -> Option<Timestamp> {
         let last = attributes.mtime.max(attributes.ctime);
         let now = Timestamp::from(SystemTime::now());
         let mut noted = self.lock();
         // What was noted by an earlier open is not in the cluster yet.
-        let access = noted.get(&attributes.inode).map_or(attributes.atime, |read| attributes.atime.max(*read));
+        let access = noted.get(&attributes.inode).map_or(attributes.atime, |(read, _)| attributes.atime.max(*read));
         if !self.is_strict && access > last && now.since(access) < DAY {
             return None;
         }
         if noted.len() >= MOST && !noted.contains_key(&attributes.inode) {
             return None;
         }
-        noted.insert(attributes.inode, now);
+        noted.insert(attributes.inode, (now, reader.clone()));
         Some(now)
     }
 
     /// `attributes` as the cluster told them, with what was read here on top.
     pub(crate) fn seen(&self, mut attributes: Attributes) -> Attributes {
-        if let Some(read) = self.lock().get(&attributes.inode) {
+        if let Some((read, _)) = self.lock().get(&attributes.inode) {
             attributes.atime = attributes.atime.max(*read);
         }
         attributes
@@ -86,17 +88,19 @@ impl Accesses {
     /// Tells the cluster everything that is noted.
     pub(crate) async fn tell(&self) {
         let _telling = self.telling.lock().await;
-        let reads: Vec<(InodeId, Timestamp)> = self.lock().iter().map(|(inode, at)| (*inode, *at)).collect();
-        if reads.is_empty() {
-            return;
-        }
-        if let Err(error) = self.client.note_reads(&reads).await {
-            debug!(%error, reads = reads.len(), "access times are not kept");
+        let mut reads: Vec<_> = self.lock().clone().into_iter().collect();
+        reads.sort_by_key(|(_, (_, reader))| reader.user().map(|user| user.uid));
+        for of_reader in reads.chunk_by(|(_, (_, one)), (_, (_, other))| one == other) {
+            let (_, (_, reader)) = &of_reader[0];
+            let times: Vec<_> = of_reader.iter().map(|(inode, (at, _))| (*inode, *at)).collect();
+            if let Err(error) = reader.client(&self.client).note_reads(&times).await {
+                debug!(%error, reads = times.len(), "access times are not kept");
+            }
         }
         let mut noted = self.lock();
-        for (inode, at) in reads {
+        for (inode, read) in reads {
             // Read once more meanwhile: that is told next.
-            if noted.get(&inode) == Some(&at) {
+            if noted.get(&inode) == Some(&read) {
                 noted.remove(&inode);
             }
         }

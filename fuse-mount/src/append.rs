@@ -225,7 +225,7 @@ impl File {
         length: u64,
         options: ContentOptions,
     ) -> Result<Attributes, Failure> {
-        let client = self.write_back.client(session);
+        let client = self.writer(&self.write_back.client(session));
         match client.append_whole(self.inode, data.clone(), options).await {
             // The session expired before the reply came, so the data may be in the file.
             Err(error) if session.is_none() && matches!(error.code(), Code::SessionExpired | Code::Unknown) => {

@@ -34,6 +34,7 @@ pub(crate) use notices::Notices;
 use notices::{NOTICES, Notice, pass_on};
 
 use crate::attributes::Numbers;
+use crate::users::{Actor, UserMap};
 
 /// Directories that are watched at once; the namenode allows more to one client.
 const WATCHED: usize = 1 << 14;
@@ -70,6 +71,7 @@ pub(crate) struct Lifetimes {
 #[derive(Debug)]
 pub(crate) struct Coherence {
     client: Client,
+    users: UserMap,
     numbers: Numbers,
     /// Directories above what is mounted, the nearest first.
     above_root: Vec<InodeId>,
@@ -95,6 +97,7 @@ impl Coherence {
     /// Must be called on a runtime.
     pub(crate) fn new(
         client: &Client,
+        users: UserMap,
         (numbers, above_root): (Numbers, Vec<InodeId>),
         lifetime: Duration,
     ) -> (Arc<Self>, Notices) {
@@ -104,6 +107,7 @@ impl Coherence {
         let stop = CancellationToken::new();
         let coherence = Arc::new(Self {
             client: client.clone(),
+            users,
             numbers,
             above_root,
             long: lifetime,
@@ -144,6 +148,15 @@ impl Coherence {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn actor_for(&self, directory: InodeId) -> Actor {
+        self.lock().places.get(&directory).map(|place| self.users.actor_for_directory(place.owner)).unwrap_or_default()
+    }
+
+    /// Returns the client with which the mount itself looks at a directory.
+    pub(crate) fn client_for(&self, directory: InodeId) -> Client {
+        self.actor_for(directory).client(&self.client)
     }
 
     /// To be taken before anything is asked for.
@@ -197,7 +210,11 @@ impl Coherence {
         }
         let (coherence, watcher) = (Arc::downgrade(self), self.watcher.clone());
         self.runtime.spawn(async move {
-            let watched = watcher.watch(directory).await;
+            let Some(actor) = coherence.upgrade().map(|coherence| coherence.actor_for(directory)) else { return };
+            let watched = match actor.user() {
+                Some(user) => watcher.watch_as(directory, user).await,
+                None => watcher.watch(directory).await,
+            };
             let Some(coherence) = coherence.upgrade() else { return };
             let (ticket, is_own) = {
                 let mut state = coherence.lock();
@@ -206,7 +223,7 @@ impl Coherence {
                 (Ticket(state.clock), state.own.is_made(directory))
             };
             if is_own {
-                let listed = coherence.client.list_page(directory, &[]).await;
+                let listed = coherence.client_for(directory).list_page(directory, &[]).await;
                 coherence.lock().own_listed(directory, ticket, listed);
             }
         });
@@ -336,7 +353,7 @@ impl Coherence {
         if attributes.kind == Kind::Directory {
             self.want(&mut state, attributes.inode);
             if let Some(place) = state.places.get_mut(&attributes.inode) {
-                place.has_quota = attributes.quota.is_some();
+                (place.has_quota, place.owner) = (attributes.quota.is_some(), (attributes.uid, attributes.gid));
             }
         }
         let is_kept = state.grant_attributes(ticket, attributes, Instant::now());

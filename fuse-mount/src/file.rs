@@ -25,6 +25,7 @@ use crate::coherence::{Coherence, Ticket};
 use crate::dirty::{self, Batch, Dirty};
 use crate::errno::Failure;
 use crate::store::{self, Target};
+use crate::users::Actor;
 use crate::write_back::WriteBack;
 
 /// A run of this length is on its way at once; none is longer, so it is what a block of a large file holds.
@@ -91,6 +92,9 @@ pub(crate) struct State {
     pub(crate) failed: Option<Errno>,
     /// Batches frozen so far.
     frozen: u64,
+    /// Who last opened it for reading, and for writing.
+    reader: Actor,
+    writer: Actor,
 }
 
 /// What the cluster said of where the bytes are, and when.
@@ -124,6 +128,8 @@ impl File {
             version: 0,
             failed: None,
             frozen: 0,
+            reader: Actor::default(),
+            writer: Actor::default(),
         };
         let inode = state.attributes.inode;
         let progress = watch::Sender::default();
@@ -132,6 +138,28 @@ impl File {
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn read_as(&self, actor: Actor) {
+        self.lock().reader = actor;
+    }
+
+    /// The owner stays the writer: only that one can still store data after a change of the mode.
+    pub(crate) fn write_as(&self, actor: Actor) {
+        let mut state = self.lock();
+        if state.writer.user().is_none_or(|user| user.uid != state.attributes.uid) {
+            state.writer = actor;
+        }
+    }
+
+    fn reader(&self) -> Client {
+        let state = self.lock();
+        if state.reader.user().is_some() { &state.reader } else { &state.writer }.client(&self.client)
+    }
+
+    /// Returns a client of the mount with the rights of the file's writer.
+    pub(crate) fn writer(&self, client: &Client) -> Client {
+        self.lock().writer.client(client)
     }
 
     /// `attributes` as the cluster told them, with what is dirty here on top.
@@ -230,7 +258,7 @@ impl File {
     /// It was read through this mount.
     pub(crate) fn note_read(&self, accesses: &Accesses) {
         let mut state = self.lock();
-        if let Some(at) = accesses.note(&state.attributes) {
+        if let Some(at) = accesses.note(&state.attributes, &state.reader) {
             state.attributes.atime = at;
         }
     }
@@ -248,7 +276,7 @@ impl File {
             }
             (state.version, ticket)
         };
-        let reader = Arc::new(self.client.open(self.inode).await?);
+        let reader = Arc::new(self.reader().open(self.inode).await?);
         let map = Map { reader, ticket, asked: Instant::now() };
         let mut state = self.lock();
         if state.version == version {
@@ -315,7 +343,7 @@ impl File {
     pub(crate) async fn truncate(self: &Arc<Self>, length: u64, clear_suid: bool) -> Result<Attributes, Failure> {
         self.flush().await?;
         let options = ContentOptions { clear_suid, ..ContentOptions::default() };
-        let attributes = self.client.truncate(self.inode, length, options).await?;
+        let attributes = self.writer(&self.client).truncate(self.inode, length, options).await?;
         self.lock().let_go();
         self.changed_with(options);
         Ok(self.seen(attributes))
@@ -325,7 +353,7 @@ impl File {
     pub(crate) async fn extend(self: &Arc<Self>, length: u64, clear_suid: bool) -> Result<(), Failure> {
         self.flush().await?;
         // As the cluster has it now: what others appended must not be cut off.
-        let there = self.client.lstat(self.inode).await?.length.get();
+        let there = self.writer(&self.client).lstat(self.inode).await?.length.get();
         self.truncate(length.max(there), clear_suid).await?;
         Ok(())
     }
@@ -334,7 +362,7 @@ impl File {
     pub(crate) async fn punch(self: &Arc<Self>, offset: u64, length: u64, clear_suid: bool) -> Result<(), Failure> {
         self.flush().await?;
         let options = ContentOptions { clear_suid, ..ContentOptions::default() };
-        let attributes = self.client.punch(self.inode, offset, length, options).await?;
+        let attributes = self.writer(&self.client).punch(self.inode, offset, length, options).await?;
         self.lock().let_go();
         self.changed_with(options);
         self.seen(attributes);
@@ -352,7 +380,7 @@ impl File {
         from.flush().await?;
         self.flush().await?;
         let options = ContentOptions { clear_suid, ..ContentOptions::default() };
-        let attributes = self.client.clone_range(from.inode, range, self.inode, offset, options).await?;
+        let attributes = self.writer(&self.client).clone_range(from.inode, range, self.inode, offset, options).await?;
         self.lock().let_go();
         self.changed_with(options);
         self.seen(attributes);
@@ -362,7 +390,7 @@ impl File {
     /// Where the data is, from `offset` on: the cluster's map, once it has everything.
     pub(crate) async fn extents(self: &Arc<Self>, offset: u64) -> Result<ExtentMap, Failure> {
         self.flush().await?;
-        Ok(self.client.extents(self.inode, offset).await?)
+        Ok(self.reader().extents(self.inode, offset).await?)
     }
 
     /// Whether it has setuid or setgid, as far as this mount knows.
@@ -408,7 +436,7 @@ impl File {
         };
         self.passed(|progress| progress.turn == frozen.batch.id).await;
         self.check()?;
-        store::commit(&client, target, stored?, options).await
+        store::commit(&self.writer(&client), target, stored?, options).await
     }
 
     /// The kernel may have been told a guess.

@@ -19,12 +19,14 @@ use crate::locks::Locks;
 use crate::options::{AccessTimes, Options};
 use crate::outage::Outage;
 use crate::quotas::Quotas;
+use crate::users::Actor;
 use crate::write_back::{FOREVER, WriteBack};
 
 /// One `open` of a file.
 #[derive(Debug)]
 pub(crate) struct OpenFile {
     pub(crate) file: Arc<File>,
+    actor: Actor,
     /// The kernel was told to leave its page cache alone.
     pub(crate) direct: bool,
     /// Opened with `O_SYNC` or `O_DSYNC`.
@@ -96,7 +98,7 @@ impl Files {
             holds: Holds::new(client.with_op_timeout(FOREVER), coherence.clone()),
             closed: ClosedFiles::default(),
             accesses: Accesses::new(client.clone(), options.access_times == AccessTimes::Strict),
-            quotas: Quotas::new(client.clone(), outage.clone()),
+            quotas: Quotas::new(coherence.clone(), outage.clone()),
             locks: Locks::new(client.clone(), coherence.clone()),
             write_back: WriteBack::new(&client, outage.clone(), options.write_memory, options.timeout),
             client,
@@ -151,6 +153,7 @@ impl Files {
         (reader, ticket): (Option<FileReader>, Option<Ticket>),
         flags: Flags,
         place: InodeId,
+        actor: Actor,
     ) -> FileHandle {
         let inode = attributes.inode;
         let file = {
@@ -172,13 +175,19 @@ impl Files {
         };
         self.closed.forget(inode);
         file.seen(attributes);
+        if flags.reads() {
+            file.read_as(actor.clone());
+        }
+        if flags.writes() {
+            file.write_as(actor.clone());
+        }
         if let Some(ticket) = ticket {
             file.opened(reader, ticket);
         }
         let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
         let bounds = if flags.writes() { self.coherence.bounded_by(place) } else { Vec::new() };
         let notes = self.notes && !flags.unnoted();
-        let open = Arc::new(OpenFile { file, direct: flags.direct(), synchronous: flags.sync(), notes, bounds });
+        let open = Arc::new(OpenFile { file, actor, direct: flags.direct(), synchronous: flags.sync(), notes, bounds });
         self.open.lock().unwrap_or_else(PoisonError::into_inner).insert(handle, open);
         FileHandle(handle)
     }
@@ -186,6 +195,11 @@ impl Files {
     pub(crate) fn handle(&self, handle: FileHandle) -> Result<Arc<OpenFile>, Failure> {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         open.get(&handle.0).cloned().ok_or_else(|| Errno::EBADF.into())
+    }
+
+    /// Returns on whose behalf a handle was opened.
+    pub(crate) fn actor_of(&self, handle: FileHandle) -> Actor {
+        self.handle(handle).map(|open| open.actor.clone()).unwrap_or_default()
     }
 
     /// A handle is gone.

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use client::User;
 use fuser::{
     BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, FileType, FopenFlags, INodeNo, InitFlags, IoctlFlags,
     KernelConfig, LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
@@ -51,7 +52,7 @@ impl Mounted {
         let (coherence, outage, names) = (files.coherence.clone(), files.outage.clone(), Arc::new(names));
         // So that df(1) has something to show if the cluster is lost before anybody has called it.
         let asking = names.clone();
-        tokio::spawn(async move { asking.room(INodeNo::ROOT).await.map(drop).ok() });
+        tokio::spawn(async move { asking.room(&User::of_process(), INodeNo::ROOT).await.map(drop).ok() });
         Self { names, files, coherence, outage, runtime: tokio::runtime::Handle::current() }
     }
 
@@ -353,11 +354,12 @@ impl fuser::Filesystem for Mounted {
         let is_squashed = names.is_squashed(&user);
         let (ticket, clear_suid) = (coherence.ticket(), clear_suid || is_squashed);
         let opened = async move {
-            // What a squashed user may open, only the cluster knows.
-            if !is_squashed && let Some(handle) = files.open_again(inode, flags) {
+            names.check_squashed(&user, inode, flags.access_mask()).await?;
+            let actor = names.users.actor(&user);
+            if let Some(handle) = files.open_again(inode, flags, &actor) {
                 return Ok(Opening::new(files, handle));
             }
-            let opened = files.open_file(names.opens_as(&user), inode, (flags, clear_suid), ticket).await;
+            let opened = files.open_file(actor, inode, (flags, clear_suid), ticket).await;
             let handle = opened.map_err(Failure::of_inode)?;
             Ok(Opening::new(files, handle))
         };
@@ -386,8 +388,9 @@ impl fuser::Filesystem for Mounted {
         let ticket = coherence.ask(slot.directory);
         let created = async move {
             let (place, options) = (names.in_directory(parent, &name)?, NewObject { mode, umask }.file(&user));
-            let (attributes, handle) =
-                files.create_file(&names.of(&user), place, options, (flags, clear_suid), ticket).await?;
+            let (attributes, handle) = files
+                .create_file((&names.of(&user), names.users.actor(&user)), place, options, (flags, clear_suid), ticket)
+                .await?;
             Ok((attributes, Opening::new(files, handle)))
         };
         self.answer(
@@ -486,9 +489,9 @@ impl fuser::Filesystem for Mounted {
         reply: ReplyEmpty,
     ) {
         let (files, clear_suid) = (self.files.clone(), self.names.clears_privileges(request));
-        let names = self.names.clone();
+        let (names, user) = (self.names.clone(), self.names.caller(request));
         self.empty(("fallocate", request), reply, async move {
-            names.check_room(inode, files.added_by(handle, offset, length, mode)?).await?;
+            names.check_room(&user, inode, files.added_by(handle, offset, length, mode)?).await?;
             files.allocate(handle, offset, length, mode, clear_suid).await
         });
     }
@@ -510,7 +513,8 @@ impl fuser::Filesystem for Mounted {
         let (numbers, coherence, new) = (names.numbers, self.coherence.clone(), NewObject { mode, umask }.file(&user));
         let made = async move {
             let directory = names.numbers.of_kernel(parent);
-            let (attributes, handle) = files.create_unnamed(&names.of(&user), directory, new, flags).await?;
+            let (attributes, handle) =
+                files.create_unnamed((&names.of(&user), names.users.actor(&user)), directory, new, flags).await?;
             Ok((attributes, Opening::new(files, handle)))
         };
         self.answer(("tmpfile", request), reply, made, move |reply, (attributes, opening)| {
@@ -565,8 +569,8 @@ impl fuser::Filesystem for Mounted {
     }
 
     fn statfs(&self, request: &Request, inode: INodeNo, reply: ReplyStatfs) {
-        let names = self.names.clone();
-        let room = async move { names.room(inode).await };
+        let (names, user) = (self.names.clone(), self.names.caller(request));
+        let room = async move { names.room(&user, inode).await };
         self.answer(("statfs", request), reply, room, |reply, room| {
             reply.statfs(room.blocks, room.free, room.free, room.files, room.files_free, BLOCK, 255, BLOCK);
         });
@@ -615,7 +619,7 @@ impl fuser::Filesystem for Mounted {
         &self,
         request: &Request,
         inode: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         owner: LockOwner,
         start: u64,
         end: u64,
@@ -625,7 +629,7 @@ impl fuser::Filesystem for Mounted {
     ) {
         let (files, inode) = (self.files.clone(), self.names.numbers.of_kernel(inode));
         let call = LockCall { owner: owner.0, first: start, last: end, kind: typ, pid, thread: request.pid() };
-        let found = async move { files.locks.test(inode, call).await };
+        let found = async move { files.locks.test(inode, call, &files.actor_of(handle)).await };
         self.answer(("getlk", request), reply, found, move |reply, conflict| match conflict {
             Some(held) => reply.locked(held.first, held.last, held.kind, held.pid),
             None => reply.locked(start, end, libc::F_UNLCK, 0),

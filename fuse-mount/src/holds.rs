@@ -17,6 +17,7 @@ use tracing::debug;
 use types::{InodeId, SessionId};
 
 use crate::coherence::{Coherence, Ticket};
+use crate::users::Actor;
 
 /// Files closed within this time are told of at once.
 const GATHER: Duration = Duration::from_millis(100);
@@ -57,6 +58,7 @@ struct State {
 #[derive(Debug, Default)]
 struct OpenCount {
     count: u32,
+    actor: Actor,
     known: Option<SessionId>,
     /// When the last handle was closed, if all are.
     closed: Option<(Instant, Ticket)>,
@@ -85,12 +87,13 @@ impl Holds {
     }
 
     /// A file is opened here; `known` if the cluster has been told by what opened it.
-    pub(crate) fn open(self: &Arc<Self>, inode: InodeId, known: Option<SessionId>) {
+    pub(crate) fn open(self: &Arc<Self>, inode: InodeId, known: Option<SessionId>, actor: &Actor) {
         let mut state = self.lock();
         known.iter().for_each(|session| self.watch(&mut state, *session));
         let State { held, lingering, closed, .. } = &mut *state;
         let held = held.entry(inode).or_default();
         held.count += 1;
+        held.actor = actor.clone();
         *lingering -= usize::from(held.closed.take().is_some());
         let is_new = held.count == 1 && held.known.is_none();
         match known {
@@ -157,7 +160,7 @@ impl Holds {
         said.wait_for(|below| *below >= next).await.expect("the sender is in this");
     }
 
-    fn known(self: &Arc<Self>, inode: InodeId, session: SessionId) {
+    fn known(self: &Arc<Self>, inode: InodeId, session: SessionId, actor: Actor) {
         let mut state = self.lock();
         self.watch(&mut state, session);
         let lingers = self.may_linger(&state, inode);
@@ -165,7 +168,7 @@ impl Holds {
             Entry::Occupied(mut held) if held.get().known.is_none() => held.get_mut().known = Some(session),
             // Closed meanwhile.
             Entry::Vacant(held) if lingers.is_some() => {
-                held.insert(OpenCount { count: 0, known: Some(session), closed: lingers });
+                held.insert(OpenCount { count: 0, actor, known: Some(session), closed: lingers });
                 state.lingering += 1;
             }
             // Or told by another.
@@ -254,11 +257,10 @@ impl Holds {
     async fn say_opened(self: &Arc<Self>, inode: InodeId) {
         let _turn = self.turns.acquire().await.expect("the semaphore is never closed");
         // What was closed again need not be known, nor what another told meanwhile.
-        if self.lock().held.get(&inode).is_none_or(|held| held.known.is_some()) {
-            return;
-        }
-        match self.client.open_handle(inode, HandleOptions::default()).await {
-            Ok((_, session)) => self.known(inode, session),
+        let actor = self.lock().held.get(&inode).filter(|held| held.known.is_none()).map(|held| held.actor.clone());
+        let Some(actor) = actor else { return };
+        match actor.client(&self.client).open_handle(inode, HandleOptions::default()).await {
+            Ok((_, session)) => self.known(inode, session, actor),
             // It was removed before it could be said: whoever reads it finds out.
             Err(error) => debug!(%inode, %error, "an open file is not held"),
         }

@@ -11,12 +11,19 @@ use crate::errno::Failure;
 use crate::file::Writer;
 use crate::files::Files;
 use crate::locks::LockCall;
+use crate::users::Actor;
 
 /// Flags of open(2), as the kernel passes them on.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Flags(pub(crate) i32);
 
 impl Flags {
+    /// Returns the rights that opening takes, as access(2) names them.
+    pub(crate) fn access_mask(self) -> i32 {
+        let read = if self.reads() { libc::R_OK } else { 0 };
+        read | if self.writes() || self.truncate() { libc::W_OK } else { 0 }
+    }
+
     fn has(self, flag: i32) -> bool {
         self.0 & flag == flag
     }
@@ -78,7 +85,7 @@ pub(crate) struct WriteTerms {
 
 impl Files {
     /// Opens a file for reading without a request, if it was read before and nothing has changed since.
-    pub(crate) fn open_again(&self, inode: InodeId, flags: Flags) -> Option<FileHandle> {
+    pub(crate) fn open_again(&self, inode: InodeId, flags: Flags, actor: &Actor) -> Option<FileHandle> {
         if flags.writes() || flags.truncate() {
             return None;
         }
@@ -88,21 +95,25 @@ impl Files {
             return None;
         }
         self.coherence.probe();
-        Some(self.open(attributes, (None, Some(ticket)), flags, inode))
+        Some(self.open(attributes, (None, Some(ticket)), flags, inode, actor.clone()))
     }
 
     /// With `clear_suid`, emptying the file takes setuid and setgid away.
     pub(crate) async fn open_file(
         &self,
-        client: Client,
+        actor: Actor,
         inode: InodeId,
         (flags, clear_suid): (Flags, bool),
         ticket: Ticket,
     ) -> Result<FileHandle, Failure> {
         self.settle(inode).await?;
+        let client = actor.client(&self.client);
         let (attributes, known) = if flags.truncate() {
             let truncated = match self.of_inode(inode) {
-                Some(file) => file.truncate(0, clear_suid).await?,
+                Some(file) => {
+                    file.write_as(actor.clone());
+                    file.truncate(0, clear_suid).await?
+                }
                 None => {
                     let options = ContentOptions { clear_suid, ..ContentOptions::default() };
                     let truncated = client.truncate(inode, 0, options).await?;
@@ -123,13 +134,13 @@ impl Files {
         if attributes.is_directory() {
             return Err(Errno::EISDIR.into());
         }
-        self.holds.open(inode, None);
-        Ok(self.open(attributes, known, flags, inode))
+        self.holds.open(inode, None, &actor);
+        Ok(self.open(attributes, known, flags, inode, actor))
     }
 
     pub(crate) async fn create_file(
         &self,
-        client: &Client,
+        (client, actor): (&Client, Actor),
         place: (InodeId, Name),
         new: NewHandleFile,
         (flags, clear_suid): (Flags, bool),
@@ -137,13 +148,20 @@ impl Files {
     ) -> Result<(Attributes, FileHandle), Failure> {
         let directory = place.0;
         let create = Some(NewHandleFile { exclusive: flags.exclusive(), ..new });
-        let (mut attributes, session) =
-            client.open_handle(place, HandleOptions { read: false, write: false, create }).await?;
-        self.holds.open(attributes.inode, Some(session));
+        let (mut attributes, session) = client
+            .open_handle(
+                place,
+                HandleOptions { read: flags.reads(), write: flags.writes() || flags.truncate(), create },
+            )
+            .await?;
+        self.holds.open(attributes.inode, Some(session), &actor);
         if flags.truncate() {
             // It was there already, made by another machine since the kernel asked, or only what is dirty here has a length.
             match self.of_inode(attributes.inode) {
-                Some(file) => attributes = file.truncate(0, clear_suid).await?,
+                Some(file) => {
+                    file.write_as(actor.clone());
+                    attributes = file.truncate(0, clear_suid).await?;
+                }
                 None if attributes.length.get() > 0 => {
                     let options = ContentOptions { clear_suid, ..ContentOptions::default() };
                     attributes = client.truncate(attributes.inode, 0, options).await?;
@@ -151,14 +169,14 @@ impl Files {
                 None => {}
             }
         }
-        let handle = self.open(attributes.clone(), (None, Some(ticket)), flags, directory);
+        let handle = self.open(attributes.clone(), (None, Some(ticket)), flags, directory, actor);
         Ok((attributes, handle))
     }
 
     /// Creates and opens a file without a name, for `O_TMPFILE`. It has one for a moment.
     pub(crate) async fn create_unnamed(
         &self,
-        client: &Client,
+        (client, actor): (&Client, Actor),
         directory: InodeId,
         new: NewHandleFile,
         flags: Flags,
@@ -171,7 +189,7 @@ impl Files {
         let name = Name::new(format!(".unnamed-{random:016x}").as_bytes()).expect("it is short and has no slash");
         let place = (directory, name);
         let (attributes, handle) =
-            self.create_file(client, place.clone(), new, (flags, false), self.coherence.ticket()).await?;
+            self.create_file((client, actor), place.clone(), new, (flags, false), self.coherence.ticket()).await?;
         client.delete(place, false).await?;
         Ok((Attributes { links: 0, ..attributes }, handle))
     }
@@ -254,13 +272,14 @@ impl Files {
             // A failure is reported by write, fsync and close.
             self.handle(handle)?.file.stored().await;
         }
+        let actor = self.actor_of(handle);
         let is_unlock = request.kind == libc::F_UNLCK;
         if !is_unlock && self.outage.is_declared() {
             return Err(Errno::EIO.into());
         }
         tokio::select! {
             biased;
-            done = self.locks.set(inode, handle.0, request, waits, self.outage.declared()) => done,
+            done = self.locks.set(inode, (handle.0, &actor), request, waits, self.outage.declared()) => done,
             () = self.outage.declared(), if !is_unlock => {
                 self.locks.in_doubt(inode, request.owner);
                 Err(Errno::EIO.into())

@@ -27,6 +27,7 @@ mod room;
 mod session;
 mod signals;
 mod store;
+mod users;
 mod write_back;
 mod xattrs;
 

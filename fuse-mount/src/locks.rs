@@ -19,6 +19,7 @@ use types::{Code, InodeId, SessionId};
 use crate::coherence::Coherence;
 use crate::errno::Failure;
 use crate::signals;
+use crate::users::Actor;
 
 /// A lock request of the kernel; the range includes its last byte.
 #[derive(Debug, Clone, Copy)]
@@ -175,7 +176,7 @@ impl Locks {
     pub(crate) async fn set(
         self: &Arc<Self>,
         inode: InodeId,
-        handle: u64,
+        (handle, actor): (u64, &Actor),
         call: LockCall,
         waits: bool,
         given_up: impl Future<Output = ()>,
@@ -204,7 +205,7 @@ impl Locks {
         let interrupted = interrupted.shared();
         for (at, family) in families.iter().enumerate() {
             let request = call.request(*family)?;
-            if let Err(failure) = self.acquire(inode, handle, request, waits, interrupted.clone()).await {
+            if let Err(failure) = self.acquire(inode, (handle, actor), request, waits, interrupted.clone()).await {
                 // The kernel lets nobody ask so by fcntl(2): it needs a file that is open for writing.
                 if at == 0 && families == BOTH && failure.is_denied() {
                     continue;
@@ -222,17 +223,15 @@ impl Locks {
     async fn acquire(
         self: &Arc<Self>,
         inode: InodeId,
-        handle: u64,
+        (handle, actor): (u64, &Actor),
         request: LockRequest,
         waits: bool,
         interrupted: impl Future<Output = ()>,
     ) -> Result<(), Failure> {
         let asked = since_boot();
-        let locked = if waits {
-            self.client.lock_wait(inode, request, interrupted).await
-        } else {
-            self.client.lock(inode, request).await
-        };
+        let client = actor.client(&self.client);
+        let locked =
+            if waits { client.lock_wait(inode, request, interrupted).await } else { client.lock(inode, request).await };
         match locked {
             Ok(session) => self.granted(inode, handle, request, session, asked),
             Err(error) => {
@@ -324,9 +323,14 @@ impl Locks {
         Ok(unlocked.await.expect("it does not panic")?)
     }
 
-    pub(crate) async fn test(&self, inode: InodeId, call: LockCall) -> Result<Option<Conflict>, Failure> {
+    pub(crate) async fn test(
+        &self,
+        inode: InodeId,
+        call: LockCall,
+        actor: &Actor,
+    ) -> Result<Option<Conflict>, Failure> {
         let request = call.request(LockFamily::Ranges)?;
-        let held = self.client.test_lock(inode, request).await?;
+        let held = actor.client(&self.client).test_lock(inode, request).await?;
         Ok(held.map(|held| Conflict {
             first: held.first,
             last: held.last.min(i64::MAX as u64),

@@ -11,7 +11,7 @@ use fuser::{Errno, FileHandle, INodeNo, RenameFlags, Request, TimeOrNow};
 use types::{InodeId, Name};
 
 use crate::attributes::Numbers;
-use crate::caller::{self, NOBODY};
+use crate::caller;
 use crate::coherence::{Coherence, Slot};
 use crate::directory::{Directory, Part};
 use crate::errno::Failure;
@@ -19,6 +19,7 @@ use crate::files::Files;
 use crate::filesystem::BLOCK;
 use crate::last_known::LastKnown;
 use crate::room::{FreeSpace, RoomCache};
+use crate::users::UserMap;
 
 /// What `setattr` asks for.
 #[derive(Debug, Clone, Copy)]
@@ -59,9 +60,7 @@ pub(crate) struct Names {
     pub(crate) files: Arc<Files>,
     room: RoomCache,
     root: LastKnown<Attributes>,
-    /// As whom everything is done, whoever asks; none on a mount that acts for everybody.
-    only_user: Option<User>,
-    root_squash: bool,
+    pub(crate) users: UserMap,
     pub(crate) numbers: Numbers,
     directories: Mutex<HashMap<u64, Arc<OpenDirectory>>>,
     /// The last attributes of directories that were removed through this mount while the kernel holds them: a program has them open, or as its
@@ -82,12 +81,10 @@ impl Names {
         client: Client,
         files: Arc<Files>,
         (root, numbers): (Attributes, Numbers),
-        only_user: Option<User>,
-        root_squash: bool,
+        users: UserMap,
     ) -> Self {
         Self {
-            only_user,
-            root_squash,
+            users,
             client,
             room: RoomCache::new(files.outage.clone(), root.inode),
             root: LastKnown::new(files.outage.clone(), root),
@@ -100,9 +97,10 @@ impl Names {
     }
 
     /// In units of [`BLOCK`].
-    pub(crate) async fn room(&self, inode: INodeNo) -> Result<FreeSpace, Failure> {
+    pub(crate) async fn room(&self, user: &User, inode: INodeNo) -> Result<FreeSpace, Failure> {
         let above = self.files.coherence.above(self.numbers.of_kernel(inode));
-        self.room.get(&self.client, &above, BLOCK.into()).await
+        let client = self.users.actor(user).client(&self.client);
+        self.room.get(&client, &above, BLOCK.into()).await
     }
 
     /// Returns the parent of a directory if it is known.
@@ -112,43 +110,42 @@ impl Names {
     }
 
     /// Fails with `ENOSPC` if fewer bytes are free. Reserves nothing.
-    pub(crate) async fn check_room(&self, inode: INodeNo, bytes: u64) -> Result<(), Failure> {
-        let is_there = bytes == 0 || self.room(inode).await?.free.saturating_mul(BLOCK.into()) >= bytes;
+    pub(crate) async fn check_room(&self, user: &User, inode: INodeNo, bytes: u64) -> Result<(), Failure> {
+        let is_there = bytes == 0 || self.room(user, inode).await?.free.saturating_mul(BLOCK.into()) >= bytes;
         if is_there { Ok(()) } else { Err(Errno::ENOSPC.into()) }
     }
 
     /// On whose behalf the kernel asks, as the cluster knows that user.
     pub(crate) fn caller(&self, request: &Request) -> User {
-        self.only_user.clone().unwrap_or_else(|| caller::of(request))
+        self.users.only_user().cloned().unwrap_or_else(|| caller::of(request))
     }
 
     /// The client, asking on behalf of `user`.
     pub(crate) fn of(&self, user: &User) -> Client {
-        if self.only_user.is_some() {
-            return self.client.clone();
-        }
-        match user.uid {
-            0 if self.root_squash => self.client.as_user(User { uid: NOBODY, gid: NOBODY, groups: Vec::new() }),
-            _ => self.client.as_user(user.clone()),
+        if self.users.only_user().is_some() {
+            self.client.clone()
+        } else {
+            self.client.as_user(self.users.in_cluster(user))
         }
     }
 
-    /// The client that opens files for `user`: the kernel has checked that one's rights, unless it is somebody else in the
-    /// cluster.
-    pub(crate) fn opens_as(&self, user: &User) -> Client {
-        if self.is_squashed(user) { self.of(user) } else { self.client.clone() }
+    pub(crate) fn is_squashed(&self, user: &User) -> bool {
+        self.users.is_squashed(user.uid)
     }
 
-    /// Whether a superuser of this machine is nobody in the cluster.
-    pub(crate) const fn is_squashed(&self, user: &User) -> bool {
-        self.root_squash && user.uid == 0
+    /// Has the cluster check the rights in the `mask` of access(2) if the user is squashed. The kernel has checked all others.
+    pub(crate) async fn check_squashed(&self, user: &User, inode: InodeId, mask: i32) -> Result<(), Failure> {
+        if self.is_squashed(user) {
+            self.of(user).access(inode, mask.cast_unsigned()).await?;
+        }
+        Ok(())
     }
 
     /// Whether a change of content by a user takes setuid and setgid away. The cluster decides where it is asked on behalf of
     /// that user; what is open here is changed in the name of the mount.
     pub(crate) fn clears_privileges(&self, request: &Request) -> bool {
-        let uid = self.only_user.as_ref().map_or_else(|| caller::uid(request), |user| user.uid);
-        uid != 0 || self.root_squash
+        let uid = self.users.only_user().map_or_else(|| caller::uid(request), |user| user.uid);
+        uid != 0 || self.users.is_squashed(uid)
     }
 
     pub(crate) fn in_directory(&self, parent: INodeNo, name: &[u8]) -> Result<(InodeId, Name), Failure> {
@@ -193,9 +190,15 @@ impl Names {
         let number = self.numbers.of_kernel(inode);
         let open = self.files.of_inode(number);
         let _changing = self.files.coherence.changing(number);
+        if size.is_some() && open.is_some() {
+            self.check_squashed(user, number, libc::W_OK).await?;
+        }
         let mut resized = None;
         match (size, &open) {
-            (Some(size), Some(file)) => resized = Some(file.truncate(size, clear_suid).await?),
+            (Some(size), Some(file)) => {
+                file.write_as(self.users.actor(user));
+                resized = Some(file.truncate(size, clear_suid).await?);
+            }
             (Some(size), None) => {
                 let options = ContentOptions { clear_suid, ..ContentOptions::default() };
                 resized = Some(self.of(user).truncate(number, size, options).await?);

@@ -5,9 +5,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use client::{Attributes, Client};
+use client::Attributes;
 use types::InodeId;
 
+use crate::coherence::Coherence;
 use crate::outage::Outage;
 
 /// How long a result is cached.
@@ -21,14 +22,14 @@ const REMEMBERED: usize = 1 << 10;
 
 #[derive(Debug)]
 pub(crate) struct Quotas {
-    client: Client,
+    coherence: Arc<Coherence>,
     outage: Arc<Outage>,
     known: Mutex<HashMap<InodeId, (Instant, bool)>>,
 }
 
 impl Quotas {
-    pub(crate) fn new(client: Client, outage: Arc<Outage>) -> Self {
-        Self { client, outage, known: Mutex::default() }
+    pub(crate) fn new(coherence: Arc<Coherence>, outage: Arc<Outage>) -> Self {
+        Self { coherence, outage, known: Mutex::default() }
     }
 
     /// Whether the quota of one of these directories is nearly full. In an outage it is not: written data is kept in memory then, whatever
@@ -56,11 +57,12 @@ impl Quotas {
         if let Some((_, is_scarce)) = known.filter(|(when, _)| when.elapsed() < FRESH) {
             return is_scarce;
         }
-        let is_scarce = match tokio::time::timeout(PATIENCE, self.client.lstat(directory)).await {
-            Ok(Ok(attributes)) => is_nearly_full(&attributes),
-            // Not known now: as it was last.
-            _ => known.is_some_and(|(_, was_scarce)| was_scarce),
-        };
+        let is_scarce =
+            match tokio::time::timeout(PATIENCE, self.coherence.client_for(directory).lstat(directory)).await {
+                Ok(Ok(attributes)) => is_nearly_full(&attributes),
+                // Not known now: as it was last.
+                _ => known.is_some_and(|(_, was_scarce)| was_scarce),
+            };
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= REMEMBERED {
             known.clear();

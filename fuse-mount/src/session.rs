@@ -20,6 +20,7 @@ use crate::names::Names;
 use crate::options::{Options, Refused};
 use crate::personal::PersonalIds;
 use crate::read_ahead;
+use crate::users::UserMap;
 use crate::write_back::WriteBack;
 
 /// How long programs that use files of a mount keep it from ending.
@@ -71,15 +72,14 @@ impl Mount {
         // Before mounting: afterwards the path cannot be resolved until the mount is served.
         let point = &resolve(point).map_err(failed)?;
         let config = config(&options);
-        // The root of this machine acts for everybody who uses the mount, if the cluster knows it as root, too.
-        let (user, local) = (client.acting_user(), User::of_process());
-        let only_user = (user.uid != 0 || local.uid != 0).then(|| user.clone());
-        let personal = only_user.as_ref().map(|user| PersonalIds::new(user, &local));
+        let local = User::of_process();
+        let users = UserMap::new(client.acting_user().clone(), client.acts_for(), local.uid, options.root_squash);
+        let personal = users.only_user().map(|user| PersonalIds::new(user, &local));
         let numbers = Numbers { root: root.inode, personal };
-        let (coherence, notices) = Coherence::new(&client, (numbers, above), options.attr_timeout);
+        let (coherence, notices) = Coherence::new(&client, users.clone(), (numbers, above), options.attr_timeout);
         let files = Arc::new(Files::new(client.clone(), coherence.clone(), &options));
         let (write_back, accesses) = (files.write_back.clone(), files.accesses.clone());
-        let names = Names::new(client, files.clone(), (root, numbers), only_user, options.root_squash);
+        let names = Names::new(client, files.clone(), (root, numbers), users);
         let filesystem = Mounted::new(names, files);
         let at = point.to_owned();
         let session = tokio::task::spawn_blocking(move || Session::new(filesystem, at, &config));

@@ -1,5 +1,6 @@
 //! The task that owns the stream: it waits for one event, applies it, and sends what can be sent.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,7 +32,11 @@ const SWEEP: Duration = Duration::from_millis(20);
 const HOST_SHOWN: usize = 48;
 
 /// What the first leader found says of the cluster.
-pub(super) type Welcome = (ClusterId, Defaults);
+pub(super) struct Welcome {
+    pub(super) cluster: ClusterId,
+    pub(super) defaults: Defaults,
+    pub(super) acts_for: Arc<[RangeInclusive<u32>]>,
+}
 
 enum Link {
     Pause { until: Instant },
@@ -244,7 +249,7 @@ impl Connection {
     }
 
     fn welcome(&mut self, address: String, live: Box<Live>) {
-        let (cluster, defaults) = match understand(&address, &live.welcome) {
+        let welcome = match understand(&address, &live.welcome) {
             Ok(understood) => understood,
             Err(fault) => return self.not_dialed(&address, DialError::Failed(fault.to_string())),
         };
@@ -252,11 +257,11 @@ impl Connection {
             return self.not_dialed(&address, DialError::Failed("belongs to another cluster".to_owned()));
         }
         self.cluster.clone_from(&live.welcome.cluster);
-        self.session_timeout = defaults.session_timeout;
+        self.session_timeout = welcome.defaults.session_timeout;
         if let Some(lead) = &mut self.lead {
             info!(%address, term = live.welcome.term, "connected to the leader");
             if let Some(say_welcome) = lead.say_welcome.take() {
-                say_welcome.send(Ok((cluster, defaults))).ok();
+                say_welcome.send(Ok(welcome)).ok();
             }
             lead.say_leader.send_replace(Some(address));
             lead.watching.stream_began();
@@ -384,5 +389,6 @@ fn understand(address: &str, welcome: &v1::Welcome) -> Result<Welcome, Fault> {
         peer: address.to_owned(),
         problem: "its welcome has no defaults".to_owned(),
     })?;
-    Ok((cluster, wire::defaults(defaults)?))
+    let acts_for = welcome.acts_for.iter().map(|range| range.first..=range.last).collect();
+    Ok(Welcome { cluster, defaults: wire::defaults(defaults)?, acts_for })
 }

@@ -194,7 +194,13 @@ fn greeting(points_to: Option<&str>) -> v1::ReplyBatch {
         trash_ms: 0,
         spread: v1::Spread::Unspecified.into(),
     };
-    let welcome = v1::Welcome { cluster: CLUSTER.as_bytes().to_vec(), term: 1, defaults: Some(defaults), level: 1 };
+    let welcome = v1::Welcome {
+        cluster: CLUSTER.as_bytes().to_vec(),
+        term: 1,
+        defaults: Some(defaults),
+        level: 1,
+        acts_for: Vec::new(),
+    };
     v1::ReplyBatch { welcome: Some(welcome), ..Default::default() }
 }
 

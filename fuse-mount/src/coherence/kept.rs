@@ -66,6 +66,8 @@ pub(super) struct State {
 pub(super) struct DirectoryPlace {
     pub(super) parent: InodeId,
     pub(super) has_quota: bool,
+    /// Uid and gid.
+    pub(super) owner: (u32, u32),
 }
 
 #[derive(Debug)]
@@ -156,8 +158,8 @@ impl State {
         let has_own_watch = self.is_current(inode, ticket);
         *self.lookups.entry(inode).or_default() += 1;
         if attributes.kind == Kind::Directory {
-            let has_quota = attributes.quota.is_some();
-            self.places.insert(inode, DirectoryPlace { parent: slot.directory, has_quota });
+            let (has_quota, owner) = (attributes.quota.is_some(), (attributes.uid, attributes.gid));
+            self.places.insert(inode, DirectoryPlace { parent: slot.directory, has_quota, owner });
         }
         self.absent.drop_name(slot);
         let known = self.nodes.get(&inode);

@@ -10,6 +10,7 @@ mod posix;
 mod quota;
 mod requests;
 mod scripts;
+mod shared;
 mod two_mounts;
 
 /// Says loudly that a test does not run, and why.

@@ -240,7 +240,9 @@ impl Client {
         };
         let cluster = cluster.as_bytes().to_vec();
         let level = self.service.replica.progress.level.get().get();
-        let welcome = v1::Welcome { cluster, term: self.term, defaults: Some(defaults), level };
+        let ranges = self.identity.requester.acts_for().iter();
+        let acts_for = ranges.map(|range| v1::UidRange { first: range.first, last: range.last }).collect();
+        let welcome = v1::Welcome { cluster, term: self.term, defaults: Some(defaults), level, acts_for };
         self.send(v1::ReplyBatch { welcome: Some(welcome), ..Default::default() }).await?;
         self.take(batch.ops).await
     }

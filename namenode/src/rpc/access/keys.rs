@@ -13,6 +13,9 @@ use super::users::{AuthenticatedUser, NOGROUP};
 use super::{AccessControl, Requester};
 use crate::raft::wall_clock;
 
+/// The user without rights, as whom a mount acts for those whom its key does not cover.
+const NOBODY: u32 = 65_534;
+
 /// The key of a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::rpc) struct UserKey {
@@ -30,12 +33,14 @@ impl UserKey {
         !self.acts_for.is_empty()
     }
 
-    /// Returns another user as whom the key may act. That is never uid 0, and never a member of the supergroup.
-    pub(super) fn principal_of(&self, named: Principal) -> Option<Principal> {
+    /// Returns another user as whom the key may act. That is never uid 0, and never a member of the supergroup; only a key
+    /// whose `owner` is root grants root's group.
+    pub(super) fn principal_of(&self, named: Principal, owner: u32) -> Option<Principal> {
         if named.uid == 0 || !self.acts_for.iter().any(|range| range.contains(named.uid)) {
-            return None;
+            let is_squashed = named.uid == NOBODY && self.acts_for_others();
+            return is_squashed.then_some(Principal { uid: NOBODY, gid: NOGROUP, groups: Vec::new() });
         }
-        let is_allowed = |group: &u32| Some(*group) != self.supergroup;
+        let is_allowed = |group: &u32| Some(*group) != self.supergroup && (*group != 0 || owner == 0);
         let gid = if is_allowed(&named.gid) { named.gid } else { NOGROUP };
         Some(Principal { uid: named.uid, gid, groups: named.groups.into_iter().filter(is_allowed).collect() })
     }

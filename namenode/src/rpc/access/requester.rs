@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use namespace::command::{Command, Principal};
-use namespace::identity::{PublicKey, SessionOwner};
+use namespace::identity::{PublicKey, SessionOwner, UidRange};
 use tonic::Request;
 use types::{Code, NodeId};
 
@@ -134,7 +134,7 @@ impl Requester {
         };
         if named.uid != user.principal.uid {
             let uid = named.uid;
-            let other = user.key.as_ref().and_then(|key| key.principal_of(named));
+            let other = user.key.as_ref().and_then(|key| key.principal_of(named, user.principal.uid));
             let way_out = || {
                 let own = user.principal.uid;
                 match &user.key {
@@ -159,9 +159,9 @@ impl Requester {
         Ok(Principal { uid: *uid, gid, groups })
     }
 
-    /// Whether the requester may name another principal with each operation, as the superuser may.
-    pub(in crate::rpc) fn acts_for_others(&self) -> bool {
-        self.user_key().is_some_and(UserKey::acts_for_others)
+    /// Returns the users for whom the requester's key acts besides its own.
+    pub(in crate::rpc) fn acts_for(&self) -> &[UidRange] {
+        self.user_key().map_or(&[], |key| &key.acts_for)
     }
 
     /// Refuses what nobody may do with the requester's key, whomever it acts for.

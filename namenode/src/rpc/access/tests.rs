@@ -98,7 +98,8 @@ fn a_key_acts_for_its_users_and_makes_nobody_a_superuser() {
     let mount = keyed(7, &[UidRange { first: 1000, last: 1999 }]);
     assert_eq!(mount.acting_for(named(1500, 100, &[4])), Ok(named(1500, 100, &[4])));
     let stripped = named(1500, 65_534, &[4]);
-    assert_eq!(mount.acting_for(named(1500, SUPERGROUP, &[SUPERGROUP, 4])), Ok(stripped));
+    assert_eq!(mount.acting_for(named(1500, SUPERGROUP, &[SUPERGROUP, 0, 4])), Ok(stripped));
+    assert_eq!(mount.acting_for(named(65_534, 4, &[4])), Ok(named(65_534, 65_534, &[])));
     assert_eq!(mount.acting_for(named(7, 0, &[0])), Ok(named(7, 7, &[])), "itself, in its own groups");
     for uid in [0, 999, 2000] {
         assert!(mount.acting_for(named(uid, 0, &[])).is_err(), "{uid}");

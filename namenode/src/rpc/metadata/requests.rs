@@ -130,7 +130,7 @@ impl Client {
         }
         let named = wire::principal(named)?;
         let may_name = self.identity.principal.as_ref().is_some_and(|own| own.uid == 0 || own.uid == named.uid);
-        if !may_name && !self.identity.requester.acts_for_others() {
+        if !may_name && self.identity.requester.acts_for().is_empty() {
             return Err(refused(Code::NotPermitted, "only a stream of uid 0 may ask on behalf of others"));
         }
         self.identity.requester.acting_for(named).map(Arc::new).map(Some)

@@ -1,0 +1,73 @@
+//! As whom the mount acts in the cluster for the users of this machine.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use client::{Client, User};
+
+use crate::caller::NOBODY;
+
+/// The user on whose behalf the mount works on something that is open. None: the mount's own rights suffice.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Actor(Option<Arc<User>>);
+
+impl Actor {
+    pub(crate) fn user(&self) -> Option<&User> {
+        self.0.as_deref()
+    }
+
+    pub(crate) fn client(&self, mount: &Client) -> Client {
+        self.user().map_or_else(|| mount.clone(), |user| mount.as_user(user.clone()))
+    }
+}
+
+/// Maps the users of this machine to those of the cluster.
+#[derive(Debug, Clone)]
+pub(crate) struct UserMap {
+    /// Who the mount itself is in the cluster.
+    own: User,
+    /// For whom else it acts. A personal mount has none, and does everything as its own user.
+    others: Vec<RangeInclusive<u32>>,
+    root_squash: bool,
+}
+
+impl UserMap {
+    /// `acts_for` is that of the mount's key, and `local` the uid of this process.
+    pub(crate) fn new(own: User, acts_for: &[RangeInclusive<u32>], local: u32, root_squash: bool) -> Self {
+        let is_root = acts_for.is_empty() && own.uid == 0 && local == 0;
+        let others = if is_root { vec![0..=u32::MAX] } else { acts_for.to_vec() };
+        Self { root_squash: root_squash || (own.uid != 0 && !others.is_empty()), own, others }
+    }
+
+    /// Returns the user of a personal mount.
+    pub(crate) fn only_user(&self) -> Option<&User> {
+        self.others.is_empty().then_some(&self.own)
+    }
+
+    /// Whether a user of this machine is nobody in the cluster, so that the checks of the kernel do not count.
+    pub(crate) fn is_squashed(&self, uid: u32) -> bool {
+        match uid {
+            0 => self.root_squash,
+            _ => uid != self.own.uid && !self.others.iter().any(|range| range.contains(&uid)),
+        }
+    }
+
+    pub(crate) fn in_cluster(&self, user: &User) -> User {
+        if self.is_squashed(user.uid) { User { uid: NOBODY, gid: NOBODY, groups: Vec::new() } } else { user.clone() }
+    }
+
+    fn needs_actors(&self) -> bool {
+        self.own.uid != 0 && !self.others.is_empty()
+    }
+
+    /// Returns who reads, writes and locks what a user has opened.
+    pub(crate) fn actor(&self, user: &User) -> Actor {
+        Actor(self.needs_actors().then(|| Arc::new(self.in_cluster(user))))
+    }
+
+    /// Returns who watches a directory for all users: its owner, or else a member of its group.
+    pub(crate) fn actor_for_directory(&self, (uid, gid): (u32, u32)) -> Actor {
+        let member = self.others.first().filter(|_| self.is_squashed(uid)).map(|range| *range.end());
+        self.actor(&User { uid: member.unwrap_or(uid), gid, groups: Vec::new() })
+    }
+}

@@ -1,0 +1,65 @@
+//! One mount for all users of a host, whose root has no rights in the cluster.
+
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use integration_tests::{Cluster, Mounted, Options, manual};
+
+const ANN: u32 = 1001;
+const BOB: u32 = 1002;
+/// The key does not act for this user.
+const DAEMON: u32 = 500;
+
+/// Runs a script in the mount, and returns all that it prints.
+fn run_as(uid: u32, mounted: &Mounted, script: &str) -> Result<String> {
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", &format!("exec 2>&1; {script}")]).current_dir(mounted.path()).env("LC_ALL", "C");
+    Ok(String::from_utf8(shell.uid(uid).gid(uid).output()?.stdout)?)
+}
+
+fn assert_cannot_change(uid: u32, mounted: &Mounted, file: &str) -> Result<()> {
+    for change in ["echo x >>F", "echo x 1<>F", "exec 3<F; true >F", "exec 3<F; perl -e 'truncate(q(F), 0) or die $!'"]
+    {
+        let printed = run_as(uid, mounted, &change.replace('F', file))?;
+        ensure!(printed.contains("Permission denied"), "{change} as {uid}: {printed:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_of_a_host_are_themselves_and_its_root_is_nobody() -> Result<()> {
+    if crate::skipped("users_of_a_host_are_themselves_and_its_root_is_nobody") {
+        return Ok(());
+    }
+    let cluster =
+        Cluster::start(Options { namenodes: 1, datanodes: 1, init: vec!["--keys"], ..Options::default() }).await?;
+    cluster.shell("ashlar fs chmod 1777 /")?;
+    let file = cluster.root().join("host.toml").display().to_string();
+    let commands = manual::commands("security.md", "Hosts with many users", &[("host.toml", &file)])?;
+    cluster.shell(&commands[0])?;
+    let mounted = Mounted::start(&cluster, &["--config", &file, "-o", "allow_other"])?;
+
+    let work = "echo open >public; umask 077; mkdir -p ann/deep; cd ann/deep
+        seq 300000 >long; cp long copy; echo end >>copy; flock copy tail -n 2 copy
+        fallocate -l 3M copy; truncate -s 2 copy; df . >/dev/null
+        exec 3<long; rm long; wc -l <&3; stat -c '%u %a %s' copy";
+    assert_eq!(run_as(ANN, &mounted, work)?, "300000\nend\n300000\n1001 600 2\n");
+    for uid in [BOB, DAEMON, 0] {
+        ensure!(run_as(uid, &mounted, "cat ann/deep/copy")?.contains("Permission denied"), "as {uid}");
+        assert_cannot_change(uid, &mounted, "public")?;
+        assert_eq!(run_as(uid, &mounted, "cat public")?, "open\n");
+        let owner = run_as(uid, &mounted, &format!("echo x >of-{uid}; stat -c %u of-{uid}"))?;
+        assert_eq!(owner, if uid == BOB { "1002\n" } else { "65534\n" });
+    }
+    mounted.finish().await?;
+    assert_eq!(cluster.shell("ashlar fs cat /ann/deep/copy /public /of-0")?, "1\nopen\nx\n");
+    let audit = std::fs::read_to_string(cluster.root().join("nn1/audit.log"))?;
+    ensure!(audit.contains("\"key\":") && !audit.contains("\"Watch\""), "private directories are watched: {audit}");
+
+    // The same holds where the mount itself has all rights.
+    let mounted = Mounted::start(&cluster, &["-o", "root_squash"])?;
+    assert_cannot_change(0, &mounted, "public")?;
+    mounted.finish().await?;
+    cluster.finish(&[]).await
+}
