@@ -6,7 +6,7 @@
 
 mod targets;
 
-use targets::{client, consensus, namespace, tls, transfer, types};
+use targets::{client, config, consensus, namespace, tls, transfer, types};
 
 /// A parser, and what holds for it.
 #[derive(Debug, Clone, Copy)]
@@ -27,6 +27,7 @@ pub const TARGETS: &[Target] = &[
     target("applied-state", consensus::applied_state),
     target("block-token", types::block_token),
     target("byte-size", types::byte_size),
+    target("configuration", config::configuration),
     target("duration", types::duration),
     target("frame", transfer::frame),
     target("frame-body", transfer::frame_body),
@@ -34,6 +35,7 @@ pub const TARGETS: &[Target] = &[
     target("key-pair", tls::key_pair),
     target("log-entry", namespace::log_entry),
     target("manifest", consensus::manifest),
+    target("node-address", tls::node_address),
     target("object-key", ::client::objects::fuzzing::key),
     target("object-properties", client::object_properties),
     target("path", types::path),

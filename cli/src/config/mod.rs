@@ -7,9 +7,7 @@ mod credentials;
 mod edit;
 mod environment;
 mod explain;
-mod tree;
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 use access_keys::SealingKey;
@@ -19,29 +17,9 @@ use tls::NodeAddress;
 use types::ClusterId;
 use types::text::{self, TextError};
 
+pub(crate) use config_tree::{Node, Origin, Problem};
 pub(crate) use edit::{ConfigEditor, write_key_like};
 pub(crate) use explain::{Explained, explain};
-pub(crate) use tree::{Node, Origin};
-
-/// A configuration that cannot be used: which value, where it stands, and why.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Problem {
-    pub(crate) origin: Origin,
-    pub(crate) key: Vec<String>,
-    pub(crate) what: String,
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: ", self.origin)?;
-        if !self.key.is_empty() {
-            write!(f, "{}: ", self.key.join("."))?;
-        }
-        f.write_str(&self.what)
-    }
-}
-
-impl std::error::Error for Problem {}
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConfigError {

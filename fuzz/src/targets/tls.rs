@@ -1,4 +1,4 @@
-use tls::{KeyPair, PublicKey};
+use tls::{KeyPair, NodeAddress, PublicKey};
 
 pub(crate) fn key_pair(input: &[u8]) -> bool {
     let Some(pair) = str::from_utf8(input).ok().and_then(|text| text.parse::<KeyPair>().ok()) else { return false };
@@ -10,5 +10,13 @@ pub(crate) fn key_pair(input: &[u8]) -> bool {
 pub(crate) fn public_key(input: &[u8]) -> bool {
     let Some(key) = str::from_utf8(input).ok().and_then(|text| text.parse::<PublicKey>().ok()) else { return false };
     assert_eq!(key.to_string().parse(), Ok(key));
+    true
+}
+
+pub(crate) fn node_address(input: &[u8]) -> bool {
+    let Some(address) = str::from_utf8(input).ok().and_then(|text| text.parse::<NodeAddress>().ok()) else {
+        return false;
+    };
+    assert_eq!(address.to_string().parse(), Ok(address));
     true
 }

@@ -12,11 +12,29 @@ use std::sync::Arc;
 
 use toml::de::{DeTable, DeValue};
 
-use super::Problem;
+/// A configuration that cannot be used: which value, where it stands, and why.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Problem {
+    pub origin: Origin,
+    pub key: Vec<String>,
+    pub what: String,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: ", self.origin)?;
+        if !self.key.is_empty() {
+            write!(f, "{}: ", self.key.join("."))?;
+        }
+        f.write_str(&self.what)
+    }
+}
+
+impl std::error::Error for Problem {}
 
 /// Where a value came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub enum Origin {
     File { path: Arc<Path>, line: usize, column: usize },
     Environment(String),
     Flag(String),
@@ -33,7 +51,7 @@ impl fmt::Display for Origin {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Value {
+pub enum Value {
     Boolean(bool),
     Integer(i64),
     Float(f64),
@@ -45,14 +63,14 @@ pub(crate) enum Value {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Node {
-    pub(crate) value: Value,
-    pub(crate) origin: Origin,
+pub struct Node {
+    pub value: Value,
+    pub origin: Origin,
 }
 
 impl Node {
     /// Reads TOML text; `path` is only named in messages.
-    pub(crate) fn parse(text: &str, path: &Path) -> Result<Self, Problem> {
+    pub fn parse(text: &str, path: &Path) -> Result<Self, Problem> {
         let places = Places { text, path: Arc::from(path) };
         match DeTable::parse(text) {
             Ok(table) => {
@@ -68,12 +86,12 @@ impl Node {
     }
 
     /// Whether the table has that key.
-    pub(crate) fn has(&self, key: &str) -> bool {
+    pub fn has(&self, key: &str) -> bool {
         matches!(&self.value, Value::Table(table) if table.contains_key(key))
     }
 
     /// Where the value under `keys` came from, if it is there.
-    pub(crate) fn origin_of(&self, keys: &[String]) -> Option<&Origin> {
+    pub fn origin_of(&self, keys: &[String]) -> Option<&Origin> {
         let Some((first, rest)) = keys.split_first() else { return Some(&self.origin) };
         match &self.value {
             Value::Table(table) => table.get(first)?.origin_of(rest),
@@ -87,7 +105,7 @@ impl Node {
     }
 
     /// Puts `text` under `keys`, making tables on the way; it replaces what was there.
-    pub(crate) fn set(&mut self, keys: &[String], text: String, origin: Origin) {
+    pub fn set(&mut self, keys: &[String], text: String, origin: Origin) {
         let Some((first, rest)) = keys.split_first() else {
             *self = Self { value: Value::Text(text), origin };
             return;
@@ -103,7 +121,7 @@ impl Node {
     }
 
     /// Reads the tree into a serde type.
-    pub(crate) fn read<T: serde::de::DeserializeOwned>(&self) -> Result<T, Problem> {
+    pub fn read<T: serde::de::DeserializeOwned>(&self) -> Result<T, Problem> {
         T::deserialize(read::Reader { node: self, section: None }).map_err(|wrong| wrong.into_problem(&self.origin))
     }
 }

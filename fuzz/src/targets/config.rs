@@ -1,0 +1,23 @@
+use std::path::Path;
+
+use config_tree::{Node, Origin};
+
+/// Reads a section of a file, and each of its lines as a value from the command line. Namenodes are left out, because their crate
+/// needs the C++ of RocksDB; their settings have the same kinds of values.
+pub(crate) fn configuration(input: &[u8]) -> bool {
+    let Ok(text) = types::text::decode(input) else { return false };
+    let path = Path::new("node.toml");
+    for (key, value) in text.lines().filter_map(|line| line.split_once(" = ")) {
+        let mut tree = Node::parse("", path).expect("an empty file is valid");
+        let keys: Vec<_> = key.split('.').map(str::to_owned).collect();
+        tree.set(&keys, value.to_owned(), Origin::Flag(key.to_owned()));
+        is_section(&tree);
+    }
+    Node::parse(&text, path).is_ok_and(|tree| is_section(&tree))
+}
+
+fn is_section(tree: &Node) -> bool {
+    tree.read::<client::Config>().is_ok()
+        || tree.read::<datanode::Settings>().is_ok()
+        || tree.read::<s3_gateway::Settings>().is_ok()
+}
