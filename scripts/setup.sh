@@ -9,8 +9,10 @@ command -v cargo >/dev/null || {
 
 # What each is for: libclang to generate the bindings of RocksDB, protoc for the RPC messages, g++ for RocksDB itself,
 # ccache so that its C++ is compiled once for all profiles; acl for the tests of the mount; strace and e2fsprogs for disks that fail;
-# curl for the commands of the manual; zstd for the data of releases; shellcheck for the scripts.
-packages=(libclang-dev protobuf-compiler g++ make pkg-config ccache ca-certificates acl strace e2fsprogs curl zstd shellcheck)
+# curl for the commands of the manual; zstd for the data of releases; shellcheck for the scripts; iproute2, nftables and openssl for
+# clusters on test networks.
+packages=(libclang-dev protobuf-compiler g++ make pkg-config ccache ca-certificates acl strace e2fsprogs curl zstd shellcheck
+    iproute2 nftables openssl)
 missing=()
 for package in "${packages[@]}"; do
     dpkg-query -W -f='${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || missing+=("$package")

@@ -1,9 +1,9 @@
 //! Hosts on a network of their own: a network namespace for each, and one for the switch between them. Nothing leads out.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::ErrorKind;
-use std::net::Ipv4Addr;
-use std::path::Path;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -58,6 +58,7 @@ impl Network {
             ip(&["-n", &switch, "link", "add", &port, "type", "veth", "peer", "name", "eth0", "netns", &namespace])?;
             ip(&["-n", &switch, "link", "set", &port, "up", "master", "bridge"])?;
             ip(&["-n", &namespace, "address", "add", &format!("{}/24", network.address(host)), "dev", "eth0"])?;
+            ip(&["-n", &namespace, "address", "add", &format!("{}/64", network.ipv6(host)), "dev", "eth0", "nodad"])?;
             ip(&["-n", &namespace, "link", "set", "eth0", "up"])?;
             ip(&["-n", &namespace, "link", "set", "lo", "up"])?;
         }
@@ -68,6 +69,36 @@ impl Network {
     pub fn address(&self, host: &str) -> Ipv4Addr {
         let at = self.hosts.iter().position(|known| known == host).expect("it is a host of this network");
         Ipv4Addr::new(10, 77, 0, u8::try_from(at + 1).expect("a few hosts"))
+    }
+
+    pub fn ipv6(&self, host: &str) -> Ipv6Addr {
+        Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, self.address(host).octets()[3].into())
+    }
+
+    /// Gives every host this `/etc/hosts`, and no other source of names. Programs that run see a later change.
+    pub fn set_names(&self, lines: &str) -> Result<()> {
+        for host in &self.hosts {
+            fs::create_dir_all(self.etc(host))?;
+            fs::write(self.etc(host).join("hosts"), lines)?;
+            fs::write(self.etc(host).join("nsswitch.conf"), "hosts: files\n")?;
+        }
+        Ok(())
+    }
+
+    /// Where `ip netns exec` finds files that replace those of `/etc`.
+    fn etc(&self, host: &str) -> PathBuf {
+        Path::new("/etc/netns").join(self.namespace(host))
+    }
+
+    /// Has the firewall of a host drop incoming packets that match an expression of nftables.
+    pub fn block(&self, host: &str, packets: &str) -> Result<()> {
+        let table =
+            format!("table inet fault {{ chain input {{ type filter hook input priority 0; {packets} drop; }}; }}");
+        ip(&["netns", "exec", &self.namespace(host), "nft", &table])
+    }
+
+    pub fn unblock(&self, host: &str) -> Result<()> {
+        ip(&["netns", "exec", &self.namespace(host), "nft", "delete table inet fault"])
     }
 
     /// A command that runs a program on a host.
@@ -138,6 +169,7 @@ impl Drop for Network {
         for host in self.hosts.iter().map(String::as_str).chain(["switch"]) {
             // One that was not made yet is not there.
             let _ = ip(&["netns", "del", &self.namespace(host)]);
+            let _ = fs::remove_dir_all(self.etc(host));
         }
     }
 }

@@ -140,6 +140,8 @@ fn examples_of_security_are_accepted_and_refused_as_shown() -> Result<()> {
     let (namenode, datanode): (Table, Table) = (toml::from_str(&namenode?)?, toml::from_str(&datanode?)?);
     for block in blocks("docs/operations/security.md")? {
         match block.language.as_str() {
+            // The tests of the mount follow it.
+            "sh" if block.heading == "Hosts with many users" => {}
             "toml" => {
                 let example: Table = toml::from_str(&block.lines.join("\n"))?;
                 let mut merged = if example.contains_key("namenode") { namenode.clone() } else { datanode.clone() };

@@ -1,4 +1,4 @@
-//! `docs/operations/first-cluster.md`, followed word for word on hosts of a network.
+//! The pages on clusters of several hosts, followed word for word on hosts of a network.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
@@ -47,13 +47,17 @@ impl Hosts {
 
     /// The lines under a heading of the page, with the addresses of this network. Lines that belong together are one.
     fn commands(&self, heading: &str) -> Result<Vec<String>> {
-        let found = blocks("docs/operations/first-cluster.md")?;
-        let found = found.iter().filter(|block| block.heading == heading && block.language == "sh");
+        self.lines("first-cluster.md", heading, "sh")
+    }
+
+    fn lines(&self, page: &str, heading: &str, language: &str) -> Result<Vec<String>> {
+        let found = blocks(&format!("docs/operations/{page}"))?;
+        let found = found.iter().filter(|block| block.heading == heading && block.language == language);
         let text = found.map(|block| block.lines.join("\n")).collect::<Vec<_>>().join("\n").replace(" \\\n ", "");
         ensure!(!text.is_empty(), "there is nothing under {heading:?}");
         let addresses = HOSTS.map(|(name, address)| (address, self.network.address(name).to_string()));
         let mut values: Vec<(&str, &str)> = addresses.iter().map(|(example, own)| (*example, own.as_str())).collect();
-        values.push(("FILE", "file"));
+        values.extend([("FILE", "file"), ("10.0.0.0/16", "10.77.0.0/24")]);
         Ok(text.lines().map(|line| fill(line, &values)).collect())
     }
 
@@ -91,7 +95,7 @@ impl Hosts {
         let mut server = server.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
         let mut line = String::new();
         BufReader::new(server.stdout.take().context("it is piped")?).read_line(&mut line)?;
-        self.servers.insert(host.to_owned(), server);
+        self.servers.insert(node_of(command).unwrap_or(host).to_owned(), server);
         ensure!(line.contains(" is ready on "), "{command}: {line:?}");
         Ok(())
     }
@@ -108,6 +112,11 @@ impl Hosts {
         let is_printed = async || Ok(self.run_on("client", command).is_ok_and(|text| text.contains(printed)));
         until(&format!("{command} prints {printed:?}"), is_printed).await
     }
+}
+
+/// The name of the node that a command runs.
+fn node_of(command: &str) -> Option<&str> {
+    command.rsplit_once("node-")?.1.strip_suffix(".toml")
 }
 
 impl Drop for Hosts {
@@ -139,9 +148,10 @@ async fn the_first_cluster_is_made_and_kept_as_the_page_says() -> Result<()> {
         let (example, own) = (hosts.network.address(first).to_string(), hosts.network.address(name).to_string());
         // "And so on."
         hosts.run(&copy.replace(&format!("{first} "), &format!("{name} ")).replace(&example, &own))?;
-        started.push((name, serve.replace(first, name)));
+        started.push((*name, serve.replace(first, name)));
     }
     for (name, serve) in &started {
+        hosts.run_on(name, &hosts.commands("Open the ports")?.join("\n"))?;
         hosts.serve(name, serve)?;
     }
     let [export, status, put, cat] = steps else { bail!("{steps:?}") };
@@ -155,6 +165,9 @@ async fn the_first_cluster_is_made_and_kept_as_the_page_says() -> Result<()> {
         hosts.run(&command)?;
     }
     hosts.run_on("client", "ASHLAR_CONFIG=alice.toml ashlar fs ls /")?;
+
+    replace_the_cluster_key(&mut hosts, &started).await?;
+    ensure!(hosts.run(cat)? == content);
 
     let steps = hosts.commands("Add a datanode")?;
     let [invite, init, serve, balance @ ..] = &steps[..] else { bail!("{steps:?}") };
@@ -176,7 +189,10 @@ async fn the_first_cluster_is_made_and_kept_as_the_page_says() -> Result<()> {
     let [init, copy, add, remove] = &steps[..] else { bail!("{steps:?}") };
     hosts.run(init)?;
     hosts.run(copy)?;
-    hosts.serve("nn4", "ashlar namenode -c /srv/ashlar/node-nn4.toml")?;
+    let unit = hosts.lines("first-cluster.md", "Run the nodes with systemd", "ini")?;
+    let start =
+        unit.iter().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/")).context("the unit starts a node")?;
+    hosts.serve("nn4", &start.replace("%i", "nn4"))?;
     hosts.run(add)?;
     hosts.run(remove)?;
 
@@ -188,4 +204,116 @@ async fn the_first_cluster_is_made_and_kept_as_the_page_says() -> Result<()> {
     hosts.until(status, "healthy").await?;
     ensure!(hosts.run(cat)? == content);
     Ok(())
+}
+
+/// Follows `cluster-key.md`. After each restart, a user writes a file.
+async fn replace_the_cluster_key(hosts: &mut Hosts, nodes: &[(&str, String)]) -> Result<()> {
+    let steps = hosts.lines("cluster-key.md", "Steps", "sh")?;
+    let [create, on_namenode, for_operator, on_datanode, for_user, status, retire, retire_own] = &steps[..] else {
+        bail!("{steps:?}")
+    };
+    let public = hosts.run(create)?;
+    hosts.run("mkdir old; cp -p C/client.toml C/cluster.key old; ashlar fs mkdir /tmp; ashlar fs chmod 1777 /tmp")?;
+    let on_each = async |hosts: &mut Hosts, role: &str, command: &str| {
+        for (name, serve) in nodes.iter().filter(|(name, _)| name.starts_with(role)) {
+            hosts.run_on(name, &command.replace(&format!("{role}1"), name).replace("PUBLIC", public.trim()))?;
+            hosts.stop(name)?;
+            hosts.serve(name, serve)?;
+            hosts.run("ASHLAR_CONFIG=alice.toml ashlar fs put -f file /tmp/file")?;
+            hosts.until("ashlar admin status", "healthy").await?;
+        }
+        anyhow::Ok(())
+    };
+    on_each(hosts, "nn", on_namenode).await?;
+    hosts.run(for_operator)?;
+    let waiting = hosts.run(&format!("! {status}"))?;
+    let datanode = format!("datanode dn3 on {} is connected with the old key", hosts.network.address("dn3"));
+    ensure!(waiting.contains(&datanode) && waiting.contains("(uid 1001)"), "{waiting}");
+    on_each(hosts, "dn", on_datanode).await?;
+    hosts.run(&for_user.replace("PUBLIC", public.trim()))?;
+    hosts.until(status, "accepts the old key").await?;
+    on_each(hosts, "nn", retire).await?;
+    hosts.run(retire_own)?;
+
+    let refused = hosts.run("! ashlar fs --config old/client.toml ls / 2>&1")?;
+    ensure!(refused.contains("its key has been replaced"), "{refused}");
+    hosts.run(&format!("sed -i 's/^cluster_key.*/cluster_key = \"{}\"/' old/client.toml", public.trim()))?;
+    let refused = hosts.run("! ashlar fs --config old/client.toml ls / 2>&1")?;
+    ensure!(refused.contains("does not know the key"), "{refused}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hosts_have_names_and_ipv6_addresses_and_a_namenode_moves() -> Result<()> {
+    if skipped("hosts_have_names_and_ipv6_addresses_and_a_namenode_moves", &[no_network_here()]) {
+        return Ok(());
+    }
+    let mut hosts = Hosts::start()?;
+    let datanode = hosts.network.address("dn1");
+    let names = |namenode: &dyn std::fmt::Display| format!("{namenode} nn1.example.com\n{datanode} dn1.example.com\n");
+    hosts.network.set_names(&names(&hosts.network.address("nn1")))?;
+    hosts
+        .run(&hosts.commands("Host names and IPv6")?[0].replace("fd00::12", &hosts.network.ipv6("dn2").to_string()))?;
+    let namenode = "ashlar namenode -c C/nn1/node-nn1.toml";
+    hosts.serve("nn1", namenode)?;
+    hosts.serve("dn1", "ashlar datanode -c C/dn1/node-dn1.toml")?;
+    // It binds the addresses of all its networks.
+    let everywhere =
+        format!("--set 'datanode.listen=[::]:9866' --set 'datanode.advertise=[{}]:9866'", hosts.network.ipv6("dn2"));
+    hosts.serve("dn2", &format!("ashlar datanode {everywhere} -c C/dn2/node-dn2.toml"))?;
+    hosts.run("export ASHLAR_CONFIG=C/client.toml")?;
+    hosts.until("ashlar admin report | grep -c alive", "2").await?;
+    hosts.run("seq 500000 >file; ashlar fs put file /before")?;
+
+    hosts.stop("nn1")?;
+    hosts.network.set_names(&names(&hosts.network.ipv6("nn2")))?;
+    hosts.serve("nn2", namenode)?;
+    hosts.run("ashlar fs put file /after; for name in before after; do ashlar fs cat /$name | cmp - file; done")?;
+    hosts.until("ashlar admin doctor", "nothing is wrong").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_leaves_its_machine_and_gets_a_certificate() -> Result<()> {
+    if skipped("a_cluster_leaves_its_machine_and_gets_a_certificate", &[no_network_here()]) {
+        return Ok(());
+    }
+    let mut hosts = Hosts::start()?;
+    hosts.run_on("nn1", "ashlar init C --ports 8020 --datanodes 2")?;
+    let nodes =
+        [("namenode", "nn1"), ("namenode", "nn2"), ("namenode", "nn3"), ("datanode", "dn1"), ("datanode", "dn2")];
+    let start = |hosts: &mut Hosts| {
+        nodes.iter().try_for_each(|(role, name)| hosts.serve("nn1", &format!("ashlar {role} -c C/node-{name}.toml")))
+    };
+    start(&mut hosts)?;
+    hosts.run("export ASHLAR_CONFIG=C/client.toml")?;
+    let has_datanodes = "[ $(ashlar admin report | grep -c alive) = 2 ]";
+    until("the datanodes are known", async || Ok(hosts.run_on("nn1", has_datanodes).is_ok())).await?;
+    hosts.run_on("nn1", "seq 500000 >file; ashlar fs put file /before; cp C/client.toml unchanged.toml")?;
+
+    let add_keys = hosts.commands("Begin with a cluster on one machine")?.join("\n");
+    hosts.run_on("nn1", &add_keys)?;
+    // As if it had been interrupted before its last file.
+    hosts.run_on("nn1", &format!("cp unchanged.toml C/client.toml; {add_keys}"))?;
+
+    let steps = hosts.lines("certificates.md", "A private network", "sh")?;
+    let [authority, certificate] = &steps[..] else { bail!("{steps:?}") };
+    hosts.run(&format!("cd C; {authority}; {}", certificate.replace("-days 365", "-days 20")))?;
+    let file = hosts.directory.path().join("C/node-nn1.toml");
+    let text = std::fs::read_to_string(&file)?;
+    let section = text.split("\n\n").find(|section| section.starts_with("[http]")).context("it has an HTTP server")?;
+    std::fs::write(&file, text.replace(section, &hosts.lines("certificates.md", "Configuration", "toml")?.join("\n")))?;
+
+    nodes.iter().try_for_each(|(_, name)| hosts.stop(name))?;
+    start(&mut hosts)?;
+    hosts
+        .until(&format!("ashlar admin report --json | grep -o {}: | wc -l", hosts.network.address("nn1")), "2")
+        .await?;
+    hosts.run("ashlar fs put file /after; for name in before after; do ashlar fs cat /$name | cmp - file; done")?;
+
+    let curl = format!("cd C; no_proxy='*' {}", hosts.lines("certificates.md", "Configuration", "sh")?[0]);
+    ensure!(hosts.run(&curl)? == "alive\n");
+    ensure!(hosts.run(&curl.replace("livez", "metrics"))?.contains("metrics_from"));
+    hosts.until("! ashlar admin doctor", "nn1.pem expires at").await?;
+    hosts.run(&format!("cd C; {certificate}"))?;
+    hosts.until("ashlar admin doctor", "nothing is wrong").await
 }

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Output, Stdio};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 use integration_tests::{Cluster, Network, Options, binary, no_network_here, skipped, until};
@@ -16,6 +16,12 @@ const NAME: &str = "harbour-plans-of-the-council";
 
 fn has(frames: &[u8], text: &[u8]) -> bool {
     frames.windows(text.len()).any(|window| window == text)
+}
+
+/// Looks for the head of a token: version, right, the first key, and the highest byte of a time in these years.
+fn has_token(frames: &[u8]) -> Result<bool> {
+    let now = UNIX_EPOCH.elapsed()?.as_nanos().to_le_bytes()[7];
+    Ok(frames.windows(14).any(|head| matches!(head, [1 | 2, 1..=3, 1, 0, 0, 0, .., time] if time.abs_diff(now) <= 1)))
 }
 
 /// Less than anything waits for a namenode that may come back.
@@ -90,6 +96,7 @@ async fn hosts_of_a_network_show_nothing_and_do_without_one_of_them() -> Result<
     // To the first datanode, and from each to the next; once more to the reader.
     ensure!(frames.len() > 4 * content.len(), "{} bytes are not all that was sent", frames.len());
     ensure!(!has(&frames, NAME.as_bytes()) && !has(&frames, LINE.trim_end().as_bytes()), "the network shows the file");
+    ensure!(!has_token(&frames)?, "the network shows a token");
 
     for host in [cluster.leader().await?, "dn2".to_owned()] {
         network.unplug(&host)?;
@@ -97,6 +104,30 @@ async fn hosts_of_a_network_show_nothing_and_do_without_one_of_them() -> Result<
         cluster.ashlar(&["fs", "put", "--block-size", "1MiB", source, &other])?;
         ensure!(same(&file) && same(&other), "without {host} it is not what was written");
         network.plug_in(&host)?;
+    }
+    // Partitions in one direction: a host sends, and receives nothing; or nobody can connect to it.
+    for packets in ["iif eth0", "tcp dport { 8020, 9866 }"] {
+        cluster.until_healthy().await?;
+        for host in [cluster.leader().await?, "dn1".to_owned()] {
+            network.block(&host, packets)?;
+            cluster.ashlar(&["fs", "put", "-f", "--block-size", "1MiB", source, "/partitioned"])?;
+            ensure!(same(&file) && same("/partitioned"), "while {host} drops {packets} it is not what was written");
+            network.unblock(&host)?;
+        }
+    }
+    for (from, to, port, finding) in [
+        ("dn3", "nn2", 8020, "is not reached by datanode"),
+        ("nn3", "nn1", 8020, "is not reached by namenode"),
+        ("client", "dn3", 9866, "does not answer this machine"),
+    ] {
+        network.block(to, &format!("ip saddr {} tcp dport {port}", network.address(from)))?;
+        let target = format!("{}:{port}", network.address(to));
+        until(&format!("the doctor finds that {target} {finding}"), async || {
+            let printed = String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?;
+            Ok(printed.lines().any(|line| line.contains(&target) && line.contains(finding)))
+        })
+        .await?;
+        network.unblock(to)?;
     }
     until("every block is whole again", async || Ok(cluster.is_whole())).await?;
     cluster.until_healthy().await?;
@@ -138,6 +169,10 @@ async fn users_and_invited_datanodes_have_keys_that_can_be_revoked() -> Result<(
     is_refused(&network, Some(&file), &["fs", "mkdir", "/other"], "ermission")?;
     is_refused(&network, Some(&file), &["admin", "expel", "dn2"], "no superuser")?;
 
+    cluster.ashlar(&["admin", "user", "disable", "alice"])?;
+    is_refused(&network, Some(&file), &["fs", "ls", "/"], "revoked")?;
+    cluster.ashlar(&["admin", "user", "enable", "alice"])?;
+    ensure!(as_user(&network, Some(&file), &["fs", "ls", "/"])?.status.success());
     cluster.ashlar(&["admin", "key", "rm", key["access_key"].as_str().context("it has a name")?])?;
     is_refused(&network, Some(&file), &["fs", "ls", "/"], "revoked")?;
 
