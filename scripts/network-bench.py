@@ -1,0 +1,248 @@
+#!/usr/bin/env python3
+"""Measures a cluster whose nodes and client each have a network namespace: throughput, slow links, and hosts that disappear.
+Needs root. ASHLAR names the program. No packet leaves the namespaces."""
+
+import argparse
+import collections
+import contextlib
+import fcntl
+import json
+import math
+import os
+import random
+import select
+import signal
+import socket
+import statistics
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+
+ASHLAR = os.environ.get("ASHLAR", "ashlar")
+MIB = 1 << 20
+# Of linux/if_tun.h: the request, and the flags of a tap device without packet information.
+TUNSETIFF, TAP = 0x400454CA, 0x1002
+# Of a slow link: bytes per second, and seconds of them that its queue holds.
+RATE, QUEUE = 12.5e6, 0.05
+TCP_PORT = 5201
+
+
+def ip(line):
+    return subprocess.check_output(["ip", *line.split()])
+
+
+def until(what, holds):
+    deadline = time.monotonic() + 120
+    while not holds():
+        if time.monotonic() > deadline:
+            sys.exit(f"timed out waiting until {what}")
+        time.sleep(0.05)
+
+
+def seconds(work, *args):
+    begun = time.monotonic()
+    work(*args)
+    return time.monotonic() - begun
+
+
+class Cluster(contextlib.ExitStack):
+    """Hosts on one bridge. Everything ends with the `with` block."""
+
+    def start(self, namenodes, datanodes):
+        self.dir = self.enter_context(tempfile.TemporaryDirectory(prefix="ashlar-network-"))
+        self.datanodes = [f"dn{at + 1}" for at in range(datanodes)]
+        roles = {f"nn{at + 1}": "namenode" for at in range(namenodes)} | dict.fromkeys(self.datanodes, "datanode")
+        self.address = {host: f"10.77.0.{at + 1}" for at, host in enumerate([*roles, "client"])}
+        self.namespace = {host: f"ashlar-{os.getpid()}-{host}" for host in [*self.address, "switch"]}
+        for namespace in self.namespace.values():
+            ip(f"netns add {namespace}")
+            self.callback(ip, f"netns del {namespace}")
+        self.switch("link add name lan up type bridge")
+        for host, address in self.address.items():
+            self.switch(f"link add to-{host} up master lan type veth peer name eth0 netns {self.namespace[host]}")
+            for line in (f"address add {address}/24 dev eth0", "link set eth0 up", "link set lo up"):
+                ip(f"-n {self.namespace[host]} {line}")
+        self.ashlar("init", self.dir, *(f"--{role}-at={self.address[host]}" for host, role in roles.items()))
+        for host, role in roles.items():
+            self.spawn(host, ASHLAR, role, "-c", f"{self.dir}/{host}/node-{host}.toml", stderr=subprocess.DEVNULL).stdout.readline()
+        self.until_healthy()
+        until("all datanodes are known", lambda: self.ashlar("admin", "report").count(b"alive") == datanodes)
+
+    def switch(self, line):
+        return ip(f"-n {self.namespace['switch']} {line}")
+
+    def on(self, host, *command):
+        # The hosts share their files, and a reader would use those of the datanodes.
+        variables = [f"ASHLAR_CONFIG={self.dir}/client.toml", "ASHLAR_CLIENT__LOCAL_READS=false", "ASHLAR_NAMENODE__HOLD_DOWN=1ms",
+                     "ASHLAR_NAMENODE__DELETE_GRACE=1s", "ASHLAR_NAMENODE__DELETE_HOLDOFF=1s"]
+        return ["ip", "netns", "exec", self.namespace[host], "env", *variables, *map(str, command)]
+
+    def spawn(self, host, *command, **options):
+        process = self.enter_context(subprocess.Popen(self.on(host, *command), stdout=subprocess.PIPE, **options))
+        self.callback(process.kill)
+        return process
+
+    def ashlar(self, *arguments):
+        return subprocess.check_output(self.on("client", ASHLAR, *arguments))
+
+    def until_healthy(self):
+        status = self.on("client", ASHLAR, "admin", "status")
+        until("the cluster is healthy", lambda: subprocess.run(status, capture_output=True, check=False).returncode == 0)
+
+    def traffic(self):
+        links = {link["ifname"]: link["stats64"] for link in json.loads(self.switch("-s -j link"))}
+        return collections.Counter({host: links[f"to-{host}"]["rx"]["bytes"] + links[f"to-{host}"]["tx"]["bytes"] for host in self.datanodes})
+
+    @contextlib.contextmanager
+    def without(self, host):
+        """Takes a host off the bridge: its packets vanish, and nobody is notified."""
+        self.switch(f"link set to-{host} nomaster")
+        yield
+        self.switch(f"link set to-{host} master lan")
+        # Until then the next loss would be a second fault.
+        sockets = [self.on(node, "ss", "-ti", "state", "established") for node in self.address if node.startswith("nn")]
+        until("TCP has recovered", lambda: all(b"backoff:" not in subprocess.check_output(each) for each in sockets))
+
+
+def relay(delay, loss):
+    """Is a slow link between the tap devices `near` and `far`, on kernels without netem, too."""
+    taps = {}
+    for name in (b"near", b"far"):
+        taps[name] = os.open("/dev/net/tun", os.O_RDWR)
+        fcntl.ioctl(taps[name], TUNSETIFF, struct.pack("16sH22x", name, TAP))
+    near, far = taps.values()
+    queues: dict[int, collections.deque] = {near: collections.deque(), far: collections.deque()}
+    free = {near: 0.0, far: 0.0}
+    print("ready", flush=True)
+    while True:
+        due = min((queue[0][0] for queue in queues.values() if queue), default=time.monotonic() + 1)
+        readable = select.select([near, far], [], [], max(0, due - time.monotonic()))[0]
+        now = time.monotonic()
+        for source in readable:
+            frame, to = os.read(source, 2048), far if source == near else near
+            if random.random() >= float(loss) and free[to] < now + QUEUE:
+                free[to] = max(free[to], now) + len(frame) / RATE
+                queues[to].append((free[to] + float(delay), frame))
+        for to, queue in queues.items():
+            while queue and queue[0][0] <= now:
+                # The device may not be up yet.
+                with contextlib.suppress(OSError):
+                    os.write(to, queue.popleft()[1])
+
+
+def tcp_receive(address):
+    with socket.create_server((address, TCP_PORT)) as server:
+        print("ready", flush=True)
+        while True:
+            with server.accept()[0] as stream:
+                while stream.recv(MIB):
+                    pass
+
+
+def tcp_send(address, path):
+    with socket.create_connection((address, TCP_PORT)) as stream, open(path, "rb") as file:
+        stream.sendfile(file)
+        stream.shutdown(socket.SHUT_WR)
+        stream.recv(1)
+
+
+def slow_links(runs):
+    for round_trip, loss, size in ((20, 0, 64), (100, 0, 64), (20, 1, 32), (100, 1, 32)):
+        with Cluster() as cluster:
+            cluster.start(1, 3)
+            cluster.spawn("switch", sys.executable, __file__, "relay", round_trip / 2000, loss / 100).stdout.readline()
+            for line in ("add name wan up type bridge", "set near up master wan", "set far up master lan", "set to-client master wan"):
+                cluster.switch(f"link {line}")
+            cluster.spawn("dn1", sys.executable, __file__, "tcp_receive", cluster.address["dn1"]).stdout.readline()
+            path = f"{cluster.dir}/file"
+            with open(path, "wb") as file:
+                file.write(random.randbytes(size * MIB))
+            commands = {
+                "TCP": [sys.executable, __file__, "tcp_send", cluster.address["dn1"], path],
+                "write": [ASHLAR, "fs", "put", "-f", path, "/file"],
+                "read": ["sh", "-c", '"$0" fs cat /file | cmp - "$1"', ASHLAR, path],
+            }
+            times = [[seconds(subprocess.check_output, cluster.on("client", *command)) for command in commands.values()] for _ in range(runs or 3)]
+            rates = [size * MIB / 1e6 / statistics.median(column) for column in zip(*times, strict=True)]
+            shown = (f"{name} {rate:.1f} MB/s ({rate / rates[0]:.0%})" for name, rate in zip(commands, rates, strict=True))
+            print(f"{round_trip} ms, {loss} % loss:", ", ".join(shown), flush=True)
+
+
+def throughput(runs):
+    for datanodes in (1, 3):
+        with Cluster() as cluster:
+            cluster.start(1, datanodes)
+            print(f"replicas: {datanodes}", flush=True)
+            for bench in (["limits"], ["write", f"--config={cluster.dir}/client.toml"], ["read", f"--config={cluster.dir}/client.toml"]):
+                lines = cluster.ashlar("bench", *bench, f"--runs={runs or 3}", "--size=512MiB").decode().splitlines()
+                print(*(line for line in lines if line.startswith(("limit.tls", "write.", "read.seq"))), sep="\n", flush=True)
+
+
+def lost_leader(cluster):
+    """Yields how long a mkdir on a mount takes that begins when the leader's host disappears."""
+    point = f"{cluster.dir}/mount"
+    os.mkdir(point)
+    mount = cluster.spawn("client", ASHLAR, "mount", "--foreground", point, stderr=subprocess.DEVNULL)
+    mount.stdout.readline()
+    directory = f"/proc/{mount.pid}/root{point}/directory"
+    os.mkdir(directory)
+    while True:
+        os.rmdir(directory)
+        with cluster.without(f"nn{json.loads(cluster.ashlar('admin', 'status', '--json'))['leader']}"):
+            took = seconds(os.mkdir, directory)
+        cluster.until_healthy()
+        yield took
+
+
+def lost_datanode(cluster, writes):
+    """Yields how long the last 48 of 64 MiB take when a datanode that moved the others disappears."""
+    content = memoryview(random.randbytes(64 * MIB))
+    first, rest = content[: 16 * MIB], content[16 * MIB :]
+    put, cat = (cluster.on("client", ASHLAR, "fs", *words) for words in (["put", "-f", "-", "/file"], ["cat", "/file"]))
+    subprocess.run(put, input=content, check=True)
+    while True:
+        before = cluster.traffic()
+        with subprocess.Popen(put if writes else cat, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
+            assert client.stdin.write(first) if writes else client.stdout.read(len(first)) == first
+            busy = [host for host, moved in (cluster.traffic() - before).items() if moved > MIB]
+            with cluster.without(random.choice(busy or cluster.datanodes)):
+                begun = time.monotonic()
+                assert client.stdin.write(rest) if writes else client.stdout.read() == bytes(rest)
+                client.stdin.close()
+                assert client.wait() == 0, "the client failed"
+                took = time.monotonic() - begun
+        assert cluster.ashlar("fs", "cat", "/file") == bytes(content)
+        cluster.until_healthy()
+        yield took
+
+
+def lost_hosts(runs, name, shape, *args):
+    with Cluster() as cluster:
+        cluster.start(*shape)
+        trials = lost_datanode(cluster, *args) if args else lost_leader(cluster)
+        times = sorted(next(trials) for _ in range(runs or 100))
+        p50, p99 = (times[math.ceil(share * len(times)) - 1] for share in (0.5, 0.99))
+        print(f"{name}, {len(times)} times: p50 {p50:.2f} s, p99 {p99:.2f} s, longest {times[-1]:.2f} s, no error")
+
+
+BENCHMARKS = {
+    "throughput": throughput,
+    "slow-links": slow_links,
+    "lost-leader": lambda runs: lost_hosts(runs, "leader", (3, 1)),
+    "lost-in-read": lambda runs: lost_hosts(runs, "datanode in a read", (1, 3), False),
+    "lost-in-write": lambda runs: lost_hosts(runs, "datanode in a write", (1, 4), True),
+}
+# What this file does when it runs itself on a host.
+HELPERS: dict = {"relay": relay, "tcp_receive": tcp_receive, "tcp_send": tcp_send}
+
+if __name__ == "__main__":
+    if sys.argv[1:] and sys.argv[1] in HELPERS:
+        sys.exit(HELPERS[sys.argv[1]](*sys.argv[2:]))
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("benchmark", choices=BENCHMARKS)
+    parser.add_argument("--runs", type=int, help="default: 100 for lost hosts, else 3")
+    arguments = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    BENCHMARKS[arguments.benchmark](arguments.runs)
