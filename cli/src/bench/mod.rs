@@ -2,6 +2,7 @@
 //!
 //! Every number is a median over runs; a number with a natural bound is reported with that bound, measured beside it.
 
+mod compare;
 mod cost;
 mod failover;
 mod limits;
@@ -21,6 +22,7 @@ mod write;
 
 use types::ByteSize;
 
+use compare::CompareArgs;
 use limits::{BenchTarget, Stop};
 use meta::MetaArgs;
 use mount::MountArgs;
@@ -40,6 +42,8 @@ pub(crate) struct BenchArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
+    /// The same workloads in any directories: a mount of Ashlar, a local disk, another store
+    Compare(CompareArgs),
     /// What this machine gives without any of Ashlar: memory, loopback, page cache, disk
     Limits(LimitsArgs),
     /// Operations on the namespace: create, stat, list, rename, delete, small files, failover
@@ -75,6 +79,7 @@ struct LimitsArgs {
 pub(crate) async fn run(args: BenchArgs, named: Option<client::Config>, json: bool) -> anyhow::Result<()> {
     let mut reporter = Reporter::new(json);
     match args.what {
+        What::Compare(args) => until_ctrl_c(move |stop| args.run(json, &stop)).await,
         What::Limits(args) => measure_limits(args, reporter).await,
         What::Meta(args) => args.run(named, &mut reporter).await,
         What::Mount(args) => {
@@ -112,15 +117,21 @@ pub(crate) async fn run(args: BenchArgs, named: Option<client::Config>, json: bo
 
 async fn measure_limits(args: LimitsArgs, mut reporter: Reporter) -> anyhow::Result<()> {
     let dir = args.place.make(&reporter)?;
+    until_ctrl_c(move |stop| {
+        let ground = BenchTarget { dir: dir.path(), bytes: args.size, stop };
+        let done = limits::run(&ground, args.runs as usize, &mut reporter);
+        dir.close()?;
+        done
+    })
+    .await
+}
+
+/// Runs blocking work, which cleans up and returns when it is told to stop.
+async fn until_ctrl_c(work: impl FnOnce(Stop) -> anyhow::Result<()> + Send + 'static) -> anyhow::Result<()> {
     let stop = Stop::default();
     let mut work = tokio::task::spawn_blocking({
         let stop = stop.clone();
-        move || {
-            let ground = BenchTarget { dir: dir.path(), bytes: args.size, stop };
-            let done = limits::run(&ground, args.runs as usize, &mut reporter);
-            dir.close()?;
-            done
-        }
+        move || work(stop)
     });
     tokio::select! {
         done = &mut work => return done?,

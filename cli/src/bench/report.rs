@@ -58,7 +58,7 @@ pub(crate) fn latencies() -> Histogram<u64> {
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Measurement {
     metric: &'static str,
-    value: f64,
+    pub(super) value: f64,
     unit: &'static str,
     min: f64,
     max: f64,

@@ -156,7 +156,7 @@ impl MountArgs {
 }
 
 /// Has the kernel forget what it knows of names and inodes.
-fn forget_names() -> anyhow::Result<()> {
+pub(super) fn forget_names() -> anyhow::Result<()> {
     let path = Path::new("/proc/sys/vm/drop_caches");
     std::fs::write(path, "2").with_context(|| path.display().to_string())
 }
