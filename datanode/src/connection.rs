@@ -44,6 +44,8 @@ pub(crate) enum ConnectionError {
     TimedOut { what: &'static str },
     #[error("the peer sent {what}")]
     Unexpected { what: &'static str },
+    #[error("data is not the start of an operation")]
+    DataWithoutRequest,
     #[error("refused: {0}")]
     Refused(Failed),
 }
@@ -55,6 +57,7 @@ impl ConnectionError {
             Self::Frame(error) => error.code(),
             Self::TimedOut { .. } => Code::TimedOut,
             Self::Unexpected { .. } => Code::Incompatible,
+            Self::DataWithoutRequest => Code::InvalidArgument,
             Self::Refused(failed) => failed.code,
             // A record that does not decrypt was changed on its way, as a frame with a wrong checksum.
             Self::Io(error) if tls::is_damage(error) => Code::Corrupt,
@@ -150,6 +153,9 @@ pub(crate) struct FrameReader {
     begun: Option<Instant>,
 }
 
+/// Bytes that are reserved for a control frame before they arrive.
+const USUAL_CONTROL: usize = 2048;
+
 /// Packets and pieces go into large buffers that are used again; control messages are small.
 #[derive(Debug)]
 enum Body {
@@ -176,6 +182,15 @@ impl Body {
 impl FrameReader {
     /// The next frame; none when the peer closed the connection between two frames.
     pub(crate) async fn next(&mut self) -> Result<Option<Frame>, ConnectionError> {
+        self.next_frame(true).await
+    }
+
+    /// The same from a peer that has shown no token yet: it gets memory only for the bytes of a control frame that it has sent.
+    pub(crate) async fn next_request(&mut self) -> Result<Option<Frame>, ConnectionError> {
+        self.next_frame(false).await
+    }
+
+    async fn next_frame(&mut self, takes_data: bool) -> Result<Option<Frame>, ConnectionError> {
         loop {
             let deadline = self.begun.map(|begun| begun + FRAME_DEADLINE);
             let received = match deadline {
@@ -191,7 +206,8 @@ impl FrameReader {
             if self.body.is_none() && self.have == HEADER {
                 let header = Header::decode(&self.head)?;
                 let body = match header.kind {
-                    Kind::Control => Body::Small(Vec::with_capacity(header.length)),
+                    Kind::Control => Body::Small(Vec::with_capacity(header.length.min(USUAL_CONTROL))),
+                    Kind::Packet | Kind::Piece if !takes_data => return Err(ConnectionError::DataWithoutRequest),
                     Kind::Packet | Kind::Piece => Body::Pooled(self.buffers.take()),
                 };
                 self.body = Some((header, body));
@@ -344,5 +360,26 @@ impl Peers {
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Idle>> {
         self.idle.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+    use transfer::Piece;
+    use types::BlockOffset;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn data_before_a_request_is_refused_at_its_header() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let mut peer = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
+        peer.write_all(&Piece::head(BlockOffset::new(0), frame::MAX_DATA)).await.expect("sent");
+        let (stream, _) = listener.accept().await.expect("accepted");
+        let mut connection =
+            Connection::new(Either::Right(stream), &Buffers::new(frame::MAX_BODY, 1)).expect("a socket");
+        assert!(matches!(connection.reader.next_request().await, Err(ConnectionError::DataWithoutRequest)));
+        assert!(connection.reader.body.is_none());
     }
 }

@@ -92,11 +92,11 @@ async fn connection(
     }
     match operations(node, &mut connection).await {
         // Whoever sent it hears of it, and may try again.
-        Err(ConnectionError::Frame(error)) => {
+        Err(error @ (ConnectionError::Frame(_) | ConnectionError::DataWithoutRequest)) => {
             let failed = Failed::new(NO_STORAGE, error.code(), &error);
             connection.writer.send(&Control::Failed(failed)).await?;
             connection.drain().await;
-            Err(error.into())
+            Err(error)
         }
         Err(ConnectionError::Io(error)) if tls::is_damage(&error) => {
             connection.drain_socket().await;
@@ -107,7 +107,7 @@ async fn connection(
 }
 
 async fn operations(node: &Arc<Node>, connection: &mut Connection) -> Result<(), ConnectionError> {
-    let first = timeout(HELLO_DEADLINE, connection.reader.next()).await;
+    let first = timeout(HELLO_DEADLINE, connection.reader.next_request()).await;
     let hello = match first.map_err(|_| ConnectionError::TimedOut { what: "the hello" })?? {
         Some(Frame::Control(Control::Hello(hello))) => hello,
         Some(_) => return Err(ConnectionError::Unexpected { what: "something else before its hello" }),
@@ -119,7 +119,7 @@ async fn operations(node: &Arc<Node>, connection: &mut Connection) -> Result<(),
     }
     connection.writer.send(&Control::HelloAck(HelloAck { version: VERSION })).await?;
     loop {
-        let Ok(frame) = timeout(node.settings.idle_timeout, connection.reader.next()).await else {
+        let Ok(frame) = timeout(node.settings.idle_timeout, connection.reader.next_request()).await else {
             return Ok(());
         };
         let next = match frame? {
