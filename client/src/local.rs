@@ -55,6 +55,8 @@ pub(crate) struct LocalReplica {
     file: File,
     block: BlockId,
     at: OpenedLocal,
+    /// Those of a read that does not wait for a disk.
+    flags: ReadWriteFlags,
 }
 
 /// The boot id of this machine; none if the kernel does not tell it.
@@ -111,7 +113,10 @@ async fn answer(stream: &UnixStream, block: BlockId) -> Result<LocalReplica, Loc
                 if end.is_none_or(|end| end > i64::MAX as u64) || at.words > i64::MAX as u64 / 2 {
                     return Err(LocalError::Protocol("the replica ends behind the last possible byte"));
                 }
-                return Ok(LocalReplica { file: descriptor.into(), block, at });
+                // Only files in memory have seals, as the copy of a record in a container does. They refuse the flag.
+                let is_in_memory = rustix::fs::fcntl_get_seals(&descriptor).is_ok();
+                let flags = if is_in_memory { ReadWriteFlags::empty() } else { ReadWriteFlags::NOWAIT };
+                return Ok(LocalReplica { file: descriptor.into(), block, at, flags });
             }
             Ok(Some(_)) => return Err(LocalError::Protocol("it answered with something else")),
             Ok(None) if received.len() > MOST => return Err(LocalError::Protocol("it says too much")),
@@ -204,7 +209,7 @@ impl LocalReplica {
     /// Fills a buffer from what is in memory. False: not all of it is.
     fn fill_now(&self, buffer: &mut [u8], at: u64) -> Result<bool, LocalError> {
         let length = buffer.len();
-        let read = rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], at, ReadWriteFlags::NOWAIT);
+        let read = rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], at, self.flags);
         match read {
             Ok(count) => Ok(count == length),
             // Some file systems know no such reads.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use types::{StorageId, Timestamp};
 
-use crate::replica::{Header, final_path, parse_name};
+use crate::replica::{Header, container, final_path, parse_name};
 use crate::store::ScrubRecord;
 
 /// Puts the input at the beginning of zeros, with their CRC-32 behind them.
@@ -16,8 +16,18 @@ fn with_checksum(input: &[u8], length: usize) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
+pub fn container_index(input: &[u8]) -> bool {
+    let bytes = with_checksum(input, input.len() + 4).expect("there is room");
+    let Some(entries) = container::decode_index(&bytes, 9) else { return false };
+    assert_eq!(container::encode_index(&entries, 9), bytes);
+    true
+}
+
 pub fn replica_header(input: &[u8]) -> bool {
     let Some(bytes) = with_checksum(input, Header::READ) else { return false };
+    // The same header in a container, whose id and offset are zeros.
+    let in_container = [&bytes[..], &[0; 8192]].concat();
+    assert!(container::scan(&in_container, 0).iter().all(|entry| entry.place.end() <= in_container.len() as u64));
     let Ok(header) = Header::decode(bytes.first_chunk().expect("as long as a header")) else { return false };
     assert_eq!(Header::decode(header.encode().first_chunk().expect("a header is longer")), Ok(header));
     true

@@ -22,6 +22,7 @@ use crate::node::Node;
 use crate::store::{Pass, Report, Volume};
 use crate::tasks::Tasks;
 
+const CONTAINERS_SINCE: ClusterLevel = ClusterLevel::new(2);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 /// A node without an id, or without keys, asks this often at least: nothing works before it has both.
@@ -225,6 +226,9 @@ impl Reporter {
         self.leads = true;
         self.node.hear_leader();
         self.node.metrics.cluster_level.set(i64::from(ClusterLevel::reported(reply.level).get()));
+        if self.node.settings.containers && ClusterLevel::reported(reply.level) >= CONTAINERS_SINCE {
+            self.node.volumes.values().for_each(|volume| volume.allow_containers());
+        }
         self.node.tokens.hear(id, &reply);
         if told {
             self.node.heard(&news);

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt as _, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::FlockOperation;
@@ -20,7 +20,9 @@ const VOLUME_FILE: &str = "volume.toml";
 const NODE_FILE: &str = "node.toml";
 const USAGE_FILE: &str = "usage.toml";
 const NAMENODES_FILE: &str = "namenodes.toml";
+/// Of a new volume, and of one that has had a container.
 const FORMAT: u32 = 1;
+const CONTAINER_FORMAT: u32 = 2;
 /// Of a volume: other users pass through it to the socket for readers, and see no names.
 const VOLUME_MODE: u32 = 0o711;
 /// Of what holds replicas.
@@ -38,7 +40,7 @@ pub enum IdentityError {
     Missing { path: PathBuf },
     #[error("{} belongs to cluster {found}, not to {expected}", .path.display())]
     OtherCluster { path: PathBuf, found: ClusterId, expected: ClusterId },
-    #[error("{} has format {found}; this software reads {FORMAT}", .path.display())]
+    #[error("{} has format {found}; this software reads {FORMAT} and {CONTAINER_FORMAT}", .path.display())]
     Format { path: PathBuf, found: u32 },
     #[error("{} cannot be read: {reason}", .path.display())]
     Unreadable { path: PathBuf, reason: String },
@@ -193,6 +195,25 @@ pub(crate) fn is_present(volume: &Path, storage: StorageId) -> Result<(), Identi
     }
 }
 
+/// Raises the format, so that older programs refuse the volume instead of missing replicas. One digit changes in place, because the
+/// file carries the lock of the volume and the time of its formatting.
+pub(crate) fn announce_containers(volume: &Path) -> io::Result<()> {
+    #[derive(Deserialize)]
+    struct Located {
+        format: toml::Spanned<u32>,
+    }
+    let mut file = File::options().read(true).write(true).open(volume.join(VOLUME_FILE))?;
+    let Located { format } =
+        toml::from_str(&io::read_to_string((&mut file).take(MAX_FILE))?).map_err(io::Error::other)?;
+    if *format.get_ref() == FORMAT {
+        let formatted = file.metadata()?.modified()?;
+        file.write_all_at(CONTAINER_FORMAT.to_string().as_bytes(), format.span().end as u64 - 1)?;
+        // Only its owner may; the time merely tells the scrubber how old unchecked replicas can be.
+        let _ = file.set_modified(formatted);
+    }
+    file.sync_all()
+}
+
 /// Notes the node that the volume is registered under.
 pub(crate) fn record_node(volume: &Path, node: NodeId) -> io::Result<()> {
     replace(volume, NODE_FILE, &NodeFile { node })
@@ -227,7 +248,7 @@ pub(crate) fn recall_usage(volume: &Path) -> Result<Option<Usage>, IdentityError
 fn read_volume(volume: &Path) -> Result<VolumeFile, IdentityError> {
     let found: VolumeFile =
         read(volume, VOLUME_FILE)?.ok_or_else(|| IdentityError::Missing { path: volume.to_owned() })?;
-    if found.format == FORMAT {
+    if [FORMAT, CONTAINER_FORMAT].contains(&found.format) {
         Ok(found)
     } else {
         Err(IdentityError::Format { path: volume.to_owned(), found: found.format })

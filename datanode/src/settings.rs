@@ -43,6 +43,8 @@ pub struct Settings {
     pub heartbeat: Duration,
     /// Of each volume, this much is left free.
     pub reserve: ByteSize,
+    /// Whether new small replicas share files.
+    pub containers: bool,
     /// No more connections are served at a time; others wait.
     pub max_connections: usize,
     /// A connection without a request for so long is closed.
@@ -76,6 +78,7 @@ impl Default for Settings {
             local_socket: PathBuf::new(),
             heartbeat: Duration::from_secs(1),
             reserve: ByteSize::gib(1),
+            containers: true,
             max_connections: 1024,
             idle_timeout: Duration::from_secs(600),
             threads_per_volume: 4,

@@ -28,6 +28,7 @@ pub const TARGETS: &[Target] = &[
     target("block-token", types::block_token),
     target("byte-size", types::byte_size),
     target("configuration", config::configuration),
+    target("container-index", datanode::fuzzing::container_index),
     target("duration", types::duration),
     target("frame", transfer::frame),
     target("frame-body", transfer::frame_body),

@@ -377,7 +377,7 @@ impl Cluster {
     pub fn ashlar(&self, arguments: &[&str]) -> Result<String> {
         let output = self.ashlar_raw(arguments);
         if !output.status.success() {
-            let said = String::from_utf8_lossy(&output.stderr);
+            let said = String::from_utf8_lossy(if output.stderr.is_empty() { &output.stdout } else { &output.stderr });
             bail!("ashlar {} ended with {}: {said}", arguments.join(" "), output.status);
         }
         Ok(String::from_utf8(output.stdout)?)
@@ -426,7 +426,7 @@ impl Cluster {
         Ok(Config { namenodes, ..Config::default() })
     }
 
-    /// All block files of one datanode that are final.
+    /// All complete replicas of one datanode: files, and [records](crate::containers).
     pub fn replicas(&self, name: &str) -> Result<Vec<PathBuf>> {
         let mut found = Vec::new();
         let mut left = vec![self.root().join(name)];
@@ -437,6 +437,8 @@ impl Cluster {
                     left.push(path);
                 } else if path.to_string_lossy().contains("/final/") {
                     found.push(path);
+                } else if directory.ends_with("containers") {
+                    found.extend(crate::containers::records(&path)?);
                 }
             }
         }

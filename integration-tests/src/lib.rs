@@ -7,6 +7,7 @@
 //! 4. A test that calls [`Cluster::finish`] fails on any ERROR in the logs that it did not expect.
 
 mod cluster;
+pub mod containers;
 mod content;
 mod disks;
 pub mod http;

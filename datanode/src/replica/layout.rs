@@ -8,18 +8,22 @@ use types::{BlockId, ByteSize, GenStamp, InodeId};
 
 use super::header::HEADER;
 
-const PAGE: u64 = 4096;
+pub(crate) const PAGE: u64 = 4096;
 
 /// The places inside a file, which follow from the longest content that it was made for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Layout {
+    words: u64,
     data: u64,
 }
 
 impl Layout {
+    /// Of a record in a container, whose checksums share the page of its header.
+    pub(crate) const RECORD: Self = Self { words: 1024, data: PAGE };
+
     pub(crate) fn new(max_length: ByteSize) -> Self {
         let table = (4 * chunks_in(max_length.get())).next_multiple_of(PAGE);
-        Self { data: HEADER as u64 + table }
+        Self { words: HEADER as u64, data: HEADER as u64 + table }
     }
 
     /// Where the byte at `offset` of the block is. A page boundary for 0.
@@ -29,7 +33,7 @@ impl Layout {
 
     /// Where the word of the chunk is that holds the byte at `offset` of the block.
     pub(crate) const fn word(self, offset: u64) -> u64 {
-        HEADER as u64 + 4 * (offset / CHUNK as u64)
+        self.words + 4 * (offset / CHUNK as u64)
     }
 
     /// How much of the block is in a file of `size` bytes.
@@ -42,6 +46,8 @@ impl Layout {
 pub(crate) const WRITING: &str = "writing";
 /// The directory of complete replicas, in two levels below.
 pub(crate) const FINAL: &str = "final";
+/// The directory of the files that small replicas share.
+pub(crate) const CONTAINERS: &str = "containers";
 
 /// The name of a replica's file: integers only.
 pub(crate) fn file_name(block: BlockId, generation: GenStamp) -> String {

@@ -1,9 +1,10 @@
-//! The format of a replica: one file that holds a header, the checksums and the data.
+//! The format of a replica: a header, the checksums and the data, in a file of its own or in a container.
 
+pub(crate) mod container;
 mod header;
 mod layout;
 
 pub(crate) use header::{Header, HeaderError, State};
 pub(crate) use layout::{
-    FINAL, Layout, WRITING, directory_path, final_directory, final_path, parse_name, writing_path,
+    CONTAINERS, FINAL, Layout, WRITING, directory_path, final_directory, final_path, parse_name, writing_path,
 };

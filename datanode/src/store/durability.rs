@@ -9,7 +9,7 @@
 //! 4. The directories that hold the directory's own name are synced, unless this process has done so before, and then the
 //!    directory: now the name outlives a power cut, too, and the block may be acknowledged.
 //!
-//! At level memory, steps 2 and 4 are left out.
+//! At level memory, steps 2 and 4 are left out. A replica in a [container](super::containers) is written whole, and synced once.
 
 use std::fs::{self, File};
 use std::io;
@@ -57,12 +57,20 @@ impl Volume {
     /// Makes a complete replica outlive a power cut, whoever left it.
     pub(crate) fn sync_final(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
         let path = final_path(&self.root, block, generation);
-        let file = File::open(path).map_err(during("opening a replica"))?;
+        let file = match File::open(path) {
+            // A record is durable from its beginning.
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound && self.containers.entry(block, generation).is_some() =>
+            {
+                return Ok(());
+            }
+            file => file.map_err(during("opening a replica"))?,
+        };
         self.sync(&file, "syncing the replica")?;
         self.sync_final_directory(block)
     }
 
-    fn sync(&self, file: &File, action: &'static str) -> Result<(), StoreError> {
+    pub(super) fn sync(&self, file: &File, action: &'static str) -> Result<(), StoreError> {
         file.sync_data().map_err(|error| self.sync_failed(action, &error))
     }
 
@@ -72,7 +80,7 @@ impl Volume {
         self.sync_directory(&final_directory(&self.root, block))
     }
 
-    fn sync_directory(&self, directory: &Path) -> Result<(), StoreError> {
+    pub(super) fn sync_directory(&self, directory: &Path) -> Result<(), StoreError> {
         self.directories.sync(directory).map_err(|failed| self.directory_failed(failed))
     }
 

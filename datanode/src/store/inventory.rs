@@ -258,7 +258,7 @@ impl Volume {
     /// The complete replicas in a bucket by their names, in order.
     pub(crate) fn names(&self, bucket: Bucket) -> Result<Vec<(BlockId, GenStamp)>, StoreError> {
         self.check_alive()?;
-        let mut names = Vec::new();
+        let mut names = self.containers.names(bucket);
         for directory in bucket.directories() {
             let entries = match fs::read_dir(directory_path(&self.root, directory)) {
                 Ok(entries) => entries,
@@ -273,6 +273,7 @@ impl Volume {
             }
         }
         names.sort_unstable();
+        names.dedup();
         Ok(names)
     }
 
@@ -280,7 +281,9 @@ impl Volume {
     pub(crate) fn look(&self, block: BlockId, generation: GenStamp) -> Result<Option<(Stored, u64)>, StoreError> {
         let file = match File::open(final_path(&self.root, block, generation)) {
             Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(self.containers.look(block, generation)?.map(|entry| (entry.stored(), entry.place.size())));
+            }
             Err(error) => return Err(during("opening a replica")(error)),
         };
         let header = self.read_header(&file, block)?;
@@ -352,6 +355,8 @@ impl Volume {
 
     /// What a complete replica takes of the disk, whatever is in it.
     pub(super) fn size_of(&self, block: BlockId, generation: GenStamp) -> u64 {
-        fs::metadata(final_path(&self.root, block, generation)).map_or(0, |metadata| metadata.blocks() * 512)
+        let of_record = |_| self.containers.entry(block, generation).map_or(0, |entry| entry.place.size());
+        fs::metadata(final_path(&self.root, block, generation))
+            .map_or_else(of_record, |metadata| metadata.blocks() * 512)
     }
 }

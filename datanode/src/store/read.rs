@@ -71,6 +71,10 @@ impl Volume {
         let file = match File::open(final_path(&self.root, block, generation)) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                if let Some((file, length)) = self.containers.copy(block, generation)? {
+                    let extent = Extent { length, partial: None };
+                    return Ok(Readable { file, extent, complete: true, layout: Layout::RECORD });
+                }
                 return Err(match self.finals(block)?.into_iter().max() {
                     Some(have) if have > generation => StoreError::Stale { have },
                     Some(_) => StoreError::NoSuchReplica { reason: "an older generation is" },

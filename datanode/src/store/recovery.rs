@@ -38,6 +38,7 @@ impl Volume {
             layout,
             level: Level::Close,
             file: None,
+            is_deferred: false,
             written: extent,
             acked: Acked::new(extent),
             behind: extent.length,

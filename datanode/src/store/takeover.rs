@@ -22,7 +22,7 @@ use super::StoreError;
 use super::error::during;
 use super::volume::Volume;
 use super::write::{Begin, Writing};
-use crate::replica::{Layout, final_path, writing_path};
+use crate::replica::{Layout, writing_path};
 
 /// What a replica holds that may be relied on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,18 +44,19 @@ impl Volume {
                 return Err(StoreError::Stale { have: newest });
             }
             self.raise_fence(block, recovery);
-            let (path, layout, extent, intact) = match writing {
+            let (file, layout, extent, intact) = match writing {
                 Some(writing) if writing.generation == newest => {
                     writing.file = None;
-                    let path = writing_path(&self.root, block, newest);
-                    (path, writing.layout, writing.written, writing.intact)
+                    let file =
+                        File::open(writing_path(&self.root, block, newest)).map_err(during("opening a replica"))?;
+                    (file, writing.layout, writing.written, writing.intact)
                 }
                 Some(_) | None => {
                     let replica = self.open_final(block, newest)?;
-                    (final_path(&self.root, block, newest), replica.layout(), replica.extent, true)
+                    let layout = replica.layout();
+                    (replica.file, layout, replica.extent, true)
                 }
             };
-            let file = File::open(path).map_err(during("opening a replica"))?;
             let length = verified(&file, layout, block, extent)?;
             Ok(Offered { length: ByteSize::new(length), intact: intact && length == extent.length })
         })

@@ -13,6 +13,7 @@ use types::{BlockId, BlockOffset, ByteSize, ClusterId, GenStamp, InodeId};
 use super::*;
 use crate::replica::{Header, Layout, State, final_path, writing_path};
 
+mod containers;
 mod directories;
 mod inventory;
 mod scrub;

@@ -57,6 +57,7 @@ impl Verifying {
 impl Volume {
     /// Reads all of a complete replica and checks it.
     pub(crate) fn verify(&self, block: BlockId, generation: GenStamp, length: ByteSize) -> Result<(), StoreError> {
+        self.containers.evict(block, generation);
         let replica = self.open_replica(block, generation)?;
         if !replica.complete || replica.extent.length != length.get() {
             return Err(StoreError::Short { available: replica.extent.length, wanted: length.get() });
@@ -68,6 +69,7 @@ impl Volume {
 
     /// Begins to read a complete replica. None: there is none of this generation (any more), or it is being written again.
     pub(crate) fn begin_verify(&self, block: BlockId, generation: GenStamp) -> Result<Option<Verifying>, StoreError> {
+        self.containers.evict(block, generation);
         match self.open_replica(block, generation) {
             Ok(replica) if replica.complete => Ok(Some(Verifying::new(block, replica))),
             Ok(_) | Err(StoreError::NoSuchReplica { .. } | StoreError::Stale { .. }) => Ok(None),
@@ -83,6 +85,7 @@ impl Volume {
             if slot.as_ref().is_some_and(|writing| writing.generation >= generation) {
                 return Ok(false);
             }
+            self.containers.evict(block, generation);
             let looked = self.open_final(block, generation).and_then(|replica| {
                 let size = replica.extent.length.saturating_sub(offset).min(MAX_DATA as u64);
                 Verifying::new(block, replica).piece(offset, size)

@@ -1,6 +1,6 @@
 //! One volume: its state, its space, and which blocks are being written on it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,7 @@ use types::inventory::Bucket;
 use types::{BlockId, ByteSize, ClusterId, GenStamp, NodeId, StorageId};
 
 use super::StoreError;
+use super::containers::Containers;
 use super::deleted::Deleted;
 use super::directories::{Directories, Fsync, SyncDirectory};
 use super::error::{during, is_failing};
@@ -31,6 +32,7 @@ pub(crate) struct Volume {
     pub(super) cluster: ClusterId,
     pub(crate) disk: Disk,
     pub(super) directories: Directories,
+    pub(super) containers: Containers,
     reserve: ByteSize,
     identity: Identity,
     failure: OnceLock<String>,
@@ -75,7 +77,7 @@ pub(crate) struct Report {
 }
 
 impl Volume {
-    /// Opens a formatted volume. Of the replicas, only the names of those being written are read.
+    /// Opens a formatted volume. Of the replicas, only the names of those being written and the indexes of containers are read.
     pub(crate) fn open(
         root: &Path,
         cluster: ClusterId,
@@ -103,6 +105,7 @@ impl Volume {
             None
         });
         identity::make_replica_directories(root).map_err(io)?;
+        let containers = Containers::open(root).map_err(io)?;
         identity::restrict(root);
         // Whoever made them may have ended before they were on disk.
         fs::File::open(root).and_then(|root| root.sync_all()).map_err(io)?;
@@ -118,6 +121,7 @@ impl Volume {
             cluster,
             disk,
             directories: Directories::new(sync),
+            containers,
             reserve,
             identity,
             failure: OnceLock::new(),
@@ -280,6 +284,16 @@ impl Volume {
 
     /// Works on what is being written of a block, alone. What is left as `None` is forgotten.
     pub(super) fn with_block<T>(&self, block: BlockId, work: impl FnOnce(&mut Option<Writing>) -> T) -> T {
+        self.with_slot(block, |slot| {
+            if let Err(error) = self.create_deferred(block, slot) {
+                warn!(%block, storage = %self.storage, %error, "an empty replica is given up");
+            }
+            work(slot)
+        })
+    }
+
+    /// The same for work that can deal with a replica whose file is deferred.
+    pub(super) fn with_slot<T>(&self, block: BlockId, work: impl FnOnce(&mut Option<Writing>) -> T) -> T {
         loop {
             let slot = Arc::clone(self.blocks.lock().unwrap_or_else(PoisonError::into_inner).entry(block).or_default());
             let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
@@ -332,19 +346,22 @@ impl Volume {
             match &slot.writing {
                 SlotState::Empty => None,
                 SlotState::Unread(generation) => Some((block, *generation)),
-                SlotState::Writing(writing) => writing.file.is_none().then_some((block, writing.generation)),
+                SlotState::Writing(writing) => {
+                    (writing.file.is_none() && !writing.is_deferred).then_some((block, writing.generation))
+                }
             }
         };
         slots.into_iter().filter_map(left).collect()
     }
 
-    /// The generations of a block below `final/`.
-    pub(super) fn finals(&self, block: BlockId) -> Result<Vec<GenStamp>, StoreError> {
-        match list(&final_directory(&self.root, block)) {
-            Ok(found) => Ok(found.into_iter().filter(|(name, _)| *name == block).map(|(_, found)| found).collect()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            Err(error) => Err(self.write_failed("listing a directory", error)),
-        }
+    /// The generations of a block that are complete.
+    pub(super) fn finals(&self, block: BlockId) -> Result<BTreeSet<GenStamp>, StoreError> {
+        let files = match list(&final_directory(&self.root, block)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            listed => listed.map_err(|error| self.write_failed("listing a directory", error))?,
+        };
+        let of_files = files.into_iter().filter(|(name, _)| *name == block).map(|(_, generation)| generation);
+        Ok(of_files.chain(self.containers.generations(block)).collect())
     }
 }
 

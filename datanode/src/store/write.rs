@@ -15,6 +15,7 @@ use super::StoreError;
 use super::error::{during, is_full};
 use super::recovery::read_word;
 use super::volume::Volume;
+use crate::replica::container::MAX_REPLICA;
 use crate::replica::{Header, Layout, State, final_path, writing_path};
 use crate::write_behind;
 
@@ -30,6 +31,8 @@ pub(super) struct Writing {
     pub(super) level: Level,
     /// Open while somebody writes.
     pub(super) file: Option<File>,
+    /// There is no file yet: the first packet decides whether the replica goes into a container.
+    pub(super) is_deferred: bool,
     /// What is in the file.
     pub(super) written: Extent,
     pub(super) acked: Acked,
@@ -93,6 +96,9 @@ impl Volume {
             };
             let result = (started.written, started.acked.clone());
             *writing = Some(started);
+            if begin.level == Level::Memory || !self.containers.takes_records() {
+                self.create_deferred(begin.block, writing)?;
+            }
             Ok(result)
         })
     }
@@ -103,26 +109,34 @@ impl Volume {
             let path = writing_path(&self.root, begin.block, old.generation);
             fs::remove_file(path).map_err(|error| self.write_failed("removing an older replica", error))?;
         }
-        let path = writing_path(&self.root, begin.block, begin.generation);
-        let file = File::options().read(true).write(true).create(true).truncate(true).open(&path);
-        let file = file.map_err(|error| self.write_failed("making a replica", error))?;
-        let header = self.header(begin.block, begin.generation, begin.max_length, State::Writing);
-        if let Err(error) = file.write_all_at(&header.encode(), 0) {
-            let _ = fs::remove_file(&path);
-            return Err(self.write_failed("writing the header", error));
-        }
         Ok(Writing {
             generation: begin.generation,
             max_length: begin.max_length,
             layout: Layout::new(begin.max_length),
             level: begin.level,
-            file: Some(file),
+            file: None,
+            is_deferred: true,
             written: Extent::default(),
             acked: Acked::new(Extent::default()),
             behind: 0,
             named: false,
             intact: true,
         })
+    }
+
+    /// Gives a new replica its file, if it has none. On an error the replica is gone.
+    pub(super) fn create_deferred(&self, block: BlockId, slot: &mut Option<Writing>) -> Result<(), StoreError> {
+        let Some(writing) = slot.take_if(|writing| writing.is_deferred) else { return Ok(()) };
+        let path = writing_path(&self.root, block, writing.generation);
+        let file = File::options().read(true).write(true).create(true).truncate(true).open(&path);
+        let file = file.map_err(|error| self.write_failed("making a replica", error))?;
+        let header = self.header(block, writing.generation, writing.max_length, State::Writing);
+        if let Err(error) = file.write_all_at(&header.encode(), 0) {
+            let _ = fs::remove_file(&path);
+            return Err(self.write_failed("writing the header", error));
+        }
+        *slot = Some(Writing { file: Some(file), is_deferred: false, ..writing });
+        Ok(())
     }
 
     /// The replica to go on with, cut to what was acknowledged (invariant 2). None: nothing was, so a new one will do.
@@ -166,12 +180,16 @@ impl Volume {
             let path = writing_path(&self.root, block, older.generation);
             fs::remove_file(path).map_err(|error| self.write_failed("removing an older replica", error))?;
         }
-        let path = final_path(&self.root, block, generation);
-        let size = fs::metadata(&path).map_err(during("asking for the size"))?.blocks() * 512;
+        let (path, size) = (final_path(&self.root, block, generation), self.size_of(block, generation));
         let change = self.inventory.change(block);
         let stored = self.look(block, generation).ok().flatten().map(|(stored, _)| stored);
-        fs::rename(&path, writing_path(&self.root, block, generation))
-            .map_err(|error| self.write_failed("reopening a replica", error))?;
+        let failed = |error| self.write_failed("reopening a replica", error);
+        match (fs::rename(&path, writing_path(&self.root, block, generation)), self.containers.entry(block, generation))
+        {
+            (Err(error), Some(entry)) if error.kind() == io::ErrorKind::NotFound => self.unpack_record(entry)?,
+            (renamed, _) => renamed.map_err(failed)?,
+        }
+        self.containers.remove(block, generation).map_err(failed)?;
         change.deleted(block, generation, stored.as_ref(), size);
         drop(change);
         let reopened = self.recover(block, generation)?;
@@ -214,7 +232,16 @@ impl Volume {
     /// Stores packets that were checked, in order, and does what their flags ask for.
     pub(crate) fn append(&self, block: BlockId, generation: GenStamp, packets: &[Packet]) -> Result<(), StoreError> {
         self.check_alive()?;
-        self.with_block(block, |slot| {
+        self.with_slot(block, |slot| {
+            // A fence or a newer writer would have given it a file.
+            if let [whole] = packets
+                && whole.flags.has(Flags::FINISH)
+                && (1..=MAX_REPLICA).contains(&whole.end())
+                && let Some(writing) = slot.take_if(|writing| writing.is_deferred && writing.generation == generation)
+            {
+                return self.finish_as_record(block, &writing, whole);
+            }
+            self.create_deferred(block, slot)?;
             let writing = match slot {
                 Some(writing) if writing.generation == generation => writing,
                 Some(newer) => return Err(StoreError::Stale { have: newer.generation }),
@@ -273,10 +300,20 @@ impl Volume {
         change.stored(&Stored { block, generation, length: ByteSize::new(writing.written.length) }, size);
         drop(change);
         *slot = None;
-        if generation > GenStamp::FIRST {
-            self.remove_finals(block, |older| older < generation)?;
-        }
-        Ok(())
+        self.remove_older(block, generation)
+    }
+
+    fn finish_as_record(&self, block: BlockId, writing: &Writing, whole: &Packet) -> Result<(), StoreError> {
+        let (generation, length) = (writing.generation, ByteSize::new(whole.end()));
+        let header = self.header(block, generation, writing.max_length, State::Final { length });
+        let change = self.inventory.change(block);
+        change.stored(&Stored { block, generation, length }, self.store_record(&header, whole)?);
+        drop(change);
+        self.remove_older(block, generation)
+    }
+
+    fn remove_older(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
+        if generation > GenStamp::FIRST { self.remove_finals(block, |older| older < generation) } else { Ok(()) }
     }
 
     /// On a full disk, what the failed packets wrote makes room for others. What was stored before them stays, also where
@@ -333,7 +370,11 @@ impl Volume {
             let change = self.inventory.change(block);
             let stored = self.look(block, generation).ok().flatten().map(|(stored, _)| stored);
             let size = self.size_of(block, generation);
-            fs::remove_file(path).map_err(|error| self.write_failed("deleting a replica", error))?;
+            let removed = match fs::remove_file(path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+                Ok(()) | Err(_) => self.containers.remove(block, generation),
+            };
+            removed.map_err(|error| self.write_failed("deleting a replica", error))?;
             change.deleted(block, generation, stored.as_ref(), size);
         }
         Ok(())

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions, Durability, FileWriter};
-use integration_tests::{Cluster, Options, Pattern, check_content, no_disks_here, skipped, until};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use integration_tests::{Cluster, Options, Pattern, check_content, containers, no_disks_here, skipped, until};
 use serde_json::Value;
 use types::{ByteSize, Path};
 
@@ -153,4 +154,39 @@ async fn never_other_bytes(client: &Client, name: &str, pattern: Pattern) -> Res
         at += chunk.len();
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_files_outlive_a_power_loss_amid_writes_and_a_full_disk() -> Result<()> {
+    const SMALL: u64 = 40_000;
+    if skipped("small_files_outlive_a_power_loss_amid_writes_and_a_full_disk", &[no_disks_here()]) {
+        return Ok(());
+    }
+    let mut cluster = Cluster::start(options().with("ASHLAR_DATANODE__RESERVE", "0B")).await?;
+    let mut kept = Vec::new();
+    // The first record of a container, a later one, and one that follows a full disk.
+    for (first, count) in [(0, 1), (1000, 60), (2000, 150)] {
+        let client = cluster.client().await?;
+        let options = CreateOptions { block_size: Some(ByteSize::kib(64)), ..CreateOptions::default() };
+        let put = async |number: u64| {
+            let content = Pattern(number).bytes(0, SMALL as usize);
+            client.put(&path(&number.to_string()), content, options.clone()).await.map(|_| number)
+        };
+        if first == 2000 {
+            cluster.disk("dn1")?.fill(1 << 20)?;
+        }
+        let mut writes = stream::iter(first..).map(&put).buffer_unordered(8);
+        kept.extend(writes.by_ref().take(count).try_collect::<Vec<_>>().await?);
+        lose_power(&mut cluster).await?;
+        drop(writes);
+        let reader = cluster.client().await?;
+        for number in &kept {
+            check_content(&mut reader.open(&path(&number.to_string())).await?, Pattern(*number), SMALL).await?;
+        }
+    }
+    let records = cluster.replicas("dn2")?.into_iter().filter(|replica| containers::locate(replica).1.is_some());
+    ensure!(records.count() >= 150, "the files are in containers");
+    cluster.disk("dn1")?.empty()?;
+    until("the disk that was full gets its replicas", async || Ok(cluster.is_whole())).await?;
+    cluster.ashlar(&["admin", "fsck", "--verify"]).map(drop)
 }

@@ -1,9 +1,10 @@
 //! Whole trees through the command line.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 
 use anyhow::Result;
-use integration_tests::{Cluster, Options, Tree, snapshot};
+use integration_tests::{Cluster, Options, Tree, containers, snapshot};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tree_comes_back_as_it_went_in() -> Result<()> {
@@ -60,7 +61,8 @@ async fn holes_of_an_object_take_no_space_here_or_there() -> Result<()> {
     cluster.ashlar(&["object", "mb", "lake"])?;
     cluster.ashlar(&["object", "put", sparse.to_str().expect("plain"), "lake/sparse"])?;
     let replicas = cluster.replicas("dn1")?;
-    let stored = replicas.iter().map(|replica| Ok(std::fs::metadata(replica)?.blocks() * 512)).sum::<Result<u64>>()?;
+    let files: BTreeSet<_> = replicas.iter().map(|replica| containers::locate(replica).0).collect();
+    let stored = files.iter().map(|file| Ok(std::fs::metadata(file)?.blocks() * 512)).sum::<Result<u64>>()?;
     assert!(!replicas.is_empty() && stored < 1 << 20, "{stored} bytes");
     cluster.ashlar(&["object", "get", "lake/sparse", back.to_str().expect("plain")])?;
     assert!(std::fs::read(&back)? == std::fs::read(&sparse)?, "the content differs");

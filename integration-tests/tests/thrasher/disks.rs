@@ -6,14 +6,15 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use integration_tests::Cluster;
 use integration_tests::thrasher::{DATANODES, Replica, Replicas, SeededRng};
+use integration_tests::{Cluster, containers};
 
 /// Where a header says how long the replica is.
 const LENGTH_AT: u64 = 72;
 /// The end of what counts in a header.
 const HEADER: u64 = 80;
 const TABLE_AT: u64 = 4096;
+const RECORD_TABLE_AT: u64 = 1024;
 const CHUNK: u64 = 4096;
 
 #[derive(Debug, Default)]
@@ -32,12 +33,14 @@ pub(crate) fn look(cluster: &Cluster) -> Result<OnDisk> {
     let mut found = OnDisk::default();
     for datanode in 0..DATANODES {
         let root = cluster.root().join(name(datanode));
-        walk(&root.join("final"), &mut |path| {
-            let replica = path.file_name().and_then(|name| Replica::named(name.to_str()?, datanode));
-            if let Some(replica) = replica {
-                found.complete.insert(replica, path);
-            }
-        })?;
+        let (mut replicas, mut shared) = (Vec::new(), Vec::new());
+        walk(&root.join("final"), &mut |path| replicas.push(path))?;
+        walk(&root.join("containers"), &mut |path| shared.push(path))?;
+        for container in shared {
+            replicas.extend(containers::records(&container)?);
+        }
+        let named = |path: PathBuf| Some((Replica::named(path.file_name()?.to_str()?, datanode)?, path));
+        found.complete.extend(replicas.into_iter().filter_map(named));
         walk(&root.join("writing"), &mut |path| found.unfinished.push(path))?;
     }
     Ok(found)
@@ -57,19 +60,23 @@ fn walk(directory: &Path, each: &mut impl FnMut(PathBuf)) -> Result<()> {
 
 /// Flips a bit that counts: in the header, in the table or in the data. False: the file is gone already.
 pub(crate) fn flip(path: &Path, dice: &mut SeededRng) -> Result<bool> {
+    let (path, record) = containers::locate(path);
+    let start = record.unwrap_or(0);
     let file = match File::options().read(true).write(true).open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         file => file?,
     };
     let mut length = [0; 8];
-    file.read_exact_at(&mut length, LENGTH_AT)?;
+    file.read_exact_at(&mut length, start + LENGTH_AT)?;
     let (length, size) = (u64::from_le_bytes(length), file.metadata()?.len());
-    let place = match dice.roll(3) {
-        _ if length == 0 => dice.roll(HEADER),
-        0 => dice.roll(HEADER),
-        1 => TABLE_AT + dice.roll(4 * length.div_ceil(CHUNK)),
-        _ => size - length + dice.roll(length),
-    };
+    let (table, data) = if record.is_some() { (RECORD_TABLE_AT, CHUNK) } else { (TABLE_AT, size - length) };
+    let place = start
+        + match dice.roll(3) {
+            _ if length == 0 => dice.roll(HEADER),
+            0 => dice.roll(HEADER),
+            1 => table + dice.roll(4 * length.div_ceil(CHUNK)),
+            _ => data + dice.roll(length),
+        };
     let mut byte = [0];
     file.read_exact_at(&mut byte, place)?;
     file.write_all_at(&[byte[0] ^ (1 << dice.roll(8))], place)?;

@@ -91,7 +91,7 @@ impl Trouble<'_> {
     fn lose(&mut self, seed: u64) -> Result<bool> {
         let found = disks::look(self.cluster)?.complete;
         let Some(chosen) = self.damage.choose(&found, &mut self.dice.child(seed)) else { return Ok(false) };
-        match fs::remove_file(found.get(&chosen).context("it was chosen of these")?) {
+        match integration_tests::containers::remove(found.get(&chosen).context("it was chosen of these")?) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             removed => Ok(removed.map(|()| true)?),
         }

@@ -1,0 +1,128 @@
+//! The files of containers and of their indexes.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
+use rustix::io::Errno;
+use tracing::warn;
+
+use crate::replica::container::{self, IndexEntry, MAX_CONTAINER, PAGE, RecordPlace};
+
+#[derive(Debug)]
+pub(super) struct ContainerFiles {
+    pub(super) directory: PathBuf,
+}
+
+impl ContainerFiles {
+    fn path(&self, id: u64) -> PathBuf {
+        self.directory.join(format!("{id:016x}"))
+    }
+
+    fn index_path(&self, id: u64) -> PathBuf {
+        self.path(id).with_extension("index")
+    }
+
+    pub(super) fn list(&self) -> io::Result<Vec<u64>> {
+        let mut ids = Vec::new();
+        let entries = match fs::read_dir(&self.directory) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(ids),
+            entries => entries?,
+        };
+        for entry in entries {
+            let name = entry?.file_name();
+            ids.extend(
+                name.to_str().filter(|name| name.len() == 16).and_then(|name| u64::from_str_radix(name, 16).ok()),
+            );
+        }
+        Ok(ids)
+    }
+
+    /// Makes the directory, and returns whether its file system frees single pages of a file, as deletions need.
+    pub(super) fn prepare(&self) -> io::Result<bool> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+        let path = self.directory.join("probe");
+        let file = File::create(&path)?;
+        fs::remove_file(path)?;
+        file.write_all_at(&[1; 2 * PAGE as usize], 0)?;
+        Ok(punch(&file, 0, PAGE).is_ok() && seek(&file, SeekFrom::Data(0)) == Ok(PAGE))
+    }
+
+    pub(super) fn create(&self) -> io::Result<u64> {
+        let id = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
+        File::create_new(self.path(id)).map(|_| id)
+    }
+
+    /// Each writer opens the file itself, because the kernel reports a failed write-back once to each descriptor.
+    pub(super) fn open_to_write(&self, id: u64) -> io::Result<File> {
+        File::options().write(true).open(self.path(id))
+    }
+
+    pub(super) fn open(&self, id: u64) -> io::Result<File> {
+        File::open(self.path(id))
+    }
+
+    pub(super) fn erase(&self, place: RecordPlace) -> io::Result<()> {
+        match self.open_to_write(place.container) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            file => punch(&file?, place.offset.into(), place.size()),
+        }
+    }
+
+    /// Returns the records of a container that were not erased.
+    pub(super) fn load(&self, id: u64) -> io::Result<Vec<IndexEntry>> {
+        let file = self.open(id)?;
+        if let Some(entries) = read(&self.index_path(id)).ok().and_then(|bytes| container::decode_index(&bytes, id)) {
+            return without_holes(&file, entries);
+        }
+        // What a killed process wrote may be in the page cache alone.
+        file.sync_data()?;
+        let entries = container::scan(&read(&self.path(id))?, id);
+        self.write_index(id, &entries);
+        Ok(entries)
+    }
+
+    /// An index only saves time: one that is lost or torn is made anew at the next start.
+    pub(super) fn write_index(&self, id: u64, entries: &[IndexEntry]) {
+        if let Err(error) = fs::write(self.index_path(id), container::encode_index(entries, id)) {
+            warn!(directory = %self.directory.display(), %error, "cannot write the index of a container");
+        }
+    }
+
+    pub(super) fn remove(&self, id: u64) {
+        for path in [self.index_path(id), self.path(id)] {
+            if let Some(error) = fs::remove_file(&path).err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
+                warn!(path = %path.display(), %error, "cannot remove an empty container");
+            }
+        }
+    }
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(MAX_CONTAINER).read_to_end(&mut bytes).map(|_| bytes)
+}
+
+fn punch(file: &File, offset: u64, length: u64) -> io::Result<()> {
+    Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, length)?)
+}
+
+/// Leaves out the records that begin in a hole. Reads no data.
+fn without_holes(file: &File, mut entries: Vec<IndexEntry>) -> io::Result<Vec<IndexEntry>> {
+    entries.sort_unstable_by_key(|entry| entry.place.offset);
+    let (mut live, mut data) = (Vec::new(), 0..0);
+    for entry in entries {
+        let offset = entry.place.offset.into();
+        if offset >= data.end {
+            data = match seek(file, SeekFrom::Data(offset)) {
+                Ok(start) => start..seek(file, SeekFrom::Hole(start))?,
+                Err(Errno::NXIO) => break,
+                Err(errno) => return Err(errno.into()),
+            };
+        }
+        live.extend(data.contains(&offset).then_some(entry));
+    }
+    Ok(live)
+}

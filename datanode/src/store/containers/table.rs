@@ -1,0 +1,99 @@
+//! Which records the containers of a volume have, and where the next one goes.
+
+use std::collections::{BTreeMap, HashMap};
+
+use types::inventory::Bucket;
+use types::{BlockId, GenStamp, InodeId};
+
+use crate::replica::container::{IndexEntry, MAX_CONTAINER, RecordPlace};
+
+#[derive(Debug, Default)]
+pub(super) struct RecordTable {
+    records: BTreeMap<(Bucket, BlockId, GenStamp), RecordPlace>,
+    containers: HashMap<u64, ContainerState>,
+    /// The container that is being filled, and the offset of its next record.
+    active: Option<(u64, u32)>,
+}
+
+#[derive(Debug, Default)]
+struct ContainerState {
+    records: usize,
+    /// Reserved places that are still being written.
+    writers: usize,
+    /// What its index is to list.
+    unindexed: Vec<IndexEntry>,
+}
+
+/// What is to be done with a container that gets no more records.
+#[derive(Debug)]
+pub(super) enum Cleanup {
+    WriteIndex(Vec<IndexEntry>),
+    Remove,
+}
+
+impl RecordTable {
+    pub(super) fn get(&self, block: BlockId, generation: GenStamp) -> Option<IndexEntry> {
+        let place = *self.records.get(&(Bucket::of(block), block, generation))?;
+        Some(IndexEntry { block, generation, place })
+    }
+
+    /// Lists the replicas of a bucket in order, from a block on.
+    pub(super) fn list(&self, bucket: Bucket, from: Option<BlockId>) -> impl Iterator<Item = (BlockId, GenStamp)> {
+        let first = (bucket, from.unwrap_or(BlockId::new(InodeId::NONE, 0)), GenStamp::new(0));
+        self.records
+            .range(first..)
+            .map_while(move |((of, block, generation), _)| (*of == bucket).then_some((*block, *generation)))
+    }
+
+    pub(super) fn insert(&mut self, IndexEntry { block, generation, place }: IndexEntry) {
+        let before = self.records.insert((Bucket::of(block), block, generation), place);
+        assert!(before.is_none(), "a replica has one record");
+        self.containers.entry(place.container).or_default().records += 1;
+    }
+
+    /// Does nothing if the replica has another record by now, or none.
+    pub(super) fn remove(&mut self, entry: IndexEntry) {
+        if self.get(entry.block, entry.generation) == Some(entry) {
+            self.records.remove(&(Bucket::of(entry.block), entry.block, entry.generation));
+            self.containers.entry(entry.place.container).or_default().records -= 1;
+        }
+    }
+
+    /// Reserves a place in the active container, if that has room.
+    pub(super) fn reserve(&mut self, length: u32) -> Option<RecordPlace> {
+        let (container, offset) = self.active?;
+        let place = Some(RecordPlace { container, offset, length }).filter(|place| place.end() <= MAX_CONTAINER)?;
+        self.active = Some((container, place.end() as u32));
+        self.containers.entry(container).or_default().writers += 1;
+        Some(place)
+    }
+
+    /// Ends a reservation. After a failure the container gets no more records: its file may be gone.
+    pub(super) fn release(&mut self, entry: IndexEntry, is_durable: bool) {
+        let container = self.containers.entry(entry.place.container).or_default();
+        container.writers -= 1;
+        if is_durable {
+            container.unindexed.push(entry);
+            self.insert(entry);
+        } else {
+            self.active.take_if(|(active, _)| *active == entry.place.container);
+        }
+    }
+
+    /// Makes an empty container the active one, and returns the one before.
+    pub(super) fn activate(&mut self, container: u64) -> Option<u64> {
+        self.active.replace((container, 0)).map(|(before, _)| before)
+    }
+
+    pub(super) fn cleanup(&mut self, id: u64) -> Option<Cleanup> {
+        let container = self.containers.entry(id).or_default();
+        if container.writers > 0 || self.active.is_some_and(|(active, _)| active == id) {
+            return None;
+        }
+        if container.records == 0 {
+            self.containers.remove(&id);
+            return Some(Cleanup::Remove);
+        }
+        (!container.unindexed.is_empty()).then(|| Cleanup::WriteIndex(std::mem::take(&mut container.unindexed)))
+    }
+}
