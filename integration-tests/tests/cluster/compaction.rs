@@ -107,6 +107,7 @@ async fn joining_survives_lost_leaders_and_datanodes_and_leaves_nothing_behind()
         Ok(blocks.is_some_and(|blocks| blocks <= held))
     })
     .await?;
+    until("what was written without dn2 is repaired", async || Ok(cluster.is_whole())).await?;
     cluster.ashlar(&["admin", "fsck", "--blocks", "--verify"])?;
     cluster.finish(&[]).await
 }
