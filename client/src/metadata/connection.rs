@@ -197,14 +197,14 @@ impl Connection {
     }
 
     fn redial(&mut self) {
-        let address = self.search.address();
+        let address = self.search.address(Instant::now());
         let session = self.operations.session().map_or(0, SessionId::get);
         let principal = Some(wire::principal(&self.config.user));
         let (cluster, reads_only) = (self.cluster.clone(), self.lead.is_none());
         let level = ClusterLevel::HIGHEST.get();
         let hello = v1::Hello { protocol: proto::PROTOCOL, cluster, session, principal, reads_only, level };
         debug!(%address, reads_only, "looking for a namenode");
-        let patience = self.search.patience(self.config.connect_timeout);
+        let patience = self.search.patience(&address, self.config.connect_timeout);
         let attempt = Box::pin(dial(self.connector.clone(), address, hello, patience));
         self.link = Link::Dialing { attempt };
     }

@@ -19,7 +19,7 @@ use crate::other_server;
 const OUTGOING: usize = 8;
 /// An address that just failed is not gone back to on a redirect; it is tried again in its turn.
 const HELD_AGAINST: Duration = Duration::from_secs(1);
-/// An attempt may take this long at first, doubled with each round up to what is configured: a member that hangs does
+/// An attempt may take this long at first, doubled with each at the same address up to what is configured: a member that hangs does
 /// not keep a client from the others.
 const PATIENCE: Duration = Duration::from_millis(400);
 /// The pause after all addresses were tried in vain, doubled each time.
@@ -137,7 +137,7 @@ pub(super) struct Search {
     addresses: Vec<String>,
     next: usize,
     hint: Option<String>,
-    failed: HashMap<String, Instant>,
+    failed: HashMap<String, Failures>,
     /// Attempts since a stream last answered an operation, and since the last pause.
     attempts: usize,
     pause: Duration,
@@ -147,6 +147,15 @@ pub(super) struct Search {
     reasons: Vec<(String, String)>,
     /// Addresses of servers that will never serve this client.
     hopeless: HashSet<String>,
+    /// A member whose last answer was that it knows no leader.
+    electing: Option<String>,
+}
+
+#[derive(Debug)]
+struct Failures {
+    last: Instant,
+    /// Attempts to open a stream that failed.
+    attempts: u32,
 }
 
 impl Search {
@@ -161,6 +170,7 @@ impl Search {
             rounds: 0,
             reasons: Vec::new(),
             hopeless: HashSet::new(),
+            electing: None,
         }
     }
 
@@ -171,19 +181,30 @@ impl Search {
     }
 
     /// The address to try now.
-    pub(super) fn address(&mut self) -> String {
+    pub(super) fn address(&mut self, now: Instant) -> String {
         self.attempts += 1;
         if let Some(hint) = self.hint.take() {
             return hint;
         }
-        let address = self.addresses[self.next % self.addresses.len()].clone();
+        let count = self.addresses.len();
+        // Who waits for a lost host during an election misses its result.
+        if self.electing.is_some() {
+            let is_well = |at: &usize| !self.has_just_failed(&self.addresses[at % count], now);
+            self.next = (self.next..self.next + count).find(is_well).unwrap_or(self.next);
+        }
+        let address = self.addresses[self.next % count].clone();
         self.next += 1;
         address
     }
 
-    /// How long the next attempt may take, of at most `configured`.
-    pub(super) fn patience(&self, configured: Duration) -> Duration {
-        (PATIENCE * (1 << self.rounds.min(10))).min(configured)
+    fn has_just_failed(&self, address: &str, now: Instant) -> bool {
+        self.failed.get(address).is_some_and(|failed| now.duration_since(failed.last) < HELD_AGAINST)
+    }
+
+    /// How long an attempt at `address` may take, of at most `configured`.
+    pub(super) fn patience(&self, address: &str, configured: Duration) -> Duration {
+        let attempts = self.failed.get(address).map_or(0, |failed| failed.attempts);
+        (PATIENCE * (1 << attempts.min(10))).min(configured)
     }
 
     /// Notes that `address` does not lead and points to `leader` (empty if it knows none).
@@ -192,8 +213,10 @@ impl Search {
             address,
             if leader.is_empty() { "knows no leader".to_owned() } else { format!("points to {leader}") },
         );
-        let held_against = self.failed.get(leader).is_some_and(|failed| now.duration_since(*failed) < HELD_AGAINST);
-        if !leader.is_empty() && leader != address && !held_against {
+        self.electing.take_if(|member| member == address);
+        if leader.is_empty() {
+            self.electing = Some(address.to_owned());
+        } else if leader != address && !self.has_just_failed(leader, now) {
             self.hint = Some(leader.to_owned());
         }
     }
@@ -205,7 +228,11 @@ impl Search {
         if self.failed.len() > 64 {
             self.failed.clear();
         }
-        self.failed.insert(address.to_owned(), now);
+        // The loss of a stream that has answered is no attempt.
+        let is_attempt = self.attempts > 0 || self.rounds > 0;
+        let failures = self.failed.entry(address.to_owned()).or_insert(Failures { last: now, attempts: 0 });
+        *failures = Failures { last: now, attempts: failures.attempts.saturating_add(is_attempt.into()) };
+        self.electing.take_if(|member| member == address);
     }
 
     /// Notes that no patience helps at `address`.
@@ -241,6 +268,7 @@ impl Search {
         self.reasons.clear();
         self.failed.clear();
         self.hopeless.clear();
+        self.electing = None;
     }
 
     /// How long to wait before the next attempt: not at all, until all addresses (and a redirect) were tried.
@@ -286,14 +314,28 @@ mod tests {
     fn a_redirect_is_followed_unless_its_target_just_failed() {
         let now = Instant::now();
         let mut search = three();
-        assert_eq!(search.address(), "a:1");
+        assert_eq!(search.address(now), "a:1");
         search.not_leader("a:1", "c:1", now);
-        assert_eq!(search.address(), "c:1");
+        assert_eq!(search.address(now), "c:1");
         search.failed("c:1", "is silent".to_owned(), now);
-        assert_eq!(search.address(), "b:1");
+        assert_eq!(search.address(now), "b:1");
         search.not_leader("b:1", "c:1", now);
-        assert_ne!(search.address(), "b:1");
+        assert_ne!(search.address(now), "b:1");
         assert_eq!(search.summary(), "a:1 points to c:1, c:1 is silent, b:1 points to c:1");
+    }
+
+    #[test]
+    fn during_an_election_a_lost_leader_is_tried_seldom_and_briefly() {
+        let (now, mut search) = (Instant::now(), three());
+        search.failed("c:1", "is silent".to_owned(), now);
+        for _ in 0..12 {
+            let address = search.address(now);
+            assert_ne!(address, "c:1");
+            search.not_leader(&address, "", now);
+            search.pause();
+        }
+        assert_eq!(search.address(now + HELD_AGAINST), "c:1");
+        assert_eq!(search.patience("c:1", Duration::MAX), PATIENCE);
     }
 
     #[test]
@@ -317,7 +359,7 @@ mod tests {
         let (now, mut search) = (Instant::now(), three());
         while !search.is_hopeless() {
             assert!(search.rounds <= KEY_ROUNDS, "it still waits");
-            match search.address().as_str() {
+            match search.address(now).as_str() {
                 "c:1" => search.failed("c:1", "is silent".to_owned(), now),
                 address => search.key_mismatch(address, "refuses this client".to_owned(), now),
             }
@@ -332,13 +374,14 @@ mod tests {
         let most = Duration::from_secs(1);
         let mut seen = Vec::new();
         for _ in 0..9 {
-            search.address();
-            seen.push(search.patience(most));
+            let address = search.address(Instant::now());
+            seen.push(search.patience(&address, most));
+            search.failed(&address, "no answer".to_owned(), Instant::now());
             search.pause();
         }
         assert_eq!((seen[0], seen[2], seen[3], seen[6]), (PATIENCE, PATIENCE, 2 * PATIENCE, most));
         search.succeeded();
-        assert_eq!(search.patience(most), PATIENCE);
+        assert_eq!(search.patience("a:1", most), PATIENCE);
     }
 
     #[test]
@@ -346,7 +389,7 @@ mod tests {
         let mut search = three();
         let mut pauses = Vec::new();
         for _ in 0..60 {
-            search.address();
+            search.address(Instant::now());
             pauses.push(search.pause());
         }
         let real: Vec<_> = pauses.iter().filter(|pause| !pause.is_zero()).collect();
