@@ -38,6 +38,6 @@ use std::time::Duration;
 /// A hop that has work outstanding says [`Control::Alive`] upstream this often, whatever else it says.
 pub const ALIVE_EVERY: Duration = Duration::from_secs(1);
 /// After this long without a word from a peer that owes an answer, its machine is asked whether it is there.
-pub const ASKED_AFTER: Duration = Duration::from_millis(1100);
+pub const ASKED_AFTER: Duration = Duration::from_millis(500);
 /// A peer that owes an answer and has said nothing for this long is lost, even if its machine answers.
 pub const STALLED_AFTER: Duration = Duration::from_secs(5);

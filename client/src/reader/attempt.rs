@@ -1,10 +1,13 @@
 //! A read of one block from one replica.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use transfer::{Read, ReadError, Reader};
+use tls::PeerWatch;
+use tokio::time::Instant;
+use transfer::{ASKED_AFTER, Read, ReadError, Reader};
 use types::{BlockOffset, ByteSize, Code};
 
 use crate::datanode::{Class, DataConnection, LinkError, Pool, UnderWay};
@@ -53,7 +56,7 @@ pub(super) struct BlockRead {
     connection: DataConnection,
     reader: Reader,
     load: UnderWay,
-    patience: Duration,
+    patience: Patience,
     pub(super) replica: Replica,
     pub(super) block: Arc<LocatedBlock>,
 }
@@ -67,6 +70,10 @@ impl BlockRead {
         patience: Duration,
     ) -> Result<(Self, Bytes), ReplicaError> {
         let load = pool.under_way(replica.hop.address, Class::of(wanted.length));
+        let address = replica.hop.address;
+        let is_alternative = |other: &Replica| other.hop.address != address && !pool.is_suspect(other.hop.address);
+        let patience =
+            Patience { timeout: patience, watched: block.replicas.iter().any(is_alternative).then_some(address) };
         let request = Read {
             block: block.block,
             generation: block.generation,
@@ -114,7 +121,7 @@ async fn ask(
     pool: &Pool,
     replica: &Replica,
     request: Read,
-    patience: Duration,
+    patience: Patience,
 ) -> Result<(DataConnection, Reader), ReplicaError> {
     let mut connection = pool.connection(&replica.hop).await?;
     loop {
@@ -135,6 +142,23 @@ async fn ask(
     }
 }
 
-async fn within<T>(patience: Duration, question: impl Future<Output = Result<T, LinkError>>) -> Result<T, LinkError> {
-    tokio::time::timeout(patience, question).await.unwrap_or(Err(LinkError::Silent(patience)))
+/// How long a datanode may be silent.
+#[derive(Debug, Clone, Copy)]
+struct Patience {
+    timeout: Duration,
+    /// It is left sooner if its host accepts no connection here. The last replica is not: a congested link looks the same.
+    watched: Option<SocketAddr>,
+}
+
+async fn within<T>(patience: Patience, question: impl Future<Output = Result<T, LinkError>>) -> Result<T, LinkError> {
+    let asked = Instant::now();
+    let host_is_gone = async {
+        PeerWatch::new(patience.watched?, ASKED_AFTER).gone(Some(asked)).await;
+        Some(Duration::from_secs(asked.elapsed().as_secs()))
+    };
+    tokio::select! {
+        biased;
+        answer = tokio::time::timeout(patience.timeout, question) => answer.unwrap_or(Err(LinkError::Silent(patience.timeout))),
+        Some(after) = host_is_gone => Err(LinkError::Silent(after)),
+    }
 }
