@@ -122,7 +122,7 @@ impl DataConnection {
             fill(&mut self.stream, &mut carry, length).await?;
             return Ok(carry.freeze());
         }
-        let mut buffer = self.large.take();
+        let mut buffer = self.large.take_for(length);
         buffer.bytes_mut().extend_from_slice(&carry);
         fill(&mut self.stream, buffer.bytes_mut(), length).await?;
         Ok(buffer.freeze())

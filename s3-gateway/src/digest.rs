@@ -8,7 +8,7 @@ use crc_fast::{CrcAlgorithm, Digest as Crc};
 use md5::{Digest as _, Md5};
 use sha1::Sha1;
 use sha2::Sha256;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::task::JoinHandle;
 
 use crate::properties::{Algorithm, Checksum};
@@ -17,6 +17,8 @@ use crate::properties::{Algorithm, Checksum};
 const SHORT: usize = 128 << 10;
 /// Chunks that wait for the thread.
 const WAITING: usize = 4;
+/// Bodies that have a thread. With more at once the cores are busy anyway, and further threads and queues only take memory.
+static THREADS: Semaphore = Semaphore::const_new(16);
 
 /// One running checksum.
 enum Sum {
@@ -169,9 +171,13 @@ impl Digester {
         match &mut self.state {
             State::Here(digests) if self.length <= SHORT => digests.update(&bytes),
             State::Here(digests) => {
+                let Ok(permit) = THREADS.try_acquire() else {
+                    digests.update(&bytes);
+                    return Ok(());
+                };
                 let unused = Digests::new(Wanted { algorithm: digests.algorithm, md5: false });
                 let started = std::mem::replace(digests, Box::new(unused));
-                self.state = thread(started);
+                self.state = thread(started, permit);
                 return Box::pin(self.send(bytes)).await;
             }
             State::Thread { .. } => return self.send(bytes).await,
@@ -197,12 +203,13 @@ impl Digester {
     }
 }
 
-fn thread(mut digests: Box<Digests>) -> State {
+fn thread(mut digests: Box<Digests>, permit: SemaphorePermit<'static>) -> State {
     let (chunks, mut receiver) = mpsc::channel::<Bytes>(WAITING);
     let digested = tokio::task::spawn_blocking(move || {
         while let Some(bytes) = receiver.blocking_recv() {
             digests.update(&bytes);
         }
+        drop(permit);
         digests.finish()
     });
     State::Thread { chunks, digested }

@@ -40,7 +40,7 @@ impl Buffers {
 
     /// A buffer of so many bytes, of which each is to be overwritten: zeros, or what was there at the last use.
     pub fn take_filled(&self, length: usize) -> Buffer {
-        let mut buffer = self.take_used();
+        let mut buffer = if length > self.store.capacity / 2 { self.take_used() } else { self.take_for(length) };
         buffer.bytes.resize(length, 0);
         buffer
     }
@@ -123,7 +123,8 @@ mod tests {
         drop(again);
         assert!(buffers.take_for(5).bytes.capacity() < 64, "a short packet does not keep a long buffer");
         assert_eq!(buffers.take_for(64).as_ref().as_ptr(), place);
-        let filled = buffers.take_filled(5);
-        assert_eq!((filled.as_ref().as_ptr(), filled.len()), (place, 5));
+        assert!(buffers.take_filled(5).bytes.capacity() < 64, "nor does a short read");
+        let filled = buffers.take_filled(40);
+        assert_eq!((filled.as_ref().as_ptr(), filled.len()), (place, 40));
     }
 }
