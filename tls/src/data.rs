@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use rustls::{AlertDescription, Error};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
 use tokio_util::either::Either;
 
 use crate::accepted::Accepted;
@@ -12,13 +13,24 @@ use crate::connector::{ConnectError, Connector};
 use crate::public_key::PublicKey;
 
 /// Either way, what is written needs a flush.
-pub type DataStream = Either<Box<tokio_rustls::TlsStream<TcpStream>>, TcpStream>;
+pub type DataStream = Either<Box<TlsStream<TcpStream>>, TcpStream>;
+
+/// What is encrypted before it goes to the kernel. With rustls's 64 KiB, each write ends in a segment of a few bytes.
+pub const SEND_BUFFER: usize = 288 << 10;
+
+fn encrypted(mut stream: TlsStream<TcpStream>) -> DataStream {
+    match &mut stream {
+        TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(SEND_BUFFER)),
+        TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(SEND_BUFFER)),
+    }
+    Either::Left(Box::new(stream))
+}
 
 impl From<Accepted> for DataStream {
     fn from(accepted: Accepted) -> Self {
         match accepted {
             Accepted::Plain(stream) => Either::Right(stream),
-            Accepted::Tls { stream, .. } => Either::Left(Box::new((*stream).into())),
+            Accepted::Tls { stream, .. } => encrypted((*stream).into()),
         }
     }
 }
@@ -36,7 +48,7 @@ impl Connector {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(match key {
-            Some(key) => Either::Left(Box::new(self.connect(stream, key).await?.into())),
+            Some(key) => encrypted(self.connect(stream, key).await?.into()),
             None => Either::Right(stream),
         })
     }

@@ -34,7 +34,7 @@ pub use accepted::Accepted;
 pub use acceptor::{AcceptError, Acceptor, Refusal};
 pub use address::{NodeAddress, ParseAddressError};
 pub use connector::{ConnectError, Connector};
-pub use data::{DataStream, is_damage};
+pub use data::{DataStream, SEND_BUFFER, is_damage};
 pub use incoming::incoming;
 pub use key_file::KeyFileError;
 pub use key_pair::{KeyPair, ParseKeyPairError};

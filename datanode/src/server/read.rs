@@ -3,11 +3,11 @@
 use std::fmt;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
+use rustix::buffer::spare_capacity;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::io::Errno;
+use rustix::io::{Errno, pread, retry_on_intr};
 use rustix::net::SendFlags;
 use tokio::io::Interest;
 use tokio::time::{Instant, timeout};
@@ -234,8 +234,16 @@ impl Sending {
             self.next_piece()?;
         }
         let data = self.head.len();
-        self.head.resize(data + (self.piece_end - self.next) as usize, 0);
-        self.replica.file.read_exact_at(&mut self.head[data..], self.replica.data(self.next))?;
+        let (end, from) = (data + (self.piece_end - self.next) as usize, self.replica.data(self.next));
+        self.head.reserve_exact(end - data);
+        // Into memory that is not zeroed first.
+        while self.head.len() < end {
+            let at = from + (self.head.len() - data) as u64;
+            if retry_on_intr(|| pread(&self.replica.file, spare_capacity(&mut self.head), at))? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        self.head.truncate(end);
         self.next = self.piece_end;
         Ok(())
     }

@@ -16,7 +16,8 @@ use crate::bench::report::Sample;
 pub(super) fn tls(ground: &BenchTarget) -> anyhow::Result<Sample> {
     let pair = KeyPair::generate();
     let name = pair.public().to_string().try_into()?;
-    let client = ClientConnection::new(Connector::anonymous().config().clone(), name)?;
+    let mut client = ClientConnection::new(Connector::anonymous().config().clone(), name)?;
+    client.set_buffer_limit(Some(::tls::SEND_BUFFER));
     let server = ServerConnection::new(Acceptor::for_anyone(&pair).config())?;
     let (sender, receiver) = connected_pair()?;
     let (mut sender, receiver) = (StreamOwned::new(client, sender), StreamOwned::new(server, receiver));
