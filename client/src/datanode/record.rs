@@ -12,6 +12,8 @@ const REMEMBERED: usize = 256;
 /// A datanode that failed once is asked last for this long; each further failure doubles it.
 const SUSPECTED: Duration = Duration::from_secs(15);
 const SUSPECTED_AT_MOST: Duration = Duration::from_secs(120);
+/// One that was overtaken counts as slow for so many times as long as it was waited for: its median would not show that it is gone.
+const LATE_FOR: u32 = 20;
 /// What a datanode did counts half as much for each of these in which nobody asked it.
 const HALF_LIFE: Duration = Duration::from_secs(20);
 /// Fewer answers than these say nothing of the slowest in a hundred.
@@ -113,6 +115,9 @@ struct Record {
     /// Failures since the last success, and until when that counts.
     failures: u32,
     suspect_until: Duration,
+    /// After how long it was overtaken, and until when that counts if it answers nothing.
+    late: Duration,
+    late_until: Duration,
     seen: Duration,
 }
 
@@ -192,12 +197,14 @@ impl Records {
         record.latencies(class).add(took);
         record.seen = now;
         (record.failures, record.suspect_until) = (0, Duration::ZERO);
+        record.late_until = Duration::ZERO;
     }
 
     /// It was left after so long because another was faster.
     pub(crate) fn overtaken(&mut self, node: SocketAddr, class: Class, after: Duration, now: Duration) {
         let record = self.record(node, now);
         record.latencies(class).add(after);
+        (record.late, record.late_until) = (after, now + after * LATE_FOR);
         record.seen = now;
     }
 
@@ -222,7 +229,7 @@ impl Records {
             Some(median) => median.saturating_mul(outstanding + 1),
             None => Duration::from_micros(FIRST_STEP).saturating_mul(outstanding),
         };
-        DatanodeEstimate { suspect, wait }
+        DatanodeEstimate { suspect, wait: if now < record.late_until { wait.max(record.late) } else { wait } }
     }
 
     /// How long to wait for the first of `nodes` before a second one is asked: as long as the best of them would hardly
@@ -262,6 +269,15 @@ mod tests {
 
     fn now(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn a_fast_datanode_that_falls_silent_counts_as_slow_at_once_and_for_a_while() {
+        let mut records = Records::default();
+        (0..100).for_each(|_| records.answered(node(1), Class::Long, MS, now(0)));
+        records.overtaken(node(1), Class::Long, 500 * MS, now(1));
+        assert_eq!(records.outlook(node(1), Class::Long, now(2)).wait, 500 * MS);
+        assert!(records.outlook(node(1), Class::Long, now(12)).wait < 2 * MS);
     }
 
     #[test]
