@@ -17,7 +17,7 @@ trap end_all EXIT
 # until_line TEXT FILE PID: waits until the process has printed it.
 until_line() {
     for _ in $(seq 600); do
-        grep -q "$1" "$2" && return
+        grep -qs "$1" "$2" && return
         kill -0 "$3" 2>/dev/null || break
         sleep 0.1
     done

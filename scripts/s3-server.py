@@ -84,7 +84,7 @@ def a_client_that_knows_the_authority_is_served_over_tls():
         raise AssertionError("a client that does not know the authority has talked to the gateway")
     with connect(wrapped=False) as raw:
         raw.sendall(b"GET /-/health HTTP/1.1\r\nHost: x\r\n\r\n")
-        assert b"200" not in raw.recv(1000), "no plain HTTP where TLS is spoken"
+        assert raw.recv(1000).startswith(b"HTTP/1.1 200"), "a health check needs no TLS"
 
 
 def a_policy_tells_tls_from_plain_http():

@@ -78,6 +78,7 @@ meet
 step "the S3 gateway, with the clients that people use, and beside it the mount, with the programs that people use"
 beside scripts/mount-programs.sh
 scripts/s3-clients.sh
+scripts/s3-networks.sh
 scripts/s3-matrix.sh
 meet
 
