@@ -1,6 +1,5 @@
 //! Carries the plan out.
 
-use std::fs;
 use std::io;
 use std::time::Duration;
 
