@@ -104,7 +104,7 @@ pub(crate) struct Identity {
     pub(crate) storage: StorageId,
     /// The node that it was registered under, if any.
     pub(crate) node: Option<NodeId>,
-    _lock: File,
+    lock: File,
 }
 
 /// Makes a directory (which is made, too, if need be) a volume of a cluster, with a storage id of its own.
@@ -181,7 +181,14 @@ impl Identity {
             _ => io(errno.into()),
         })?;
         let node = read::<NodeFile>(volume, NODE_FILE)?.map(|file| file.node);
-        Ok(Self { storage: found.storage, node, _lock: lock })
+        Ok(Self { storage: found.storage, node, lock })
+    }
+}
+
+impl Drop for Identity {
+    /// Closing would not unlock it while another thread starts a program: the child has a copy of the descriptor.
+    fn drop(&mut self) {
+        let _ = rustix::fs::flock(&self.lock, FlockOperation::Unlock);
     }
 }
 
