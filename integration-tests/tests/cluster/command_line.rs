@@ -73,6 +73,6 @@ fn mistakes_in_the_configuration_are_named() -> Result<()> {
         "cluster = \"00112233445566778899aabbccddeeff\"\nnamenodes = [\"0.0.0.0:8020\"]\n[namenode]\n",
     )?;
     let (code, said) = run(&open, &["namenode", "-c", &open])?;
-    assert!(code != Some(0) && said.contains("ashlar --add-keys"), "{said}");
+    assert!(code != Some(0) && said.contains("ashlar init DIR --add-keys"), "{said}");
     Ok(())
 }
