@@ -22,6 +22,7 @@ fn main() -> std::io::Result<()> {
     tonic_prost_build::configure()
         .file_descriptor_set_path(std::path::Path::new(&out).join("ashlar.bin"))
         .bytes(".ashlar.v1.PutInline.content")
+        .boxed(".ashlar.v1.Reply.result.grant")
         // Secrets: `src/secret.rs` shows them as such.
         .skip_debug([".ashlar.v1.Token", ".ashlar.v1.TokenKey"])
         .compile_protos(&files, &[root.to_path_buf()])

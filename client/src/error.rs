@@ -1,6 +1,7 @@
 //! What goes wrong, seen from an application.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use types::{BlockId, Code, ErrorKind};
@@ -119,6 +120,11 @@ pub(crate) enum Fault {
     Changed,
     #[error("an earlier write to it failed: {0}")]
     Broken(String),
+    #[error("a deferred change was lost: {0}")]
+    ChangeLost(Arc<Fault>),
+    /// Of a stream for reads. The query is repeated at the leader.
+    #[error("a delegation is in the way")]
+    Delegated,
 }
 
 impl Fault {
@@ -135,6 +141,9 @@ impl Fault {
             Self::NoReplica { damaged: true, .. } => Code::Corrupt,
             Self::NoReplica { damaged: false, .. } | Self::Broken(_) => Code::Io,
             Self::PipelineLost { .. } => Code::NoDatanodes,
+            Self::ChangeLost(cause) if cause.code() == Code::QuotaExceeded => Code::QuotaExceeded,
+            Self::ChangeLost(_) => Code::LeaseLost,
+            Self::Delegated => Code::Busy,
             Self::Changed => Code::SourceChanged,
         }
     }

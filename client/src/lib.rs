@@ -44,6 +44,7 @@ mod config;
 mod content;
 mod credentials;
 mod datanode;
+mod deferral;
 mod directory_policy;
 mod error;
 mod examine;

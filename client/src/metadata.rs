@@ -2,12 +2,13 @@
 //! stream to any member.
 
 mod connection;
+mod deferred;
 mod dial;
 mod follow;
 mod operations;
 
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use proto::v1;
@@ -25,6 +26,7 @@ use crate::watcher::Watching;
 use crate::wire;
 
 use connection::{Connection, Lead, Welcome};
+use deferred::Deferral;
 pub(crate) use dial::chain;
 use operations::LatestIndex;
 
@@ -83,6 +85,7 @@ pub(crate) struct Metadata {
     /// Changes are made under this session or not at all.
     session: Option<SessionId>,
     watching: Arc<Watching>,
+    deferral: Arc<OnceLock<Arc<Deferral>>>,
     connector: NamenodeConnector,
 }
 
@@ -125,6 +128,7 @@ impl Metadata {
             principal,
             session: None,
             watching,
+            deferral: Arc::default(),
             connector,
         })
     }
@@ -142,6 +146,22 @@ impl Metadata {
     /// The same task, for changes that are to be made under this session or not at all.
     pub(crate) fn under_session(&self, session: SessionId) -> Self {
         Self { session: Some(session), ..self.clone() }
+    }
+
+    /// Has all handles defer changes from now on. `principal` is that of the stream.
+    pub(crate) fn defer_changes(&self, principal: v1::Principal) {
+        self.deferral.get_or_init(|| {
+            let deferral = Arc::new(Deferral::new(principal));
+            // The task must not keep itself alive.
+            let own = Self { tasks: Arc::default(), principal: None, reads: None, ..self.clone() };
+            let task = AbortOnDropHandle::new(tokio::spawn(deferral.clone().run(own)));
+            self.tasks.lock().expect("nothing panics while it holds the tasks").push(task);
+            deferral
+        });
+    }
+
+    pub(crate) fn deferral(&self) -> Option<&Deferral> {
+        self.deferral.get().map(Arc::as_ref)
     }
 
     /// Whether changes may be made under this session.
@@ -197,25 +217,35 @@ impl Metadata {
 
     /// Reads what only the leader has: locks, watches and reports of replicas. Nothing of it has a path.
     pub(crate) async fn ask_leader(&self, op: v1::op::Kind) -> Result<Answer, Fault> {
-        self.send(&self.requests, op, Scope::Read).await
+        Self { reads: None, ..self.clone() }.ask(op, Scope::Read).await
     }
 
-    /// Sends one operation and waits for its answer. With `read_from = "any"`, any member answers queries.
+    /// Sends one operation and waits for its answer.
     async fn ask(&self, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
         let scope = match (self.session, scope) {
             (Some(session), Scope::Update) => Scope::Lease(session),
             (Some(session), Scope::Lease(other)) if other != session => return Err(Fault::SessionLost),
             _ => scope,
         };
-        let requests = match &self.reads {
-            Some(reads) if scope == Scope::Read => reads,
-            Some(_) | None => &self.requests,
-        };
-        self.send(requests, op, scope).await
+        match self.deferral() {
+            Some(deferral) => Box::pin(deferral.call(self, op, scope)).await,
+            None => self.send(op, scope).await,
+        }
+    }
+
+    /// Has a namenode answer an operation. With `read_from = "any"`, any member answers queries.
+    async fn send(&self, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
+        if let Some(reads) = self.reads.as_ref().filter(|_| scope == Scope::Read) {
+            match self.send_to(reads, op.clone(), scope).await {
+                Err(Fault::Delegated) => {}
+                answer => return answer,
+            }
+        }
+        self.send_to(&self.requests, op, scope).await
     }
 
     /// Waits for the answer through any number of lost connections and leaders, until `op_timeout`.
-    async fn send(&self, requests: &mpsc::Sender<Request>, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
+    async fn send_to(&self, requests: &mpsc::Sender<Request>, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
         let deadline = Instant::now() + self.op_timeout;
         let (answer, answered) = oneshot::channel();
         let request = Request { op, scope, principal: self.principal.clone(), deadline, answer };
@@ -281,6 +311,8 @@ impl Metadata {
             v1::reply::Result::Supergroup(_) => "supergroup",
             v1::reply::Result::InForce(_) => "what a directory says",
             v1::reply::Result::Users(_) => "users",
+            v1::reply::Result::Grant(_) => "grant",
+            v1::reply::Result::Committed(_) => "committed",
         };
         Fault::Protocol { peer: "the namenode".to_owned(), problem: format!("an answer of kind {name:?} came unasked") }
     }

@@ -110,6 +110,11 @@ impl Watcher {
         Ok(())
     }
 
+    /// Returns a watched directory in which another client could [defer changes](Client::defer_changes) if this one did not watch it.
+    pub async fn wanted(&self) -> InodeId {
+        self.metadata().watching().wanted.next().await
+    }
+
     /// The next event; none once the client is closed. May be dropped while it waits: nothing is lost.
     pub async fn next(&self) -> Option<Event> {
         loop {
@@ -189,7 +194,43 @@ async fn forget(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
 
 /// What the watchers of a client watch, and what they have not taken yet. The connection tells it.
 #[derive(Debug, Default)]
-pub(crate) struct Watching(Mutex<State>);
+pub(crate) struct Watching {
+    state: Mutex<State>,
+    /// Delegations to return.
+    pub(crate) recalled: LeaderRequests,
+    /// Watches that keep a directory from being delegated to another client.
+    wanted: LeaderRequests,
+}
+
+/// Directories that the leader has named. It repeats a request as long as it matters, so those beyond the bound are dropped.
+#[derive(Debug, Default)]
+pub(crate) struct LeaderRequests {
+    directories: Mutex<BTreeSet<InodeId>>,
+    added: Notify,
+}
+
+impl LeaderRequests {
+    fn directories(&self) -> MutexGuard<'_, BTreeSet<InodeId>> {
+        self.directories.lock().expect("no holder of this lock panics")
+    }
+
+    fn add(&self, named: Vec<u64>) {
+        let mut directories = self.directories();
+        for directory in named.into_iter().take(PENDING - directories.len()) {
+            directories.insert(InodeId::new(directory));
+            self.added.notify_one();
+        }
+    }
+
+    pub(crate) async fn next(&self) -> InodeId {
+        loop {
+            if let Some(directory) = self.directories().pop_first() {
+                return directory;
+            }
+            self.added.notified().await;
+        }
+    }
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -242,7 +283,7 @@ enum Next {
 
 impl Watching {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.state.lock().expect("no holder of this lock panics")
     }
 
     fn began(&self, wake: Arc<Notify>) -> u64 {
@@ -282,7 +323,7 @@ impl Watching {
     }
 
     /// Something about it may have been missed.
-    fn doubt(&self, inode: InodeId) {
+    pub(crate) fn doubt(&self, inode: InodeId) {
         self.state().each(inode, WatchedInodes::doubt);
     }
 
@@ -323,13 +364,15 @@ impl Watching {
         state.watchers.values().for_each(|wanted| wanted.wake.notify_one());
     }
 
-    /// Nothing is told until there is another.
-    pub(crate) fn stream_lost(&self) {
+    /// Anything may have changed: the stream is lost, or deferred changes are.
+    pub(crate) fn doubt_all(&self) {
         self.state().watchers.values_mut().for_each(WatchedInodes::doubt);
     }
 
     /// What the leader tells.
     pub(crate) fn told(&self, changes: v1::Changes) {
+        self.recalled.add(changes.recalled);
+        self.wanted.add(changes.wanted);
         let mut state = self.state();
         if changes.everything {
             state.watchers.values_mut().for_each(WatchedInodes::doubt);

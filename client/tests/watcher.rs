@@ -16,7 +16,7 @@ const GONE: InodeId = InodeId::new(8);
 fn tell(name: &str) -> Act {
     let change = |what| v1::Change { inode: DIRECTORY.get(), what: Some(what) };
     let changes = vec![change(What::Name(name.as_bytes().to_vec())), change(What::Attributes(true))];
-    Act::Tell(v1::Changes { changes, everything: false })
+    Act::Tell(v1::Changes { changes, everything: false, ..Default::default() })
 }
 
 fn changed(name: &str) -> Option<Event> {
@@ -30,7 +30,7 @@ async fn what_is_watched_is_watched_again_on_the_next_stream_and_everything_is_i
         Op::Watch(watch) if watch.inode == GONE.get() && arrived.stream > 0 => Act::Refuse(Code::NotFound),
         Op::Watch(_) => done(),
         Op::Delete(_) => tell(&format!("on stream {}", arrived.stream)),
-        Op::Mkdir(_) => Act::Tell(v1::Changes { changes: vec![], everything: true }),
+        Op::Mkdir(_) => Act::Tell(v1::Changes { changes: vec![], everything: true, ..Default::default() }),
         Op::Rename(_) if arrived.stream == 0 => Act::Break,
         _ => done(),
     })

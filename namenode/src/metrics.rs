@@ -180,6 +180,10 @@ impl Metrics {
             Refusal::Unknown => "unknown",
             Refusal::NotFinalized => "not_finalized",
         };
+        self.refuse_as(kind, operations);
+    }
+
+    pub(crate) fn refuse_as(&self, kind: &'static str, operations: usize) {
         self.requests.refused.get_or_create(&Kind { kind }).inc_by(operations as u64);
     }
 

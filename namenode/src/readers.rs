@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use namespace::command::Principal;
+use namespace::delegation::{Delegation, DelegationGuard};
 use namespace::{Caller, QueryError};
 use proto::v1;
 use types::SessionId;
@@ -28,10 +29,17 @@ pub(crate) enum Job {
         /// The number of the client's stream, and its session if it has one.
         stream: u64,
         session: Option<SessionId>,
-        answered: Box<dyn FnOnce(Vec<v1::Reply>) + Send>,
+        answered: Box<dyn FnOnce(QueryResults) + Send>,
     },
     /// One thread ends.
     Stop,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct QueryResults {
+    pub(crate) replies: Vec<v1::Reply>,
+    /// The tags of queries that have no reply, and the delegations that are in their way.
+    pub(crate) blocked: Vec<(u64, Vec<Delegation>)>,
 }
 
 /// The threads.
@@ -89,22 +97,28 @@ impl Reader {
             let applied = self.progress.applied.get();
             let state = self.store.state();
             let snapshot = Recent::new(state.snapshot());
-            let mut replies = Vec::with_capacity(queries.len());
+            let mut results = QueryResults::default();
             for (tag, query, principal) in queries {
                 let principal = principal.as_deref();
                 let caller = Caller::of_query(&snapshot, principal).map_err(|error| error.to_string())?;
                 let (datanodes, watches) = (&*self.datanodes, &*self.watches);
-                let ctx = Context { state: &snapshot, caller, stream, session, datanodes, watches };
+                let guard = DelegationGuard::new(&snapshot).map_err(|error| error.to_string())?;
+                let ctx = Context { state: &guard, caller, stream, session, datanodes, watches };
                 let result = match query.answer(&ctx) {
                     Ok(answer) => answer,
                     Err(QueryError::Refused(error)) => v1::reply::Result::Error(wire::refusal(&error)),
                     Err(QueryError::View(error)) => return Err(error.to_string()),
                 };
-                replies.push(v1::Reply { tag, applied, result: Some(result) });
+                let delegations = guard.conflicts(session, &[]).map_err(|error| error.to_string())?;
+                if delegations.is_empty() {
+                    results.replies.push(v1::Reply { tag, applied, result: Some(result) });
+                } else {
+                    results.blocked.push((tag, delegations));
+                }
             }
             drop(snapshot);
             drop(state);
-            answered(replies);
+            answered(results);
         }
         Ok(())
     }

@@ -127,7 +127,7 @@ pub(crate) fn open(
     let (audit, audit_thread) =
         AuditLog::start(settings.audit.audit, settings.audit_target(), &store, metrics.audit.clone(), failures)?;
     let sessions = Arc::new(Sessions::default());
-    let status = Arc::new(LeaderStatus::default());
+    let status = Arc::new(LeaderStatus::new(watches.clone()));
     let context = leader::Context::new(
         raft.handle(),
         store.clone(),

@@ -26,14 +26,21 @@ const TOLD: usize = 1024;
 pub(crate) enum WatchEvent {
     Changes(Vec<InodeChange>),
     Everything,
+    /// Delegations to return, and watches that keep a directory from being delegated.
+    Requests {
+        recalled: BTreeSet<InodeId>,
+        wanted: BTreeSet<InodeId>,
+    },
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Stream {
     session: Option<SessionId>,
     inodes: BTreeSet<InodeId>,
     pending: BTreeSet<InodeChange>,
     everything: bool,
+    recalled: BTreeSet<InodeId>,
+    wanted: BTreeSet<InodeId>,
     wake: Arc<Notify>,
 }
 
@@ -64,9 +71,7 @@ impl Watches {
     }
 
     pub(crate) fn stream_began(&self, stream: u64, wake: Arc<Notify>) {
-        let (inodes, pending) = (BTreeSet::new(), BTreeSet::new());
-        let fresh = Stream { session: None, inodes, pending, everything: false, wake };
-        self.registry().streams.insert(stream, fresh);
+        self.registry().streams.insert(stream, Stream { wake, ..Stream::default() });
     }
 
     pub(crate) fn adopt(&self, session: SessionId, stream: u64) {
@@ -136,10 +141,38 @@ impl Watches {
         }
     }
 
+    /// Asks a session to return a delegation.
+    pub(crate) fn recall(&self, session: SessionId, directory: InodeId) {
+        for stream in self.registry().streams.values_mut().filter(|stream| stream.session == Some(session)) {
+            stream.recalled.insert(directory);
+            stream.wake.notify_one();
+        }
+    }
+
+    /// Asks all but one session to end their watches of a directory. Returns whether there are any.
+    pub(crate) fn request_unwatch(&self, directory: InodeId, except: SessionId) -> bool {
+        let mut registry = self.registry();
+        let Registry { streams, by_inode } = &mut *registry;
+        let mut is_watched = false;
+        for number in by_inode.get(&directory).into_iter().flatten() {
+            let stream = streams.get_mut(number).expect("a watch belongs to a stream");
+            if stream.session != Some(except) {
+                is_watched = true;
+                stream.wanted.insert(directory);
+                stream.wake.notify_one();
+            }
+        }
+        is_watched
+    }
+
     /// The next part of what there is to tell.
     pub(crate) fn take(&self, stream: u64) -> Option<WatchEvent> {
         let mut registry = self.registry();
         let stream = registry.streams.get_mut(&stream)?;
+        if !stream.recalled.is_empty() || !stream.wanted.is_empty() {
+            let (recalled, wanted) = (std::mem::take(&mut stream.recalled), std::mem::take(&mut stream.wanted));
+            return Some(WatchEvent::Requests { recalled, wanted });
+        }
         if std::mem::take(&mut stream.everything) {
             return Some(WatchEvent::Everything);
         }

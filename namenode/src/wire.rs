@@ -3,6 +3,7 @@
 mod audit;
 mod content;
 mod datanodes;
+mod delegations;
 pub(crate) mod fields;
 mod inherited;
 mod inventory;
@@ -30,6 +31,7 @@ use crate::settings::Settings;
 
 pub(crate) use content::size;
 pub(crate) use datanodes::{Offered, Replica, TaskOutcome, bad_replica, heartbeat, node_row, service, task_outcome};
+pub(crate) use delegations::{AuditedChange, commit_deferred};
 pub(crate) use fields::MAX_LABEL;
 use fields::{
     FEW, MAX_STORAGES, block_done, destination, few, generation, inline_content, inode, layout, ownership, place,
@@ -165,6 +167,9 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         Kind::ReleaseLocks(release) => sessions::release(&release)?,
         Kind::OpenHandle(open) => sessions::open(open, settings)?,
         Kind::CloseHandles(close) => sessions::close(close)?,
+        Kind::Delegate(wire) => delegations::delegate(wire, settings)?,
+        // That of a stream is read by `commit_deferred`.
+        Kind::CommitDeferred(_) => return Err(wrong("DeferredChange.op", "cannot be deferred").into()),
         Kind::NoteReads(note) => sessions::note_reads(note)?,
         Kind::Mkdir(mkdir) => Command::Mkdir(Mkdir {
             place: place(mkdir.place, "Mkdir.place")?,

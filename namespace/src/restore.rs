@@ -46,5 +46,11 @@ pub fn writes(view: &impl View, cluster: ClusterId) -> Result<Vec<Write>, Restor
     policies.values.push(PolicyValue { policy, value: 1, since, by });
     policies.values.sort_by_key(|value| value.policy);
     let write = |key: &[u8], value: Vec<u8>| Write { key: key.to_vec(), value: Some(value) };
-    Ok(vec![write(key::SYSTEM, codec::encode(&system)), write(key::POLICY, codec::encode(&policies))])
+    // A holder has used inode numbers that the backup still has as reserved, and may have returned and got delegations since.
+    system.delegations = None;
+    let mut writes = vec![write(key::SYSTEM, codec::encode(&system)), write(key::POLICY, codec::encode(&policies))];
+    for range in key::of_delegations() {
+        writes.extend(view.page(&range, usize::MAX)?.into_iter().map(|(key, _)| Write { key, value: None }));
+    }
+    Ok(writes)
 }

@@ -63,7 +63,7 @@ pub fn location_key(wire: &v1::Location) -> Result<Option<[u8; 32]>, WireError> 
 
 /// An error for the wire.
 pub fn error(code: Code, message: impl std::fmt::Display) -> v1::Error {
-    v1::Error { code: code.number(), message: message.to_string(), symlink: None }
+    v1::Error { code: code.number(), message: message.to_string(), ..Default::default() }
 }
 
 impl v1::Error {

@@ -10,6 +10,7 @@
 
 pub mod acl;
 pub mod checksum;
+pub mod deferred;
 pub mod duration;
 mod error;
 mod ids;

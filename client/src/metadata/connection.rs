@@ -301,7 +301,7 @@ impl Connection {
         self.operations.stream_lost();
         if let Some(lead) = &self.lead {
             lead.say_leader.send_replace(None);
-            lead.watching.stream_lost();
+            lead.watching.doubt_all();
         }
         self.link = Link::Pause { until: now + self.search.pause() };
     }

@@ -141,7 +141,7 @@ fn replace(op: &mut Op, link: &v1::Symlink, instead: &v1::Where) -> bool {
 }
 
 /// The places that an operation names.
-fn places(op: &mut Op) -> Vec<&mut v1::Where> {
+pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
     fn of(destination: &mut Option<v1::Destination>) -> Option<&mut v1::Where> {
         destination.as_mut()?.place.as_mut()
     }
@@ -212,6 +212,8 @@ fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         | Op::CancelLocks(_)
         | Op::CloseHandles(_)
         | Op::NoteReads(_)
+        | Op::Delegate(_)
+        | Op::CommitDeferred(_)
         | Op::Watch(_)
         | Op::Unwatch(_)
         | Op::AllocateBlocks(_)

@@ -320,6 +320,7 @@ impl Operations {
 
     fn refused(&mut self, mut pending: Pending, error: &v1::Error, code: Code, now: Instant) {
         match code {
+            _ if error.delegated && pending.scope == Scope::Read => pending.finish(Err(Fault::Delegated)),
             Code::Busy | Code::Unknown | Code::TimedOut | Code::Io => {
                 let pause = (NOT_NOW.0 * (1 << pending.retries.min(10))).min(NOT_NOW.1);
                 pending.retries += 1;

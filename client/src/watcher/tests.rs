@@ -9,7 +9,7 @@ fn watching(inodes: &[u64]) -> (Watching, u64) {
 
 fn tell(watching: &Watching, changes: Vec<(u64, Option<What>)>) {
     let changes = changes.into_iter().map(|(inode, what)| v1::Change { inode, what }).collect();
-    watching.told(v1::Changes { changes, everything: false });
+    watching.told(v1::Changes { changes, everything: false, ..Default::default() });
 }
 
 fn name(text: &str) -> Option<What> {
@@ -80,12 +80,12 @@ fn past_the_bound_everything_may_have_changed() {
 #[test]
 fn on_a_new_stream_nothing_is_told_before_all_is_watched_again() {
     let (watching, watcher) = watching(&[1, 2]);
-    watching.stream_lost();
+    watching.doubt_all();
     assert_eq!(taken(&watching, watcher), [Event::Everything], "nothing is told from now on");
     watching.stream_began();
     let Next::NewStream { stream, inodes } = watching.next(watcher) else { panic!("first things first") };
     assert_eq!((stream, inodes), (1, vec![InodeId::new(1), InodeId::new(2)]));
-    watching.stream_lost();
+    watching.doubt_all();
     watching.stream_began();
     watching.watched_again(watcher, stream);
     assert!(matches!(watching.next(watcher), Next::NewStream { stream: 2, .. }), "that one is lost already");

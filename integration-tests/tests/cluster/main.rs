@@ -10,6 +10,7 @@ mod compaction;
 mod copies;
 mod damaged_wire;
 mod datanode_loss;
+mod deferred_changes;
 mod directory_policies;
 mod documentation;
 mod documented_hosts;

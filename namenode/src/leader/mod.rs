@@ -16,6 +16,7 @@ mod grace;
 mod inventories;
 mod observer;
 mod orders;
+mod recalls;
 mod redundancy;
 mod status;
 mod tasks;

@@ -1,14 +1,17 @@
 //! What the leader's tasks know, for the services that report it. Empty on every other member.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use super::counters::TaskCounters;
 use super::grace::Grace;
 use super::inventories::Inventories;
 use super::orders::DatanodeOrders;
+use super::recalls::Recalls;
 use super::redundancy::Redundancy;
 use super::tasks::jobs::RunningJobs;
 use super::tasks::recovery::StalledRecoveries;
+use crate::watches::Watches;
 
 #[derive(Debug, Default)]
 pub(crate) struct LeaderStatus {
@@ -19,9 +22,14 @@ pub(crate) struct LeaderStatus {
     pub(crate) counters: TaskCounters,
     pub(crate) stalled: StalledRecoveries,
     pub(crate) grace: Grace,
+    pub(crate) recalls: Recalls,
 }
 
 impl LeaderStatus {
+    pub(crate) fn new(watches: Arc<Watches>) -> Self {
+        Self { recalls: Recalls::new(watches), ..Self::default() }
+    }
+
     /// A term begins, in which no replica is deleted before `deletions`.
     pub(super) fn begin(&self, deletions: Instant) {
         self.clear();
@@ -37,5 +45,6 @@ impl LeaderStatus {
         self.jobs.clear();
         self.counters.clear();
         self.stalled.clear();
+        self.recalls.clear();
     }
 }

@@ -6,6 +6,7 @@
 //! One task owns a stream. It proposes the updates of a batch together and asks for its reads together, and sends every
 //! reply as soon as it is there. What a client may have under way is bounded; past that its stream is not read.
 
+mod delegations;
 mod replies;
 mod requests;
 
@@ -35,8 +36,8 @@ use super::incoming::Peer;
 use crate::audit::{AuditSource, Entry};
 use crate::queries::Query;
 use crate::raft::{Answers, ENTRY_BYTES, ENTRY_REQUESTS, Leadership, Refusal};
-use crate::readers::Job;
-use crate::wire::{self, Refused};
+use crate::readers::{Job, QueryResults};
+use crate::wire::{self, AuditedChange, Refused};
 
 /// Operations of one stream that are not answered yet; past it the stream is not read.
 const UNDER_WAY: usize = 8192;
@@ -75,6 +76,7 @@ impl metadata_server::Metadata for Metadata {
             leadership: self.0.replica.raft.watch(),
             term: 0,
             reads_only: false,
+            level: ClusterLevel::FIRST,
             number: self.0.clients.next_stream.fetch_add(1, Ordering::Relaxed),
             changed: Arc::new(Notify::new()),
         };
@@ -86,7 +88,7 @@ impl metadata_server::Metadata for Metadata {
 /// Answers on their way from the threads to the stream. Their number is bounded by what is under way.
 enum Done {
     Updates { tags: Vec<u64>, result: Result<Answers, Refusal> },
-    Reads(Vec<v1::Reply>),
+    Reads(QueryResults),
     ReadsRefused { tags: Vec<u64>, refusal: Refusal },
 }
 
@@ -116,6 +118,8 @@ struct Client {
     term: u64,
     /// Queries alone, which this member answers whether it leads or not.
     reads_only: bool,
+    /// The highest that the client supports.
+    level: ClusterLevel,
     /// Told apart from other streams of the same session.
     number: u64,
     /// Something that the client watches has changed.
@@ -151,6 +155,8 @@ struct Work {
     pending: HashMap<u64, PendingRequest>,
     /// The blocks whose next generation is being asked for, with the storages that are left, by the tags of the questions.
     renewals: BTreeMap<u64, (BlockId, Vec<StorageId>)>,
+    /// The changes in each `CommitDeferred`, by its tag.
+    deferred: HashMap<u64, Vec<AuditedChange>>,
     /// What is to have a line in the audit log.
     audited: Vec<Entry>,
 }
@@ -212,6 +218,7 @@ impl Client {
         }
         let leadership = *self.leadership.borrow_and_update();
         self.reads_only = hello.reads_only;
+        self.level = ClusterLevel::reported(hello.level);
         if self.reads_only && hello.session != 0 {
             return Err(End::Status(Status::invalid_argument("a stream for reads has no session")));
         }
@@ -329,6 +336,8 @@ impl Client {
                 Command::CompleteUpload(CompleteUpload { completion }) => completion.size(),
                 Command::CreateUpload(CreateUpload { properties, .. }) => properties.len(),
                 Command::PutPart(PutPart { part, .. }) => part.properties.len(),
+                // An entry of its own.
+                Command::CommitDeferred(_) => ENTRY_BYTES,
                 command => wire::size(command).unwrap_or(0),
             } + request.principal.as_ref().map_or(0, |principal| 5 * principal.groups.len());
             if piece.0.len() >= ENTRY_REQUESTS || bytes + size > ENTRY_BYTES {
@@ -362,7 +371,7 @@ impl Client {
         let (stream, session) = (self.number, self.identity.session);
         self.service.replica.raft.read(Box::new(move |readable| match readable {
             Ok(_) => {
-                let answered = Box::new(move |replies| drop(done.send(Done::Reads(replies))));
+                let answered = Box::new(move |results| drop(done.send(Done::Reads(results))));
                 // The readers end after the streams do.
                 let _ = jobs.send(Job::Answer { queries, stream, session, answered });
             }

@@ -59,7 +59,7 @@ async fn a_change_is_told_when_it_can_be_read_and_not_to_who_made_it() {
     assert_eq!(code(&writer.update(5, delete("/elsewhere")).await), None);
     let told = watcher.changes().await;
     let changes = vec![name(ROOT, "elsewhere"), attributes(ROOT), child(ROOT, elsewhere.inode)];
-    assert_eq!(told, v1::Changes { changes, everything: false });
+    assert_eq!(told, v1::Changes { changes, everything: false, ..Default::default() });
     assert_eq!(writer.changes().await.changes, [name(directory, "mine"), attributes(directory)]);
     cluster.stop_all().await;
 }

@@ -16,7 +16,7 @@ use crate::settings::Settings;
 /// Blocks, edits or files that one message may name. What makes sense of them is decided with the rest.
 const MANY: usize = 10_000;
 /// No file is longer inline, whatever the settings are now.
-const INLINE: usize = 64 << 10;
+pub(super) const INLINE: usize = 64 << 10;
 
 pub(super) fn allocate(allocate: v1::AllocateBlocks, settings: &Settings) -> Result<ClientRequest, WireError> {
     let count = allocate.count as usize;

@@ -7,7 +7,7 @@ use namespace::query::{Content, ExtentMap, Listing, OpenedFile};
 use namespace::row::{self, BlockLocation, BlockState, LocatedBlock};
 use proto::v1;
 use types::token::Right;
-use types::{BlockId, ByteSize, Code, GenStamp, StorageId};
+use types::{BlockId, ByteSize, Code, GenStamp, InodeId, StorageId};
 
 use crate::datanodes::Datanodes;
 use crate::raft::wall_clock;
@@ -52,6 +52,13 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         Ok(Reply::Object { attributes: row, etag }) => super::keys::object(&row, etag),
         Ok(Reply::Upload { id, initiated }) => super::uploads::begun(id, initiated),
         Ok(Reply::Part { inode, length, modified }) => super::uploads::stored(inode, length, modified),
+        Ok(Reply::Granted { grant }) => super::delegations::grant(*grant),
+        Ok(Reply::Committed { applied, refusal: error, recalled, reservation }) => Answer::Committed(v1::Committed {
+            applied,
+            refusal: error.as_ref().map(refusal),
+            recalled: recalled.into_iter().map(InodeId::get).collect(),
+            reservation: Some(super::delegations::reservation(&reservation)),
+        }),
         Err(error) => Answer::Error(refusal(&error)),
     }
 }

@@ -7,7 +7,7 @@ use namespace::command::{
 };
 use namespace::lock::{HeldLock, LockFamily, LockKind, LockRange, LockRequest};
 use proto::{WireError, v1};
-use types::Timestamp;
+use types::{InodeId, Timestamp};
 
 use super::{Answer, ClientRequest, Refused, inode, layout, ownership, place, wrong};
 use crate::settings::Settings;
@@ -125,9 +125,13 @@ pub(crate) fn changes(told: WatchEvent) -> v1::Changes {
         }),
     };
     match told {
-        WatchEvent::Everything => v1::Changes { changes: Vec::new(), everything: true },
+        WatchEvent::Everything => v1::Changes { everything: true, ..Default::default() },
+        WatchEvent::Requests { recalled, wanted } => {
+            let [recalled, wanted] = [recalled, wanted].map(|inodes| inodes.into_iter().map(InodeId::get).collect());
+            v1::Changes { recalled, wanted, ..Default::default() }
+        }
         WatchEvent::Changes(changes) => {
-            v1::Changes { changes: changes.into_iter().map(change).collect(), everything: false }
+            v1::Changes { changes: changes.into_iter().map(change).collect(), ..Default::default() }
         }
     }
 }

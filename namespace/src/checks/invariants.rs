@@ -7,10 +7,10 @@ use types::{BlockId, InodeId, NodeId, SessionId, StorageId, TrashId};
 use crate::checks::fsck::{FindingKind, Fsck, PathFinding};
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow, PublicKey, SessionOwner};
 use crate::model::{
-    AccessKeyRow, BlockRow, BlockState, Body, Data, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow,
-    InodeRow, Kind, LeaseRow, LinkRow, LockFamily, LockKind, LockOwner, LocksRow, MemoryView, NodeRow, PartRow,
-    ResultRow, SessionRow, SystemRow, TokenKey, TokenKeysRow, TrashRow, UploadRow, Usage, UserRow, Where, XattrRow,
-    codec, key,
+    AccessKeyRow, BlockRow, BlockState, Body, Data, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow,
+    HandlesRow, HolderRow, InodeRow, Kind, LeaseRow, LinkRow, LockFamily, LockKind, LockOwner, LocksRow, MemoryView,
+    NodeRow, PartRow, ResultRow, SessionRow, SystemRow, TokenKey, TokenKeysRow, TrashRow, UploadRow, Usage, UserRow,
+    Where, XattrRow, codec, key,
 };
 use crate::planning::repair::Facts;
 use crate::queries;
@@ -65,6 +65,9 @@ struct Rows {
     sessions_of_keys: BTreeSet<(PublicKey, SessionId)>,
     /// Datanodes of nodes with keys.
     keyed: Vec<NodeId>,
+    delegations: BTreeMap<InodeId, DelegationRow>,
+    delegations_below: BTreeSet<Vec<u8>>,
+    holders: BTreeMap<SessionId, HolderRow>,
 }
 
 /// No id is used twice, and none is older than one before it.
@@ -181,6 +184,9 @@ fn read(state: &MemoryView) -> Rows {
                 let name = key::text_of(key).expect("a key");
                 rows.public_keys.push((row.key, KeyHolder::Invitation { name }));
             }
+            b'D' => drop(rows.delegations.insert(inode(), get(key, value))),
+            b'E' => drop(rows.delegations_below.insert(key.clone())),
+            b'H' => drop(rows.holders.insert(SessionId::new(number(key)), get(key, value))),
             b'P' => drop(get::<crate::model::policy::PolicyRow>(key, value)),
             b'j' => drop(get::<crate::model::background_task::PausedTasksRow>(key, value)),
             b'J' => drop(get::<crate::model::job::JobRow>(key, value)),
@@ -220,6 +226,7 @@ pub fn check(state: &MemoryView) {
     check_policies(&rows);
     check_users(&rows);
     check_identities(&rows);
+    check_delegations(&rows, system);
     check_fsck(state);
 }
 
@@ -495,6 +502,23 @@ fn check_locks(rows: &Rows) {
         let has = rows.locks.keys().any(|(of, _, owner)| of == inode && owner.session == *session);
         assert!(has, "{session} has no lock on {inode}");
     }
+}
+
+/// The invariants of module `delegations`.
+fn check_delegations(rows: &Rows, system: &SystemRow) {
+    assert_eq!(system.delegations, Some(rows.delegations.len() as u64).filter(|count| *count > 0));
+    let marks = rows
+        .delegations
+        .iter()
+        .flat_map(|(directory, row)| row.ancestors.iter().map(|ancestor| key::delegation_below(*ancestor, *directory)));
+    assert_eq!(rows.delegations_below, marks.collect(), "marks of delegations");
+    let mut held = BTreeMap::new();
+    for (session, row) in &rows.holders {
+        assert!(rows.sessions.contains(session), "{session} is over and has a reservation");
+        assert!(!rows.links.keys().chain(rows.directories.keys()).any(|inode| row.has_reserved(*inode)), "{row:?}");
+        held.extend(row.directories.iter().map(|directory| (*directory, *session)));
+    }
+    assert_eq!(held, rows.delegations.iter().map(|(directory, row)| (*directory, row.session)).collect());
 }
 
 /// The invariants of module `identity`.

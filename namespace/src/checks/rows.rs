@@ -7,9 +7,9 @@ use crate::model::codec::{self, EMPTY};
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow};
 use crate::model::key;
 use crate::model::{
-    AccessKeyRow, BlockRow, BucketRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow, InodeRow, JobRow,
-    LeaseRow, LinkRow, LocksRow, NodeRow, PartRow, PolicyRow, ResultRow, SessionRow, SystemRow, TokenKeysRow, TrashRow,
-    UploadRow, UserRow, ViewError, XattrRow,
+    AccessKeyRow, BlockRow, BucketRow, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow,
+    HolderRow, InodeRow, JobRow, LeaseRow, LinkRow, LocksRow, NodeRow, PartRow, PolicyRow, ResultRow, SessionRow,
+    SystemRow, TokenKeysRow, TrashRow, UploadRow, UserRow, ViewError, XattrRow,
 };
 
 /// Reads a row and returns its value as this version writes it.
@@ -50,6 +50,8 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             key::lock_of(key)?;
             rewrite::<LocksRow>
         }
+        Some(b'D') => rewrite::<DelegationRow>,
+        Some(b'H') => rewrite::<HolderRow>,
         Some(b'f') => rewrite::<HandlesRow>,
         Some(b'B') => {
             key::text_of(key)?;
@@ -92,7 +94,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
         Some(tag) => {
             match tag {
                 b'a' => drop(key::pending_block(key)?),
-                b'o' | b'F' | b'K' => drop(key::inode_of_session(key)?),
+                b'o' | b'E' | b'F' | b'K' => drop(key::inode_of_session(key)?),
                 b'r' => drop(key::removal_of(key)?),
                 b'p' => drop(key::back_link_of(key)?),
                 b'T' => drop(key::trash_of_due(key)?),

@@ -9,6 +9,7 @@ use types::{
 };
 
 use crate::model::arguments::Where;
+use crate::model::delegation::Delegation;
 use crate::model::inode::Kind;
 use crate::model::lock::{HeldLock, LockRange};
 use crate::model::principal::Right;
@@ -908,6 +909,37 @@ pub enum Error {
         inode: InodeId,
         #[n(1)]
         limit: u32,
+    },
+    /// Never stored: the same operation is applied once the delegations are returned.
+    #[error("another client has changes here that it has not committed yet; retry in a moment")]
+    #[n(270)]
+    Delegated {
+        #[n(0)]
+        delegations: Vec<Delegation>,
+    },
+    #[error("{directory} cannot be delegated: {reason}; commit each change by itself")]
+    #[n(271)]
+    NotDelegable {
+        #[n(0)]
+        directory: InodeId,
+        #[n(1)]
+        reason: String,
+    },
+    #[error(
+        "the delegation of {directory} was revoked, because this client did not return it in time; repeat the changes"
+    )]
+    #[n(272)]
+    DelegationLost {
+        #[n(0)]
+        directory: InodeId,
+    },
+    #[error("the delegation of {directory} does not cover {inode}; commit this change by itself")]
+    #[n(273)]
+    OutsideDelegation {
+        #[n(0)]
+        directory: InodeId,
+        #[n(1)]
+        inode: InodeId,
     },
 }
 

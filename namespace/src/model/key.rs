@@ -22,6 +22,9 @@
 //! | `K` session inode | nothing: an inode on which the session holds locks |
 //! | `f` inode session | [`HandlesRow`](crate::model::HandlesRow): how often the session has the file open |
 //! | `F` session inode | nothing: a file that the session has open |
+//! | `D` directory | [`DelegationRow`](crate::model::DelegationRow) |
+//! | `E` ancestor directory | nothing: a delegated directory below another |
+//! | `H` session | [`HolderRow`](crate::model::HolderRow): its delegations and reserved inode numbers |
 //! | `B` name | [`BucketRow`](crate::model::BucketRow) |
 //! | `A` access key | [`AccessKeyRow`](crate::model::AccessKeyRow) |
 //! | `V` name | [`UserRow`](crate::model::UserRow) |
@@ -238,6 +241,27 @@ pub(crate) fn pending(session: SessionId, block: BlockId) -> Vec<u8> {
 
 pub(crate) fn pending_of(session: SessionId) -> Range {
     Range::under(number(b'a', session.get()))
+}
+
+pub(crate) fn delegation(directory: InodeId) -> Vec<u8> {
+    number(b'D', directory.get())
+}
+
+pub(crate) fn delegation_below(ancestor: InodeId, directory: InodeId) -> Vec<u8> {
+    tagged(b'E', &[&ancestor.get().to_be_bytes(), &directory.get().to_be_bytes()])
+}
+
+pub(crate) fn delegations_below(ancestor: InodeId) -> Range {
+    Range::under(number(b'E', ancestor.get()))
+}
+
+/// All rows that delegations have.
+pub(crate) fn of_delegations() -> [Range; 3] {
+    [b'D', b'E', b'H'].map(|tag| Range::under(vec![tag]))
+}
+
+pub(crate) fn holder(session: SessionId) -> Vec<u8> {
+    number(b'H', session.get())
 }
 
 pub(crate) fn garbage(inode: InodeId) -> Vec<u8> {
@@ -554,7 +578,7 @@ pub(crate) fn lock_of(key: &[u8]) -> Result<(LockFamily, LockOwner), ViewError> 
     reader.end((family, owner))
 }
 
-/// The inode in a key of a session and an inode.
+/// The inode in a key of a number and an inode.
 pub(crate) fn inode_of_session(key: &[u8]) -> Result<InodeId, ViewError> {
     let mut reader = Reader::new(key);
     reader.u64()?;

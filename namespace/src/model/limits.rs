@@ -88,3 +88,6 @@ pub(crate) const MAX_NODE_KEYS: usize = if cfg!(test) { 4 } else { 10_000 };
 pub(crate) const MAX_ACTS_FOR: usize = 64;
 /// Datanodes are numbered from here; lower numbers belong to namenodes.
 pub(crate) const FIRST_DATANODE: u64 = 100;
+/// Delegations of one session, and the directories above one of them. Tests meet the first early.
+pub(crate) const MAX_DELEGATIONS: usize = if cfg!(test) { 4 } else { 512 };
+pub(crate) const MAX_DELEGATION_DEPTH: usize = 64;

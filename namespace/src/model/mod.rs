@@ -8,6 +8,7 @@ pub mod background_task;
 pub(crate) mod block;
 pub mod bucket;
 pub(crate) mod codec;
+pub(crate) mod delegation;
 pub(crate) mod directory;
 pub(crate) mod directory_policy;
 pub(crate) mod effect;
@@ -50,6 +51,7 @@ pub(crate) use block::{
     BlockLocation, BlockRequirements, BlockRow, BlockState, ExtentRow, LeaseRow, LocatedBlock, ShortBlock,
 };
 pub(crate) use bucket::{BucketLayout, BucketRow, BucketSetting, Condition};
+pub(crate) use delegation::{Delegation, DelegationRow, Grant, HolderRow, InodeRange, Reservation};
 pub(crate) use directory::{DirectoryRow, LinkRow};
 pub(crate) use directory_policy::{DirectoryPolicy, DirectorySetting, EffectivePolicy, InheritedPolicy, IntendedPath};
 pub(crate) use effect::{Applied, Effect};

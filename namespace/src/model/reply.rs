@@ -4,6 +4,8 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, ByteSize, GenStamp, InodeId, JobId, NodeId, SessionId, Timestamp, TrashId};
 
 use crate::model::block::BlockLocation;
+use crate::model::delegation::{Grant, Reservation};
+use crate::model::error::Error;
 use crate::model::inode::Attributes;
 
 /// What a command answers when it succeeds. Stored with the session, so that a retry gets the same.
@@ -118,6 +120,26 @@ pub enum Reply {
     Lease {
         #[n(0)]
         recovering: bool,
+    },
+    /// A directory is delegated to the session.
+    #[n(270)]
+    Granted {
+        #[n(0)]
+        grant: Box<Grant>,
+    },
+    /// The first `applied` of some deferred changes took effect.
+    #[n(271)]
+    Committed {
+        #[n(0)]
+        applied: u32,
+        /// Why the next one did not, if there is one.
+        #[n(1)]
+        refusal: Option<Error>,
+        /// Delegations to be returned, because a quota is nearly full.
+        #[n(2)]
+        recalled: Vec<InodeId>,
+        #[n(3)]
+        reservation: Reservation,
     },
 }
 

@@ -33,4 +33,7 @@ pub(crate) struct SystemRow {
     /// Of new blocks, if that is not [`GenStamp::FIRST`] (module `restore`). Needs level 2.
     #[n(10)]
     pub(crate) first_generation: Option<GenStamp>,
+    /// Delegated directories; absent rather than zero. Needs level 2.
+    #[n(11)]
+    pub(crate) delegations: Option<u64>,
 }

@@ -8,6 +8,8 @@ pub(crate) mod acl;
 pub(crate) mod acl_xattr;
 pub(crate) mod bucket;
 pub(crate) mod content;
+pub(crate) mod delegation_guard;
+pub(crate) mod delegations;
 pub(crate) mod directory_policy;
 pub(crate) mod directory_settings;
 pub(crate) mod extents;

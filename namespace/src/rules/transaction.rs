@@ -9,7 +9,7 @@ use crate::model::codec::{self, EMPTY};
 use crate::model::limits::FIRST_DATANODE;
 use crate::model::{
     Applied, BlockLocation, BlockRow, DeletedReplica, DirectoryRow, Effect, Error, InodeRow, LeaseRow, LinkRow,
-    Outcome, Overlay, Principal, RemovalRow, Reply, Rows, SystemRow, View, ViewError, key,
+    Outcome, Overlay, Principal, RemovalRow, Reply, Rows, SystemRow, View, ViewError, Write, key,
 };
 use crate::rules::access::Caller;
 
@@ -23,11 +23,20 @@ pub(crate) struct Transaction<'a, V> {
     pub(crate) session: Option<SessionId>,
     /// On whose behalf.
     pub(crate) caller: Caller<'a>,
+    /// The number of the next new inode, if a client has chosen it.
+    pub(crate) reserved_inode: Option<InodeId>,
     effects: Vec<Effect>,
     /// Directories with a quota whose sums were written.
     quotas: BTreeSet<InodeId>,
     /// Of directories with a quota: files and raw bytes that count there now since another name went.
     handed_over: BTreeMap<InodeId, (i64, i64)>,
+}
+
+/// The result of a part of a command, which succeeds or fails by itself.
+pub(crate) struct Step {
+    system: SystemRow,
+    writes: Vec<Write>,
+    effects: Vec<Effect>,
 }
 
 impl<'a, V: View> Transaction<'a, V> {
@@ -49,17 +58,42 @@ impl<'a, V: View> Transaction<'a, V> {
             policies: None,
             level: ClusterLevel::FIRST,
             first_generation: None,
+            delegations: None,
         });
-        Ok(Self {
+        let now = system.time.max(time);
+        Ok(Self::at(view, system, now, session, principal))
+    }
+
+    /// Begins at exactly this time, which for a deferred change is before that of earlier commands.
+    pub(crate) fn at(
+        view: &'a V,
+        system: SystemRow,
+        now: Timestamp,
+        session: Option<SessionId>,
+        principal: Option<&'a Principal>,
+    ) -> Self {
+        Self {
             rows: Overlay::new(view),
-            now: system.time.max(time),
+            now,
+            reserved_inode: None,
             caller: Caller::new(principal, system.supergroup),
             system,
             session,
             effects: Vec::new(),
             quotas: BTreeSet::new(),
             handed_over: BTreeMap::new(),
-        })
+        }
+    }
+
+    /// Ends a transaction that runs on the rows of another, for [`Self::absorb`].
+    pub(crate) fn into_step(self) -> Step {
+        Step { system: self.system, writes: self.rows.into_writes(), effects: self.effects }
+    }
+
+    pub(crate) fn absorb(&mut self, step: Step) {
+        self.system = step.system;
+        self.rows.absorb(step.writes);
+        step.effects.into_iter().for_each(|effect| self.effect(effect));
     }
 
     /// Has the quota of a directory checked at the end.
@@ -126,6 +160,9 @@ impl<'a, V: View> Transaction<'a, V> {
     }
 
     pub(crate) fn next_inode(&mut self) -> InodeId {
+        if let Some(inode) = self.reserved_inode.take() {
+            return inode;
+        }
         let inode = self.system.next_inode;
         self.system.next_inode = inode.next();
         inode

@@ -259,6 +259,9 @@ fn steps() -> Vec<(Command, &'static str)> {
         (BeginRecovery { block }.into(), "BeginRecovery"),
         (CommitRecovery { recovered: done() }.into(), "CommitRecovery"),
         (RemoveAged { aged: Vec::new() }.into(), "RemoveAged"),
+        (Delegate { directory: INODE, layout: LAYOUT, inline_max: ByteSize::ZERO }.into(), "Delegate ino_42"),
+        (CommitDeferred { changes: Vec::new(), returned: Vec::new(), next_inode: INODE }.into(), "CommitDeferred"),
+        (RevokeDelegations { session: SessionId::new(1) }.into(), "RevokeDelegations"),
         (ExpireTrash { limit: 1 }.into(), "ExpireTrash"),
         (ExpireUpload { directory: INODE, key: b"k".to_vec(), id: INODE }.into(), "ExpireUpload"),
     ]

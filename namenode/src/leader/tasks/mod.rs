@@ -2,6 +2,7 @@
 
 pub(super) mod balance;
 pub(super) mod compaction;
+mod delegations;
 mod deletion;
 mod garbage;
 mod inventory;
@@ -83,6 +84,7 @@ pub(super) fn all(now: Instant, settings: &Settings) -> Vec<Box<dyn Task>> {
         Box::new(node_keys::NodeKeys { look, is_done: false }),
         Box::new(token_keys::TokenKeys { look }),
         Box::new(sessions::Sessions { look }),
+        Box::new(delegations::Delegations),
         Box::new(uploads::Uploads::new(now)),
         Box::new(deletion::Deletion { look }),
         Box::new(recovery::Recovery::new(now)),

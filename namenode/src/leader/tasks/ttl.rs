@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use namespace::command::{Command, RemoveAged};
+use namespace::Error;
+use namespace::command::RemoveAged;
 use namespace::ttl::Walk;
 use namespace::view::ViewError;
 use tracing::{debug, info};
@@ -23,6 +24,8 @@ const SHORTEST: Duration = Duration::from_millis(100);
 pub(super) struct Ttl {
     due: Instant,
     running: Option<Running>,
+    /// A removal that waits for the return of delegations.
+    waiting: Option<RemoveAged>,
 }
 
 struct Running {
@@ -33,7 +36,7 @@ struct Running {
 
 impl Ttl {
     pub(super) const fn new(now: Instant) -> Self {
-        Self { due: now, running: None }
+        Self { due: now, running: None, waiting: None }
     }
 }
 
@@ -44,6 +47,10 @@ impl Task for Ttl {
 
     /// Looks at one more page of what can grow old.
     fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
+        if let Some(waiting) = self.waiting.take() {
+            self.waiting = remove(ctx, waiting);
+            return Ok(Next::Wait);
+        }
         let now = Instant::now();
         if self.running.is_none() && now >= self.due {
             self.running = Some(Running { started: now, walk: Walk::default(), removed: 0 });
@@ -53,11 +60,7 @@ impl Task for Ttl {
         if !step.aged.is_empty() {
             running.removed += step.aged.len();
             ctx.status.counters.done(BackgroundTask::Ttl, step.aged.len());
-            for outcome in ctx.propose(vec![Command::RemoveAged(RemoveAged { aged: step.aged })]) {
-                if let Err(error) = outcome {
-                    debug!(%error, "what is too old is not removed");
-                }
-            }
+            self.waiting = remove(ctx, RemoveAged { aged: step.aged });
         }
         if step.over {
             let took = running.started.elapsed();
@@ -68,5 +71,19 @@ impl Task for Ttl {
             self.running = None;
         }
         Ok(Next::now_if(self.running.is_some()))
+    }
+}
+
+/// Returns the command if it has to be repeated.
+fn remove(ctx: &Context, command: RemoveAged) -> Option<RemoveAged> {
+    match ctx.propose(vec![command.clone().into()]).pop()?.err()? {
+        Error::Delegated { delegations } => {
+            ctx.status.recalls.recall(&delegations, Instant::now());
+            Some(command)
+        }
+        error => {
+            debug!(%error, "what is too old is not removed");
+            None
+        }
     }
 }

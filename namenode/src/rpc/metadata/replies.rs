@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use namespace::Error;
 use namespace::command::Reply;
 use prost::Message as _;
 use proto::v1;
@@ -40,11 +41,20 @@ impl Client {
 
     pub(super) fn collect(&mut self, done: Done, replies: &mut Vec<v1::Reply>) -> Result<(), End> {
         match done {
-            Done::Reads(reads) => replies.extend(reads),
+            Done::Reads(results) => {
+                replies.extend(results.replies);
+                replies.extend(results.blocked.into_iter().map(|(tag, delegations)| self.blocked(tag, delegations)));
+            }
             Done::Updates { tags, result: Ok(Answers { applied, outcomes }) } => {
                 for (tag, outcome) in tags.into_iter().zip(outcomes) {
-                    if let Ok(Reply::Session { session }) = outcome {
-                        self.adopt(session);
+                    match outcome {
+                        Ok(Reply::Session { session }) => self.adopt(session),
+                        Ok(Reply::Granted { ref grant }) => self.granted(grant.attributes.inode),
+                        Err(Error::Delegated { delegations }) => {
+                            replies.push(self.blocked(tag, delegations));
+                            continue;
+                        }
+                        _ => {}
                     }
                     let datanodes = &self.service.datanodes;
                     let answer = wire::reply(outcome, datanodes);
@@ -79,12 +89,24 @@ impl Client {
 
     /// Counts an answer, and notes who is to be remembered for it.
     fn account(&mut self, reply: &v1::Reply) {
+        let changes = self.work.deferred.remove(&reply.tag).unwrap_or_default();
         // One that made no sense has no name.
-        let Some(PendingRequest { operation, since, principal }) = self.work.pending.remove(&reply.tag) else { return };
+        let Some(pending) = self.work.pending.remove(&reply.tag) else { return };
         let refused = match &reply.result {
             Some(v1::reply::Result::Error(error)) => Some(error.typed_code()),
             _ => None,
         };
+        if let Some(v1::reply::Result::Committed(committed)) = &reply.result {
+            let refusal = committed.refusal.as_ref().map(|error| Some(error.typed_code()));
+            let results = std::iter::repeat_n(None, committed.applied as usize).chain(refusal);
+            for ((operation, principal), refused) in changes.into_iter().zip(results) {
+                self.record(PendingRequest { operation, since: pending.since, principal: Some(principal) }, refused);
+            }
+        }
+        self.record(pending, refused);
+    }
+
+    fn record(&mut self, PendingRequest { operation, since, principal }: PendingRequest, refused: Option<Code>) {
         self.service.metrics.answered(&operation, refused, since.elapsed());
         if self.service.clients.audit.takes(operation.class, refused) {
             let (at, from, session) = (SystemTime::now(), self.identity.from.clone(), self.identity.session);

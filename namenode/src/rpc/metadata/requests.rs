@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use namespace::command::{
-    AddBlock, AllocateBlocks, Append, CloseSession, Command, Create, Holder, NextGeneration, OpenSession, Origin,
-    Principal, RecoverLease, Request, Where,
+    AddBlock, AllocateBlocks, Append, CloseSession, Command, Create, Delegate, Holder, NextGeneration, OpenSession,
+    Origin, Principal, RecoverLease, Request, Where,
 };
 use namespace::directory_policy::{self, DirectoryPolicy};
 use namespace::lock::{LockKind, LockOwner, LockRequest};
@@ -21,7 +21,9 @@ use crate::leader::Event;
 use crate::locks::{self, Ended, Wait};
 use crate::queries::Query;
 use crate::raft::wall_clock;
+use crate::readers::QueryResults;
 use crate::rpc::upgrade::NOT_FINALIZED;
+use crate::settings::Settings;
 use crate::watches::WATCHES;
 use crate::wire::{self, ClientRequest, Refused, Targets};
 
@@ -71,7 +73,7 @@ impl Client {
             if let (Some(kind), Some(policy)) = (&mut kind, inherited) {
                 wire::inherit(kind, policy);
             }
-            let result = wire::request(kind, &settings).and_then(|mut request| {
+            let result = self.decode(tag, kind, &settings).and_then(|mut request| {
                 if let (ClientRequest::Command(command, _), Some(policy)) = (&mut request, inherited) {
                     wire::spread(command, policy.spread);
                 }
@@ -98,6 +100,14 @@ impl Client {
         self.propose(sorted.updates);
         self.read(sorted.reads);
         self.reply(sorted.answered).await
+    }
+
+    fn decode(&mut self, tag: u64, kind: Option<Kind>, settings: &Settings) -> Result<ClientRequest, Refused> {
+        let Some(Kind::CommitDeferred(deferred)) = kind else { return wire::request(kind, settings) };
+        let authorize = |named| self.speaks_for(named)?.ok_or_else(|| self.no_principal());
+        let (command, changes) = wire::commit_deferred(deferred, settings, authorize)?;
+        self.work.deferred.insert(tag, changes);
+        Ok(ClientRequest::Command(command, None))
     }
 
     /// What the file has from the directories above it that an operation makes, if it makes one. As this member's state has
@@ -213,8 +223,14 @@ impl Client {
                     return Err(refused(Code::NotSupported, NOT_FINALIZED));
                 }
                 let origin = Origin { session, sequence: Sequence::new(sequence) };
-                // A retry of what was done before is answered all the same.
-                if sorted.safe && !matches!(query::known_result(&*self.service.replica.store, origin), Ok(Some(_))) {
+                if let Command::Delegate(Delegate { directory, .. }) = command {
+                    self.check_uncontended(directory, session)?;
+                }
+                // Deferred changes are acknowledged already, and a retry of what was done before is answered all the same.
+                if sorted.safe
+                    && !matches!(command, Command::CommitDeferred(_))
+                    && !matches!(query::known_result(&*self.service.replica.store, origin), Ok(Some(_)))
+                {
                     return Err(refused(Code::NotPermitted, SAFE_MODE));
                 }
                 if let Command::RecoverLease(RecoverLease { place, holder, .. })
@@ -256,7 +272,8 @@ impl Client {
                 Ended::Proposal(result) => Done::Updates { tags: vec![tag], result },
                 Ended::Refused(code, message) => {
                     let result = Some(v1::reply::Result::Error(proto::error(code, message)));
-                    Done::Reads(vec![v1::Reply { tag, applied: progress.applied.get(), result }])
+                    let replies = vec![v1::Reply { tag, applied: progress.applied.get(), result }];
+                    Done::Reads(QueryResults { replies, blocked: Vec::new() })
                 }
             });
         });
@@ -265,9 +282,13 @@ impl Client {
     }
 
     fn needed<'a>(&self, principal: Option<&'a Arc<Principal>>) -> Result<&'a Principal, Refused> {
+        principal.map(Arc::as_ref).ok_or_else(|| self.no_principal())
+    }
+
+    fn no_principal(&self) -> Refused {
         let missing =
             || refused(Code::InvalidArgument, "the hello named no principal; say on whose behalf this is asked");
-        principal.map(Arc::as_ref).ok_or_else(|| self.identity.refused.clone().unwrap_or_else(missing))
+        self.identity.refused.clone().unwrap_or_else(missing)
     }
 
     fn needed_session(&self) -> Result<SessionId, Refused> {

@@ -1,0 +1,30 @@
+//! Changes that are acknowledged before they are durable.
+
+use types::InodeId;
+
+use crate::error::Error;
+use crate::store::Client;
+use crate::wire;
+
+impl Client {
+    /// Lets this client and its clones answer changes at once and commit them in the background, in order. Must be called on a runtime,
+    /// before any change is made.
+    ///
+    /// That holds for places that are given as an inode, or as a directory and one name, in directories that no other client uses. Such a
+    /// change is durable after [`Self::sync_changes`], and normally within a second. Other clients never see an older state: they wait for
+    /// the commit. The sums in [`Attributes::usage`](crate::Attributes::usage) may be older.
+    pub fn defer_changes(&self) {
+        self.0.metadata.defer_changes(wire::principal(&self.0.config.user));
+    }
+
+    /// Waits until all deferred changes are durable. Fails, once, if a change of this file or directory was lost.
+    pub async fn sync_changes(&self, inode: InodeId) -> Result<(), Error> {
+        let Some(deferral) = self.0.metadata.deferral() else { return Ok(()) };
+        deferral.sync(&self.0.metadata, inode).await.map_err(|fault| Error::new("sync", inode, fault))
+    }
+
+    /// Returns how many deferred changes were lost so far or are not committed yet.
+    pub fn uncommitted_changes(&self) -> usize {
+        self.0.metadata.deferral().map_or(0, |deferral| deferral.uncommitted())
+    }
+}

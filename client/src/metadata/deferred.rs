@@ -1,0 +1,203 @@
+//! A write-back cache of metadata. In a directory that is delegated to the session, a change is answered at once and committed later.
+//!
+//! All operations of a client pass through here. One that the cache can answer is *local*; any other is *direct*: it goes to a namenode.
+//!
+//! 1. A local operation gets the reply that a namenode would give, except for the sums of directories.
+//! 2. Changes are committed in the order of their replies: a direct command waits for the queue, and so does a query that could see it.
+//! 3. The cache forgets what a direct command touches. It learns nothing of that from a query that overlaps the command.
+//! 4. A delegation is returned behind its changes.
+//! 5. A change that is refused takes the later ones of its delegation with it. The loss is logged, and reported by [`Deferral::sync`].
+
+mod cache;
+mod changes;
+mod committer;
+mod footprint;
+mod queries;
+mod queue;
+mod reservation;
+mod state;
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::SystemTime;
+
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use proto::v1::reply::Result as Reply;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+use tracing::debug;
+use types::InodeId;
+
+use super::{Answer, Metadata, Scope};
+use crate::error::Fault;
+use cache::Miss;
+use footprint::{Footprint, Target, Ticket};
+use state::State;
+
+/// The longest directory that is read when it is delegated. Names in others are looked up as they are needed.
+const LISTED: u32 = 1000;
+/// What one change may need: a delegation, room in the queue, and the two directories, names and files of a rename.
+const PREPARATIONS: usize = 8;
+
+#[derive(Debug)]
+pub(crate) struct Deferral {
+    state: Mutex<State>,
+    /// Of operations that name none.
+    principal: Arc<v1::Principal>,
+    /// The committer may have work sooner than it expects.
+    wake: Notify,
+    /// The queue holds nothing up to this number.
+    done: watch::Sender<u64>,
+}
+
+impl Deferral {
+    pub(super) fn new(principal: v1::Principal) -> Self {
+        let state = Mutex::new(State::new(principal.uid == 0));
+        Self { state, principal: Arc::new(principal), wake: Notify::new(), done: watch::Sender::new(0) }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no holder of this lock panics")
+    }
+
+    /// Changes the state, and wakes the committer if the queue is due earlier afterwards.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state();
+        let before = state.queue.due();
+        let result = change(&mut state);
+        if state.queue.due() != before {
+            self.wake.notify_one();
+        }
+        result
+    }
+
+    /// Answers an operation, locally if possible.
+    pub(super) async fn call(&self, metadata: &Metadata, op: Op, scope: Scope) -> Result<Answer, Fault> {
+        let principal = metadata.principal.as_ref().unwrap_or(&self.principal);
+        let mut tried = None;
+        for _ in 0..PREPARATIONS {
+            let now = (Instant::now(), SystemTime::now().into());
+            let miss = match self.update(|state| state.answer(&op, scope, principal, now)) {
+                Ok(answer) => return answer,
+                Err(miss) if scope == Scope::Read || tried.as_ref() == Some(&miss) => break,
+                Err(miss) => miss,
+            };
+            match &miss {
+                Miss::Unsupported => break,
+                Miss::Delegation(directory) => Box::pin(self.acquire(metadata, *directory, principal)).await?,
+                Miss::Attributes(target) => self.fetch(metadata, Op::Stat(v1::Stat { place: target.place() })).await?,
+                Miss::Content(inode) => {
+                    let open = v1::Open { place: Target::Inode(*inode).place(), ..Default::default() };
+                    self.fetch(metadata, Op::Open(open)).await?;
+                }
+                Miss::Room { oldest } => self.flush(metadata, *oldest).await?,
+            }
+            tried = Some(miss);
+        }
+        Box::pin(self.direct(metadata, op, scope)).await
+    }
+
+    async fn direct(&self, metadata: &Metadata, mut op: Op, scope: Scope) -> Result<Answer, Fault> {
+        match Footprint::of(&mut op, scope) {
+            Footprint::None => metadata.send(op, scope).await,
+            Footprint::Reads(target) => {
+                let (barrier, ticket) = self.state().begin_query(&op, target.as_ref());
+                self.flush(metadata, barrier).await?;
+                let answer = metadata.send(op.clone(), scope).await;
+                if let Some(target) = target {
+                    self.update(|state| state.learn(ticket, &op, &target, &answer));
+                }
+                answer
+            }
+            Footprint::Changes(touched) => {
+                let (barrier, ticket) = self.update(|state| state.begin_command(touched));
+                let mut command = DirectCommand { deferral: self, ticket, is_decided: false };
+                self.flush(metadata, barrier).await?;
+                let answer = metadata.send(op, scope).await;
+                command.is_decided = !matches!(answer, Err(Fault::NoAnswer { .. }));
+                answer
+            }
+        }
+    }
+
+    /// Sends a query so that the cache learns from it. A refusal is left to the operation that needs it.
+    async fn fetch(&self, metadata: &Metadata, query: Op) -> Result<(), Fault> {
+        match Box::pin(self.direct(metadata, query, Scope::Read)).await {
+            Err(fault @ Fault::NoAnswer { .. }) => Err(fault),
+            _ => Ok(()),
+        }
+    }
+
+    /// Tries to get the delegation of a directory.
+    async fn acquire(
+        &self,
+        metadata: &Metadata,
+        directory: InodeId,
+        principal: &Arc<v1::Principal>,
+    ) -> Result<(), Fault> {
+        let Some((barrier, ticket)) = self.state().begin_acquire(directory, Instant::now()) else { return Ok(()) };
+        self.flush(metadata, barrier).await?;
+        let sent = Instant::now();
+        let delegate = Op::Delegate(v1::Delegate { directory: directory.get() });
+        let (grant, session) = match metadata.send(delegate, Scope::Update).await {
+            Ok((Reply::Grant(grant), session)) => (*grant, session),
+            Ok((other, _)) => return Err(Metadata::unexpected(&other)),
+            Err(fault @ Fault::NoAnswer { .. }) => return Err(fault),
+            Err(fault) => {
+                debug!(%directory, %fault, "a directory is not delegated");
+                return Ok(());
+            }
+        };
+        let entries =
+            grant.attributes.as_ref().and_then(|attributes| attributes.usage).map_or(0, |usage| usage.entries);
+        self.state().granted(ticket, directory, grant, (session, principal.clone()), sent..Instant::now());
+        self.wake.notify_one();
+        if (1..=LISTED.into()).contains(&entries) {
+            let list = v1::List { place: Target::Inode(directory).place(), limit: LISTED, ..Default::default() };
+            self.fetch(metadata, Op::List(list)).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the queue holds nothing up to a number.
+    async fn flush(&self, metadata: &Metadata, number: u64) -> Result<(), Fault> {
+        if *self.done.borrow() >= number {
+            return Ok(());
+        }
+        self.update(|state| state.queue.hurry(number));
+        let (mut done, after) = (self.done.subscribe(), metadata.op_timeout);
+        tokio::select! {
+            _ = done.wait_for(|done| *done >= number) => Ok(()),
+            () = metadata.closed() => Err(Fault::Closed),
+            () = tokio::time::sleep(after) => {
+                Err(Fault::NoAnswer { after, reason: "earlier changes are not committed yet".to_owned() })
+            }
+        }
+    }
+
+    /// Commits all changes so far. Fails, once, if a change of this inode was lost.
+    pub(crate) async fn sync(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
+        let last = self.state().queue.last_change();
+        self.flush(metadata, last).await?;
+        self.state().queue.take_loss(inode).map_or(Ok(()), Err)
+    }
+
+    /// Returns how many changes were lost so far, or are not committed yet.
+    pub(crate) fn uncommitted(&self) -> usize {
+        self.state().queue.uncommitted()
+    }
+}
+
+/// A direct command under way. Its caller may stop waiting at any point.
+struct DirectCommand<'a> {
+    deferral: &'a Deferral,
+    ticket: Ticket,
+    /// It cannot take effect later.
+    is_decided: bool,
+}
+
+impl Drop for DirectCommand<'_> {
+    fn drop(&mut self) {
+        self.deferral.update(|state| state.end_command(self.ticket, self.is_decided));
+    }
+}

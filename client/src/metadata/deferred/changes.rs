@@ -1,0 +1,371 @@
+//! Applies a change to the cache as the state machine will. It takes the common cases, in which the change cannot fail, and checks
+//! everything before it changes anything.
+
+use std::collections::BTreeMap;
+
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use proto::v1::reply::Result as Reply;
+use types::acl::Acl;
+use types::{InodeId, WATCHED_NAMES};
+
+use super::cache::{Body, Cache, Caller, Delegation, Dentry, Directory, Miss, Node, require};
+use super::footprint::Target;
+
+const SETGID: u32 = 0o2000;
+/// The bits of a mode without setuid and setgid.
+const PLAIN: u32 = 0o1777;
+const LONGEST_TARGET: usize = 4095;
+/// Storing a longer block takes more time than its commit.
+const LONGEST_BLOCK: u64 = 1 << 20;
+/// A block takes at least so much of the queue, because a session may have few that are not committed.
+const BLOCK_COST: u64 = 256 << 10;
+
+/// One change at work.
+pub(super) struct LocalChange<'a> {
+    pub(super) cache: &'a mut Cache,
+    /// The delegation that covers it.
+    pub(super) root: InodeId,
+    pub(super) caller: Caller,
+    pub(super) time: i64,
+    /// For what it creates.
+    pub(super) next_inode: Option<InodeId>,
+    pub(super) effects: Effects,
+}
+
+/// What the queue has to know of a change.
+#[derive(Debug, Default)]
+pub(super) struct Effects {
+    /// What is committed, if not the operation itself.
+    pub(super) instead: Option<Op>,
+    pub(super) created: Option<InodeId>,
+    pub(super) removed: Option<InodeId>,
+    /// Includes the directories whose entries change.
+    pub(super) changed: Vec<InodeId>,
+    /// An upper bound of what it adds to the usage of a quota.
+    pub(super) raw_bytes: u64,
+}
+
+/// A name in a covered directory, and what it stands for.
+struct Entry {
+    directory: InodeId,
+    name: Vec<u8>,
+    inode: Option<InodeId>,
+}
+
+impl LocalChange<'_> {
+    pub(super) fn apply(&mut self, op: &Op) -> Result<Reply, Miss> {
+        let inode = match op {
+            Op::Mkdir(op) if !op.parents => self.mkdir(op)?,
+            Op::MakeSymlink(op) => self.symlink(op)?,
+            Op::OpenHandle(op) => self.open_handle(op)?,
+            Op::Link(op) => self.link(op)?,
+            Op::Rename(op) => self.rename(op)?,
+            Op::Delete(op) if !op.recursive => self.delete(op)?,
+            Op::SetAttr(op) => self.set_attr(op)?,
+            Op::SetXattr(op) => self.set_plain_acl(op)?,
+            Op::WriteExtents(op) if op.inline.is_none() => return self.write(op),
+            Op::Truncate(op) => return self.truncate(op),
+            _ => return Err(Miss::Unsupported),
+        };
+        Ok(match op {
+            Op::Rename(_) | Op::Delete(_) | Op::SetXattr(_) => Reply::Done(v1::Done {}),
+            _ => Reply::Attributes(self.attributes(inode)?.clone()),
+        })
+    }
+
+    fn mkdir(&mut self, op: &v1::Mkdir) -> Result<InodeId, Miss> {
+        let entry = self.entry(op.place.as_ref())?;
+        let mut new = self.new_inode(&entry, v1::Kind::Directory, op.ownership)?;
+        require(self.stays_covered(&new))?;
+        new.mode |= self.attributes(entry.directory)?.mode & SETGID;
+        let new = v1::Attributes { links: 2, usage: Some(v1::Usage::default()), ..new };
+        let directory = Directory { parent: Some(entry.directory), names: BTreeMap::new(), is_complete: true };
+        Ok(self.create(&entry, new, Body::Directory(directory)))
+    }
+
+    fn symlink(&mut self, op: &v1::MakeSymlink) -> Result<InodeId, Miss> {
+        require((1..=LONGEST_TARGET).contains(&op.target.len()) && !op.target.contains(&0))?;
+        let entry = self.entry(op.place.as_ref())?;
+        let new = self.new_inode(&entry, v1::Kind::Symlink, op.ownership)?;
+        let new = v1::Attributes { mode: 0o777, length: op.target.len() as u64, target: op.target.clone(), ..new };
+        self.cache.charge(self.root, op.target.len());
+        Ok(self.create(&entry, new, Body::Unknown))
+    }
+
+    fn open_handle(&mut self, op: &v1::OpenHandle) -> Result<InodeId, Miss> {
+        let inode = if let Some(create) = op.create {
+            require(create.layout.unwrap_or_default() == v1::Layout::default())?;
+            let entry = self.entry(op.place.as_ref())?;
+            let new = self.new_inode(&entry, v1::Kind::File, create.ownership)?;
+            let v1::Grant { layout, spread, .. } = self.delegation().grant;
+            let v1::Layout { replication, block_size } = layout.ok_or(Miss::Unsupported)?;
+            self.create(&entry, v1::Attributes { replication, block_size, spread, ..new }, Body::Inline(Vec::new()))
+        } else {
+            let (inode, found) = self.existing(op.place.as_ref())?;
+            require(found.kind() == v1::Kind::File && !op.read && !op.write)?;
+            inode
+        };
+        self.node(inode).is_open = true;
+        Ok(inode)
+    }
+
+    fn link(&mut self, op: &v1::Link) -> Result<InodeId, Miss> {
+        let ((inode, found), to) = (self.existing(op.from.as_ref())?, self.entry(op.to.as_ref())?);
+        require(found.kind() != v1::Kind::Directory && found.links < WATCHED_NAMES && to.inode.is_none())?;
+        self.change(inode).links += 1;
+        self.attach(&to, inode);
+        Ok(inode)
+    }
+
+    fn rename(&mut self, op: &v1::Rename) -> Result<InodeId, Miss> {
+        let (to, from) = (self.entry(op.to.as_ref())?, self.entry(op.from.as_ref())?);
+        let inode = from.inode.ok_or(Miss::Unsupported)?;
+        if self.is_directory(inode) {
+            let mut above = std::iter::successors(Some(to.directory), |at| self.cache.directory(*at)?.parent);
+            require(to.inode.is_none() && above.all(|at| at != inode) && !self.has_delegations_below(inode))?;
+        }
+        if let Some(replaced) = to.inode {
+            require(op.overwrite && replaced != inode && !self.is_directory(replaced))?;
+            self.unlink(replaced);
+        }
+        self.change(inode);
+        self.detach(&from, inode);
+        self.attach(&to, inode);
+        Ok(inode)
+    }
+
+    fn delete(&mut self, op: &v1::Delete) -> Result<InodeId, Miss> {
+        let entry = self.entry(op.place.as_ref())?;
+        let inode = entry.inode.ok_or(Miss::Unsupported)?;
+        require(self.cache.directory(inode).is_none_or(|directory| directory.names.is_empty()))?;
+        self.detach(&entry, inode);
+        self.unlink(inode);
+        Ok(inode)
+    }
+
+    fn set_attr(&mut self, op: &v1::SetAttr) -> Result<InodeId, Miss> {
+        let (inode, old) = self.existing(op.place.as_ref())?;
+        require(self.caller.may(old, 0) && op.replication.is_none())?;
+        let now = |wanted: bool| (wanted || op.touch).then_some(self.time);
+        let new = v1::Attributes {
+            mode: op.mode.unwrap_or(old.mode),
+            uid: op.uid.unwrap_or(old.uid),
+            gid: op.gid.unwrap_or(old.gid),
+            atime: op.atime.or(now(op.atime_now)).unwrap_or(old.atime),
+            mtime: op.mtime.or(now(op.mtime_now)).unwrap_or(old.mtime),
+            ctime: self.time,
+            ..old.clone()
+        };
+        require(self.caller.is_root() || (new.uid, new.gid) == (old.uid, old.gid))?;
+        require(match old.kind() {
+            _ if (op.mode, op.uid, op.gid) == (None, None, None) => true,
+            v1::Kind::Directory => {
+                let settable = if self.may_own(new.uid, new.gid) { PLAIN | SETGID } else { PLAIN };
+                // Others may hold delegations below an older directory.
+                let is_private = inode != self.root && !self.has_delegations_below(inode);
+                is_private && op.mode.is_none_or(|mode| mode & !settable == 0) && self.stays_covered(&new)
+            }
+            v1::Kind::Symlink if op.mode.is_some() => false,
+            _ => is_plain(old) && is_plain(&new),
+        })?;
+        *self.change(inode) = new;
+        Ok(inode)
+    }
+
+    /// `cp -p` sets each mode as an access control list.
+    fn set_plain_acl(&mut self, op: &v1::SetXattr) -> Result<InodeId, Miss> {
+        require(op.name == b"system.posix_acl_access" && op.mode() == v1::XattrMode::Any)?;
+        let acl = Acl::of_xattr(&op.value).ok().flatten().filter(|acl| !acl.is_extended()).ok_or(Miss::Unsupported)?;
+        let (_, old) = self.existing(op.place.as_ref())?;
+        let chmod =
+            v1::SetAttr { place: op.place.clone(), mode: Some(old.mode & !0o777 | acl.mode()), ..Default::default() };
+        let inode = self.set_attr(&chmod)?;
+        self.effects.instead = Some(Op::SetAttr(chmod));
+        Ok(inode)
+    }
+
+    /// Takes one edit: bytes for an inline file, or the first block of an empty one.
+    fn write(&mut self, op: &v1::WriteExtents) -> Result<Reply, Miss> {
+        let [edit] = &op.edits[..] else { return Err(Miss::Unsupported) };
+        if let [block] = &op.blocks[..] {
+            require((edit.offset, edit.block_offset, edit.block, edit.length) == (0, 0, block.block, block.length))?;
+            require((1..=LONGEST_BLOCK).contains(&block.length))?;
+            let (inode, content) = self.writable(op.place.as_ref())?;
+            require(content.is_empty() && block.length <= self.attributes(inode)?.block_size)?;
+            self.effects.raw_bytes = BLOCK_COST;
+            return Ok(self.written(inode, (Body::Blocks, block.length), op.terms, 0));
+        }
+        require(op.blocks.is_empty() && !edit.content.is_empty())?;
+        let (inode, mut content) = self.writable(op.place.as_ref())?;
+        let start = edit.offset.saturating_add(if op.append { content.len() as u64 } else { 0 });
+        let length = start.saturating_add(edit.content.len() as u64).max(content.len() as u64);
+        require(length <= self.delegation().grant.inline_max)?;
+        content.resize(length as usize, 0);
+        content[start as usize..][..edit.content.len()].copy_from_slice(&edit.content);
+        Ok(self.written(inode, (Body::Inline(content), length), op.terms, start))
+    }
+
+    fn truncate(&mut self, op: &v1::Truncate) -> Result<Reply, Miss> {
+        require(op.length <= self.delegation().grant.inline_max)?;
+        let (inode, mut content) = self.writable(op.place.as_ref())?;
+        content.resize(op.length as usize, 0);
+        Ok(self.written(inode, (Body::Inline(content), op.length), op.terms, op.length))
+    }
+}
+
+/// What the changes share.
+impl LocalChange<'_> {
+    fn delegation(&self) -> &Delegation {
+        &self.cache.delegations[&self.root]
+    }
+
+    fn attributes(&self, inode: InodeId) -> Result<&v1::Attributes, Miss> {
+        self.cache.attributes(self.root, inode)
+    }
+
+    fn is_directory(&self, inode: InodeId) -> bool {
+        self.cache.directory(inode).is_some()
+    }
+
+    fn has_delegations_below(&self, directory: InodeId) -> bool {
+        self.cache.delegations.values().any(|delegation| delegation.lies_below(&Target::Inode(directory)))
+    }
+
+    /// Whether the user of the delegation has all rights in such a directory.
+    fn stays_covered(&self, directory: &v1::Attributes) -> bool {
+        Caller(self.delegation().principal.uid).may(directory, 0o700)
+    }
+
+    fn may_own(&self, uid: u32, gid: u32) -> bool {
+        self.caller.is_root() || (uid, gid) == (self.caller.0, self.delegation().grant.gid)
+    }
+
+    fn entry(&self, place: Option<&v1::Where>) -> Result<Entry, Miss> {
+        let target = place.and_then(Target::of).ok_or(Miss::Unsupported)?;
+        // A directory that does not count its subdirectories has one link.
+        require(self.attributes(target.base())?.links >= 2)?;
+        let inode = self.cache.lookup(self.root, &target)?.map(|found| InodeId::new(found.inode));
+        let Target::Name(directory, name) = target else { return Err(Miss::Unsupported) };
+        Ok(Entry { directory, name, inode })
+    }
+
+    fn existing(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), Miss> {
+        let target = place.and_then(Target::of).ok_or(Miss::Unsupported)?;
+        let found = self.cache.lookup(self.root, &target)?.ok_or(Miss::Unsupported)?;
+        Ok((InodeId::new(found.inode), found))
+    }
+
+    /// Returns an inline file that the caller may change, and its content.
+    fn writable(&self, place: Option<&v1::Where>) -> Result<(InodeId, Vec<u8>), Miss> {
+        let (inode, found) = self.existing(place)?;
+        let node = &self.cache.nodes[&inode];
+        let needed = if node.is_open { 0 } else { 0o200 };
+        require(found.kind() == v1::Kind::File && is_plain(found) && self.caller.may(found, needed))?;
+        match &node.body {
+            Body::Inline(content) => Ok((inode, content.clone())),
+            Body::Unknown if found.length <= self.delegation().grant.inline_max => Err(Miss::Content(inode)),
+            _ => Err(Miss::Unsupported),
+        }
+    }
+
+    fn new_inode(
+        &self,
+        entry: &Entry,
+        kind: v1::Kind,
+        ownership: Option<v1::Ownership>,
+    ) -> Result<v1::Attributes, Miss> {
+        let (v1::Ownership { uid, gid, mode, umask }, inode) =
+            ownership.zip(self.next_inode).ok_or(Miss::Unsupported)?;
+        require(entry.inode.is_none() && mode & !PLAIN == 0 && self.may_own(uid, gid))?;
+        let parent = self.attributes(entry.directory)?;
+        Ok(v1::Attributes {
+            inode: inode.get(),
+            kind: kind.into(),
+            mode: mode & !umask,
+            uid,
+            gid: if parent.mode & SETGID == 0 { gid } else { parent.gid },
+            atime: self.time,
+            mtime: self.time,
+            ctime: self.time,
+            links: 1,
+            no_xattrs: true,
+            ..Default::default()
+        })
+    }
+
+    fn node(&mut self, inode: InodeId) -> &mut Node {
+        self.cache.nodes.get_mut(&inode).expect("it was looked up")
+    }
+
+    /// Returns attributes to be changed, with the new ctime.
+    fn change(&mut self, inode: InodeId) -> &mut v1::Attributes {
+        self.effects.changed.push(inode);
+        let time = self.time;
+        let attributes = self.node(inode).attributes.as_deref_mut().expect("they were looked up");
+        attributes.ctime = time;
+        attributes
+    }
+
+    fn create(&mut self, entry: &Entry, attributes: v1::Attributes, body: Body) -> InodeId {
+        let inode = InodeId::new(attributes.inode);
+        self.effects.created = Some(inode);
+        self.effects.changed.push(inode);
+        self.cache.insert(self.root, attributes, body);
+        self.attach(entry, inode);
+        inode
+    }
+
+    fn attach(&mut self, entry: &Entry, inode: InodeId) {
+        self.set_name(entry, Dentry::Inode(inode)).links += u32::from(self.is_directory(inode));
+        if let Some(directory) = self.cache.directory_mut(inode) {
+            directory.parent = Some(entry.directory);
+        }
+    }
+
+    fn detach(&mut self, entry: &Entry, inode: InodeId) {
+        self.set_name(entry, Dentry::Absent).links -= u32::from(self.is_directory(inode));
+    }
+
+    /// Returns the attributes of the directory.
+    fn set_name(&mut self, entry: &Entry, dentry: Dentry) -> &mut v1::Attributes {
+        self.cache.set_name(entry.directory, &entry.name, dentry);
+        let directory = self.change(entry.directory);
+        directory.mtime = directory.ctime;
+        directory
+    }
+
+    /// Counts a name fewer. No delegation covers what has none.
+    fn unlink(&mut self, inode: InodeId) {
+        let attributes = self.change(inode);
+        attributes.links -= 1;
+        if attributes.links == 0 || self.is_directory(inode) {
+            self.cache.nodes.remove(&inode);
+            self.effects.removed = Some(inode);
+        }
+    }
+
+    fn written(
+        &mut self,
+        inode: InodeId,
+        (body, length): (Body, u64),
+        terms: Option<v1::ContentTerms>,
+        offset: u64,
+    ) -> Reply {
+        if let Body::Inline(content) = &body {
+            self.cache.charge(inode, content.len());
+        }
+        self.node(inode).body = body;
+        let attributes = self.change(inode);
+        attributes.length = length;
+        attributes.mtime = terms.and_then(|terms| terms.mtime).unwrap_or(attributes.ctime);
+        let attributes = attributes.clone();
+        self.effects.raw_bytes += length * u64::from(attributes.replication);
+        Reply::Written(v1::Written { attributes: Some(attributes), offset, next: None })
+    }
+}
+
+/// Whether a file has nothing that a change might take away or adjust: privileges, capabilities, an access control list.
+const fn is_plain(attributes: &v1::Attributes) -> bool {
+    attributes.mode & !PLAIN == 0 && attributes.no_xattrs && !attributes.access_acl
+}

@@ -1,0 +1,106 @@
+//! The task that empties the queue, one batch at a time, and follows recalls.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use proto::v1::reply::Result as Reply;
+use tokio::time::Instant;
+use tracing::error;
+use types::{Code, InodeId};
+
+use super::Deferral;
+use super::footprint::Touch;
+use super::queue::{Batch, Item};
+use crate::error::Fault;
+use crate::metadata::{Metadata, NO_DEADLINE, Scope};
+
+/// A watch is in place when the leader has received it. Its reply may wait for another holder, who may wait for this one.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Deferral {
+    /// Runs until the client is closed.
+    pub(in crate::metadata) async fn run(self: Arc<Self>, metadata: Metadata) {
+        let metadata = metadata.with_op_timeout(NO_DEADLINE);
+        tokio::select! {
+            biased;
+            () = metadata.closed() => {}
+            () = self.follow_recalls(&metadata) => {}
+            () = self.commit_all(&metadata) => {}
+        }
+    }
+
+    async fn follow_recalls(&self, metadata: &Metadata) {
+        loop {
+            let directory = metadata.watching().recalled.next().await;
+            if let Some(session) = *metadata.open_session.borrow() {
+                self.update(|state| state.recall(directory, session));
+            }
+        }
+    }
+
+    async fn commit_all(&self, metadata: &Metadata) {
+        loop {
+            let now = Instant::now();
+            let (batch, next) = {
+                let mut state = self.state();
+                let (expiry, due) = (state.expire(now), state.queue.due());
+                let batch = due.filter(|due| *due <= now).and_then(|_| state.queue.batch(state.reservation.unused()));
+                (batch, expiry.into_iter().chain(due).min())
+            };
+            match (batch, next) {
+                (Some(batch), _) => self.commit(metadata, batch).await,
+                (None, Some(next)) => drop(tokio::time::timeout_at(next, self.wake.notified()).await),
+                (None, None) => self.wake.notified().await,
+            }
+        }
+    }
+
+    async fn commit(&self, metadata: &Metadata, Batch { session, commit, items }: Batch) {
+        let (sent, changes) = (Instant::now(), commit.changes.len());
+        let answer = if changes == 0 && commit.returned.is_empty() {
+            Ok((Reply::Committed(v1::Committed::default()), session))
+        } else {
+            metadata.send(Op::CommitDeferred(commit), Scope::Lease(session)).await
+        };
+        let (fault, reply) = match answer {
+            Ok((Reply::Committed(reply), _)) => (reply.refusal.as_ref().map(Fault::refused), reply),
+            Ok((other, _)) => (Some(Metadata::unexpected(&other)), v1::Committed::default()),
+            Err(fault) => (Some(fault), v1::Committed::default()),
+        };
+        let mut watches = Vec::new();
+        let (loss, done) = {
+            let mut state = self.state();
+            state.reservation.update(reply.reservation, sent..Instant::now());
+            for item in state.queue.pop(items, reply.applied as usize) {
+                match item {
+                    Item::Change(change) => state.confirm(InodeId::new(change.0.directory), sent),
+                    Item::Watch(inode, principal) => watches.push(watch(metadata, inode, principal)),
+                    Item::Return(_) => {}
+                }
+            }
+            reply.recalled.into_iter().for_each(|directory| state.recall(InodeId::new(directory), session));
+            let loss = fault.filter(|_| changes > 0).and_then(|fault| Some((state.queue.fail(fault.clone())?, fault)));
+            if let Some(((directory, _), _)) = loss {
+                state.touch(Touch::Delegation(directory));
+            }
+            (loss, state.queue.done())
+        };
+        if let Some(((directory, changes @ 1..), fault)) = loss {
+            error!(%directory, changes, %fault, "deferred changes are lost");
+            metadata.watching().doubt_all();
+        }
+        join_all(watches).await;
+        self.done.send_replace(done);
+    }
+}
+
+async fn watch(metadata: &Metadata, inode: InodeId, principal: Arc<v1::Principal>) {
+    let metadata = Metadata { principal: Some(principal), ..metadata.with_op_timeout(WATCH_TIMEOUT) };
+    let answer = metadata.send(Op::Watch(v1::Watch { inode: inode.get() }), Scope::Read).await;
+    if answer.is_err_and(|fault| fault.code() != Code::NotFound) {
+        metadata.watching().doubt(inode);
+    }
+}

@@ -1,0 +1,144 @@
+//! What direct operations touch, and which of them overlap in time.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use types::InodeId;
+
+use crate::metadata::{Scope, follow};
+
+/// Ended commands that are remembered.
+const REMEMBERED: usize = 256;
+
+/// A place of the kinds that the cache knows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Target {
+    Inode(InodeId),
+    Name(InodeId, Vec<u8>),
+}
+
+impl Target {
+    /// None for a path of several names.
+    pub(super) fn of(place: &v1::Where) -> Option<Self> {
+        let base = InodeId::new(place.base).max(InodeId::ROOT);
+        match place.path.strip_prefix(b"/").unwrap_or(&place.path) {
+            [] => Some(Self::Inode(base)),
+            name => (!name.contains(&b'/')).then(|| Self::Name(base, name.to_vec())),
+        }
+    }
+
+    pub(super) const fn base(&self) -> InodeId {
+        let (Self::Inode(base) | Self::Name(base, _)) = self;
+        *base
+    }
+
+    pub(super) fn place(&self) -> Option<v1::Where> {
+        let path = if let Self::Name(_, name) = self { [b"/", &name[..]].concat() } else { Vec::new() };
+        Some(v1::Where { base: self.base().get(), path })
+    }
+}
+
+/// What a direct command may change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Touch {
+    /// Whether the session has a file open.
+    Handles(InodeId),
+    Times(InodeId),
+    /// Anything about an object. For a directory that affects all below.
+    Object(Target),
+    /// Whether the session holds the delegation of a directory.
+    Delegation(InodeId),
+    Everything,
+}
+
+#[derive(Debug)]
+pub(super) enum Footprint {
+    /// It is not about the tree.
+    None,
+    /// It reads one place, or places that are not known.
+    Reads(Option<Target>),
+    Changes(Vec<Touch>),
+}
+
+impl Footprint {
+    pub(super) fn of(op: &mut Op, scope: Scope) -> Self {
+        let targets: Vec<_> = follow::places(op).into_iter().map(|place| Target::of(place)).collect();
+        let first = targets.first().cloned().flatten();
+        Self::Changes(match (&*op, first) {
+            (
+                Op::AllocateBlocks(_)
+                | Op::ReleaseBlocks(_)
+                | Op::ReportBadReplica(_)
+                | Op::KeepAlive(_)
+                | Op::CancelLocks(_)
+                | Op::Unwatch(_),
+                _,
+            ) => return Self::None,
+            (Op::Watch(v1::Watch { inode }) | Op::TestLock(v1::TestLock { inode, .. }), _) => {
+                return Self::Reads(Some(Target::Inode(InodeId::new(*inode))));
+            }
+            (Op::OpenHandle(v1::OpenHandle { create: None, .. }), target) => return Self::Reads(target),
+            (_, target) if scope == Scope::Read => return Self::Reads(target),
+            (Op::SetLock(_) | Op::ReleaseLocks(_), _) => Vec::new(),
+            (Op::CloseHandles(op), _) => {
+                op.closed.iter().map(|file| Touch::Handles(InodeId::new(file.inode))).collect()
+            }
+            (Op::NoteReads(op), _) => op.reads.iter().map(|read| Touch::Times(InodeId::new(read.inode))).collect(),
+            (Op::SetAttr(v1::SetAttr { mode: None, uid: None, gid: None, .. }), Some(Target::Inode(inode))) => {
+                vec![Touch::Times(inode)]
+            }
+            // These remove a name without naming it.
+            (Op::Rename(_) | Op::Exchange(_) | Op::Delete(_) | Op::Trash(_) | Op::Concat(_), _)
+                if targets.iter().any(|target| matches!(target, Some(Target::Inode(_)))) =>
+            {
+                vec![Touch::Everything]
+            }
+            (_, None) => vec![Touch::Everything],
+            _ => targets.into_iter().map(|target| target.map_or(Touch::Everything, Touch::Object)).collect(),
+        })
+    }
+}
+
+/// A point in the order of events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(super) struct Ticket(u64);
+
+/// The direct commands that are under way or have just ended.
+#[derive(Debug, Default)]
+pub(super) struct CommandLog {
+    clock: Ticket,
+    /// By their beginning.
+    running: BTreeMap<Ticket, Vec<Touch>>,
+    /// With their end, the oldest first.
+    ended: VecDeque<(Ticket, Vec<Touch>)>,
+    /// The end of the last one that is not remembered.
+    forgotten: Ticket,
+}
+
+impl CommandLog {
+    pub(super) const fn ticket(&mut self) -> Ticket {
+        self.clock.0 += 1;
+        self.clock
+    }
+
+    pub(super) fn begin(&mut self, touched: Vec<Touch>) -> Ticket {
+        let ticket = self.ticket();
+        self.running.insert(ticket, touched);
+        ticket
+    }
+
+    pub(super) fn end(&mut self, began: Ticket) {
+        let (ticket, touched) = (self.ticket(), self.running.remove(&began).expect("a command ends once"));
+        self.ended.push_back((ticket, touched));
+        if self.ended.len() > REMEMBERED {
+            (self.forgotten, _) = self.ended.pop_front().expect("there are many");
+        }
+    }
+
+    /// Returns what may have changed since a ticket, or may still change.
+    pub(super) fn touched_since(&self, ticket: Ticket) -> impl Iterator<Item = &Touch> {
+        let ended = self.ended.iter().rev().take_while(move |(end, _)| *end > ticket).map(|(_, touched)| touched);
+        self.running.values().chain(ended).flatten().chain((self.forgotten > ticket).then_some(&Touch::Everything))
+    }
+}

@@ -1,0 +1,55 @@
+//! Answers queries from the cache.
+
+use std::ops::Bound;
+
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use proto::v1::reply::Result as Reply;
+use types::{Code, InodeId};
+
+use super::cache::{Body, Cache, Caller, Miss, require};
+use super::footprint::Target;
+use crate::error::Fault;
+
+/// Attributes that everybody may read. The kernel asks for them before it writes or checks rights.
+const PUBLIC_XATTRS: [&[u8]; 3] = [b"security.capability", b"system.posix_acl_access", b"system.posix_acl_default"];
+
+/// Answers a query about a target that the delegation of `root` covers.
+pub(super) fn answer(
+    cache: &Cache,
+    (root, caller): (InodeId, Caller),
+    query: &Op,
+    target: &Target,
+) -> Result<Result<Reply, Fault>, Miss> {
+    let refused = |code: Code| Ok(Err(Fault::Refused { code, message: code.to_string() }));
+    let Some(found) = cache.lookup(root, target)? else { return refused(Code::NotFound) };
+    let inode = InodeId::new(found.inode);
+    let is_bare = found.no_xattrs && !found.access_acl && found.kind() != v1::Kind::Symlink;
+    Ok(Ok(match (query, &cache.nodes[&inode].body) {
+        // Who looks at a quota needs the present sums.
+        (Op::Stat(_), _) if found.quota.is_none() => Reply::Attributes(found.clone()),
+        (Op::Open(_), Body::Inline(content)) if caller.may(found, 0o400) => Reply::Opened(v1::Opened {
+            attributes: Some(found.clone()),
+            inline: Some(content.clone()),
+            known_to: found.length,
+            ..Default::default()
+        }),
+        (Op::List(list), Body::Directory(directory)) => {
+            require(directory.is_complete && list.limit > 0)?;
+            let mut names = directory.names.range::<[u8], _>((Bound::Excluded(&list.after[..]), Bound::Unbounded));
+            let mut entries = Vec::new();
+            while entries.len() < list.limit as usize
+                && let Some((name, _)) = names.next()
+            {
+                let found = cache.lookup(root, &Target::Name(inode, name.clone()))?;
+                entries.extend(found.map(|found| v1::Entry { name: name.clone(), attributes: Some(found.clone()) }));
+            }
+            Reply::Listing(v1::Listing { entries, more: names.next().is_some() })
+        }
+        (Op::GetXattr(get), _) if is_bare && PUBLIC_XATTRS.contains(&&get.name[..]) => {
+            return refused(Code::NoAttribute);
+        }
+        (Op::ListXattrs(_), _) if is_bare => Reply::XattrNames(v1::XattrNames::default()),
+        _ => return Err(Miss::Unsupported),
+    }))
+}

@@ -1,0 +1,179 @@
+//! What was answered locally and has to reach the leader, in order.
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use prost::Message as _;
+use proto::v1;
+use tokio::time::Instant;
+use types::deferred::{BATCH_CHANGES, QUEUE_CHANGES, QUEUE_RAW_BYTES};
+use types::{InodeId, SessionId};
+
+use super::changes::Effects;
+use crate::error::Fault;
+
+/// How long a change waits for others to share its commit.
+const GATHER: Duration = Duration::from_millis(50);
+/// A batch ends behind the change that reaches this size.
+const BATCH_BYTES: usize = 256 << 10;
+/// Inodes whose lost changes wait to be reported.
+const LOSSES: usize = 1 << 16;
+
+#[derive(Debug)]
+pub(super) enum Item {
+    Change(Box<(v1::DeferredChange, Effects)>),
+    /// Of a directory that an earlier change may create.
+    Watch(InodeId, Arc<v1::Principal>),
+    Return(InodeId),
+}
+
+#[derive(Debug)]
+struct QueuedItem {
+    number: u64,
+    since: Instant,
+    session: SessionId,
+    item: Item,
+}
+
+impl QueuedItem {
+    fn change(&self) -> Option<&(v1::DeferredChange, Effects)> {
+        if let Item::Change(change) = &self.item { Some(change) } else { None }
+    }
+}
+
+/// The first items of the queue. They stay there until they are done.
+#[derive(Debug)]
+pub(super) struct Batch {
+    pub(super) session: SessionId,
+    pub(super) commit: v1::CommitDeferred,
+    pub(super) items: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    items: VecDeque<QueuedItem>,
+    /// The numbers of the newest item, of the newest change, and of the newest item that somebody waits for.
+    last: u64,
+    last_change: u64,
+    awaited: u64,
+    raw_bytes: u64,
+    /// Inodes whose removal is queued.
+    removed: HashSet<InodeId>,
+    losses: BTreeMap<InodeId, Arc<Fault>>,
+    lost: usize,
+}
+
+impl Queue {
+    pub(super) fn push(&mut self, session: SessionId, item: Item) {
+        self.last += 1;
+        let queued = QueuedItem { number: self.last, since: Instant::now(), session, item };
+        if let Some((_, effects)) = queued.change() {
+            self.last_change = self.last;
+            self.raw_bytes += effects.raw_bytes;
+            self.removed.extend(effects.removed);
+        }
+        self.items.push_back(queued);
+    }
+
+    pub(super) const fn last(&self) -> u64 {
+        self.last
+    }
+
+    pub(super) const fn last_change(&self) -> u64 {
+        self.last_change
+    }
+
+    /// Returns the number up to which nothing is queued.
+    pub(super) fn done(&self) -> u64 {
+        self.items.front().map_or(self.last, |oldest| oldest.number - 1)
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.items.len() >= QUEUE_CHANGES || self.raw_bytes >= QUEUE_RAW_BYTES
+    }
+
+    pub(super) fn removes(&self, inode: InodeId) -> bool {
+        self.removed.contains(&inode)
+    }
+
+    /// Has the items up to a number sent without delay.
+    pub(super) fn hurry(&mut self, number: u64) {
+        self.awaited = self.awaited.max(number);
+    }
+
+    /// Returns when the next batch is to be sent.
+    pub(super) fn due(&self) -> Option<Instant> {
+        let oldest = self.items.front()?;
+        let is_urgent = oldest.number <= self.awaited || self.items.len() >= BATCH_CHANGES;
+        Some(if is_urgent { oldest.since } else { oldest.since + GATHER })
+    }
+
+    /// `unused` is the lowest inode number that later changes may get.
+    pub(super) fn batch(&self, unused: u64) -> Option<Batch> {
+        let session = self.items.front()?.session;
+        let next_inode = self.items.iter().find_map(|queued| queued.change()?.0.inode).unwrap_or(unused);
+        let mut commit = v1::CommitDeferred { next_inode, ..Default::default() };
+        let (mut items, mut bytes, mut has_watches) = (0, 0, false);
+        for queued in self.items.iter().take(BATCH_CHANGES).take_while(|queued| queued.session == session) {
+            match &queued.item {
+                // A refusal would also undo the return.
+                Item::Change(_) if bytes >= BATCH_BYTES || !commit.returned.is_empty() => break,
+                Item::Change(change) => {
+                    bytes += change.0.encoded_len();
+                    commit.changes.push(change.0.clone());
+                }
+                Item::Watch(..) => has_watches = true,
+                // Watches are sent behind the commit, and must be in place before others can change anything.
+                Item::Return(_) if has_watches => break,
+                Item::Return(directory) => commit.returned.push(directory.get()),
+            }
+            items += 1;
+        }
+        Some(Batch { session, commit, items })
+    }
+
+    /// Takes out the first `items`, as far as they come before the first change that was not applied.
+    pub(super) fn pop(&mut self, items: usize, applied: usize) -> Vec<Item> {
+        let mut changes = self.items.iter().take(items).enumerate().filter(|(_, queued)| queued.change().is_some());
+        let end = changes.nth(applied).map_or(items, |(index, _)| index);
+        let popped: Vec<_> = self.items.drain(..end).collect();
+        popped.iter().for_each(|queued| self.release(queued));
+        popped.into_iter().map(|queued| queued.item).collect()
+    }
+
+    /// Drops all changes of the delegation that the first item is a change of. Returns its directory, and the number of changes.
+    pub(super) fn fail(&mut self, fault: Fault) -> Option<(InodeId, usize)> {
+        let directory = self.items.front()?.change()?.0.directory;
+        let is_lost = |queued: &QueuedItem| queued.change().is_some_and(|(change, _)| change.directory == directory);
+        let (lost, kept): (VecDeque<_>, _) = self.items.drain(..).partition(is_lost);
+        self.items = kept;
+        lost.iter().for_each(|queued| self.release(queued));
+        // Opening a file changes nothing that programs could miss.
+        let changed =
+            lost.iter().filter_map(|queued| Some(&queued.change()?.1.changed)).filter(|inodes| !inodes.is_empty());
+        let (count, fault) = (changed.clone().count(), Arc::new(fault));
+        while self.losses.len() > LOSSES {
+            self.losses.pop_first();
+        }
+        self.losses.extend(changed.flatten().map(|inode| (*inode, fault.clone())));
+        self.lost += count;
+        Some((InodeId::new(directory), count))
+    }
+
+    fn release(&mut self, queued: &QueuedItem) {
+        let Some((_, effects)) = queued.change() else { return };
+        self.raw_bytes -= effects.raw_bytes;
+        if let Some(inode) = effects.removed {
+            self.removed.remove(&inode);
+        }
+    }
+
+    pub(super) fn take_loss(&mut self, inode: InodeId) -> Option<Fault> {
+        self.losses.remove(&inode).map(Fault::ChangeLost)
+    }
+
+    pub(super) fn uncommitted(&self) -> usize {
+        self.lost + self.items.iter().filter_map(QueuedItem::change).count()
+    }
+}

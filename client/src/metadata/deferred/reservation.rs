@@ -1,0 +1,90 @@
+//! The inode numbers and times that local changes get.
+
+use std::ops::Range;
+
+use proto::v1;
+use tokio::time::Instant;
+use types::{InodeId, Timestamp};
+
+#[derive(Debug, Default)]
+pub(super) struct Reservation {
+    ranges: Vec<v1::InodeRange>,
+    /// Numbers below it are used.
+    unused: u64,
+    /// A time of the cluster, and the round trip during which it was read.
+    reading: Option<(Timestamp, Range<Instant>)>,
+    /// No later change gets an earlier time.
+    latest: Timestamp,
+}
+
+impl Reservation {
+    pub(super) fn update(&mut self, reply: Option<v1::Reservation>, round_trip: Range<Instant>) {
+        let Some(v1::Reservation { time, inodes }) = reply else { return };
+        // Replies may overtake each other.
+        if inodes.last().map(|range| range.end) >= self.ranges.last().map(|range| range.end) {
+            self.ranges = inodes;
+        }
+        self.reading = Some((Timestamp::from_signed_nanos(time), round_trip));
+    }
+
+    pub(super) fn next_inode(&self) -> Option<InodeId> {
+        let range = self.ranges.iter().find(|range| range.end > self.unused)?;
+        Some(InodeId::new(range.start.max(self.unused)))
+    }
+
+    pub(super) const fn take(&mut self, inode: InodeId) {
+        self.unused = inode.get() + 1;
+    }
+
+    pub(super) const fn unused(&self) -> u64 {
+        self.unused
+    }
+
+    /// Takes in a time that the cluster has passed.
+    pub(super) fn observe(&mut self, time: i64) {
+        self.latest = self.latest.max(Timestamp::from_signed_nanos(time));
+    }
+
+    /// Returns the time of this machine if the cluster may have it too, or else the nearest that it may have.
+    pub(super) fn time(&mut self, (now, local): (Instant, Timestamp)) -> i64 {
+        let time = self.reading.as_ref().map_or(local, |(read, trip)| {
+            local.clamp(read.saturating_add(now - trip.end), read.saturating_add(now - trip.start))
+        });
+        self.observe(time.signed_nanos());
+        self.latest.signed_nanos()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn reply(time: i64, ranges: &[(u64, u64)]) -> Option<v1::Reservation> {
+        Some(v1::Reservation {
+            time,
+            inodes: ranges.iter().map(|&(start, end)| v1::InodeRange { start, end }).collect(),
+        })
+    }
+
+    #[test]
+    fn a_wrong_clock_is_corrected_and_time_does_not_run_backwards() {
+        let (mut reservation, start) = (Reservation::default(), Instant::now());
+        let at = |nanos| start + Duration::from_nanos(nanos);
+        reservation.update(reply(5000, &[]), at(0)..at(10));
+        let times = [0, 5095, 9999, 0].map(|local| reservation.time((at(100), Timestamp::from_nanos(local))));
+        assert_eq!(times, [5090, 5095, 5100, 5100]);
+    }
+
+    #[test]
+    fn no_number_comes_twice_whatever_the_order_of_replies() {
+        let (mut reservation, now) = (Reservation::default(), Instant::now());
+        let mut taken = Vec::new();
+        for ranges in [&[(5, 7)][..], &[(5, 7), (20, 21)], &[(5, 7)], &[]] {
+            reservation.update(reply(0, ranges), now..now);
+            taken.extend(reservation.next_inode().inspect(|inode| reservation.take(*inode)));
+        }
+        assert_eq!(taken, [5, 6, 20].map(InodeId::new));
+    }
+}

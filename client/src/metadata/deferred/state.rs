@@ -1,0 +1,284 @@
+//! Keeps the cache and the queue in step. No IO here.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use proto::v1::reply::Result as Reply;
+use tokio::time::Instant;
+use types::deferred::LIFETIME;
+use types::{Code, InodeId, SessionId, Timestamp};
+
+use super::cache::{Body, Cache, Caller, Delegation, Directory, Miss, require};
+use super::changes::{Effects, LocalChange};
+use super::footprint::{CommandLog, Target, Ticket, Touch};
+use super::queries;
+use super::queue::{Item, Queue};
+use super::reservation::Reservation;
+use crate::error::Fault;
+use crate::metadata::{Answer, Scope};
+
+/// Between two requests for a directory that is not granted.
+const RETRY: Duration = Duration::from_secs(2);
+/// Delegations at once; the namenodes allow more.
+const DELEGATIONS: usize = 384;
+/// When the cache has grown by so much, the largest delegation is returned.
+const CACHE_BYTES: usize = 128 << 20;
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    cache: Cache,
+    pub(super) queue: Queue,
+    pub(super) reservation: Reservation,
+    commands: CommandLog,
+    /// Up to this number, the queue may be about inodes that are not cached.
+    evicted: u64,
+    /// When directories were requested that have not been granted since.
+    requested: HashMap<InodeId, Instant>,
+    /// The client may act as the superuser.
+    is_root: bool,
+}
+
+impl State {
+    pub(super) fn new(is_root: bool) -> Self {
+        Self { is_root, ..Self::default() }
+    }
+
+    /// Answers an operation locally.
+    pub(super) fn answer(
+        &mut self,
+        op: &Op,
+        scope: Scope,
+        principal: &Arc<v1::Principal>,
+        now: (Instant, Timestamp),
+    ) -> Result<Result<Answer, Fault>, Miss> {
+        let (target, changes_name) = target_of(op).ok_or(Miss::Unsupported)?;
+        let Some(root) = self.root_of(target.base(), now.0) else {
+            return Err(if changes_name { Miss::Delegation(target.base()) } else { Miss::Unsupported });
+        };
+        let Delegation { session, principal: ref holder, .. } = self.cache.delegations[&root];
+        require(principal == holder || principal.uid == 0 && self.is_root)?;
+        require(matches!(scope, Scope::Read | Scope::Update) || scope == Scope::Lease(session))?;
+        let reply = match op {
+            Op::Watch(_) => {
+                require(!self.queue.is_full() && self.cache.directory(target.base()).is_some())?;
+                self.queue.push(session, Item::Watch(target.base(), principal.clone()));
+                Ok(Reply::Done(v1::Done {}))
+            }
+            _ if scope == Scope::Read => queries::answer(&self.cache, (root, Caller(principal.uid)), op, &target)?,
+            _ if self.queue.is_full() => return Err(Miss::Room { oldest: self.queue.done() + 1 }),
+            _ => Ok(self.defer(op, (root, session), principal, now)?),
+        };
+        Ok(reply.map(|reply| (reply, session)))
+    }
+
+    /// Returns the delegation that covers an inode, if it has not expired.
+    fn root_of(&mut self, inode: InodeId, now: Instant) -> Option<InodeId> {
+        let root = self.cache.nodes.get(&inode)?.root;
+        if now < self.cache.delegations[&root].expires {
+            return Some(root);
+        }
+        self.expire(now);
+        None
+    }
+
+    fn defer(
+        &mut self,
+        op: &Op,
+        (root, session): (InodeId, SessionId),
+        principal: &v1::Principal,
+        now: (Instant, Timestamp),
+    ) -> Result<Reply, Miss> {
+        let (time, next_inode) = (self.reservation.time(now), self.reservation.next_inode());
+        let (cache, caller) = (&mut self.cache, Caller(principal.uid));
+        let mut local = LocalChange { cache, root, caller, time, next_inode, effects: Effects::default() };
+        let (reply, mut effects) = (local.apply(op)?, local.effects);
+        let inode = effects.created.inspect(|inode| self.reservation.take(*inode)).map(InodeId::get);
+        let kind = effects.instead.take().or_else(|| Some(op.clone()));
+        let op = Some(v1::Op { principal: Some(principal.clone()), kind, ..Default::default() });
+        let change = v1::DeferredChange { directory: root.get(), time, inode, op };
+        self.queue.push(session, Item::Change(Box::new((change, effects))));
+        Ok(reply)
+    }
+
+    /// Returns up to which number a direct query waits for the queue, and its ticket.
+    pub(super) fn begin_query(&mut self, query: &Op, target: Option<&Target>) -> (u64, Ticket) {
+        let sees_queue = target.is_none_or(|target| self.sees_queue(query, target));
+        (if sees_queue { self.queue.last() } else { self.evicted }, self.commands.ticket())
+    }
+
+    fn sees_queue(&self, query: &Op, target: &Target) -> bool {
+        let (base, is_listing) = (target.base(), matches!(query, Op::List(_)));
+        let shows = |entry: &v1::Where| match target {
+            Target::Inode(_) => is_listing && entry.base == base.get(),
+            Target::Name(_, name) => is_listing || entry.base == base.get() && entry.path == *name,
+        };
+        let is_untouched = matches!((target, self.cache.directory(base)), (Target::Name(_, name), Some(directory))
+            if !directory.is_complete && !directory.names.contains_key(name));
+        self.cache.nodes.contains_key(&base) && !is_untouched
+            || self.queue.removes(base)
+            || self.cache.delegations.values().filter_map(|delegation| delegation.grant.path.first()).any(shows)
+    }
+
+    /// Fills the cache from the answer to a direct query.
+    pub(super) fn learn(&mut self, began: Ticket, query: &Op, target: &Target, answer: &Result<Answer, Fault>) {
+        let Some(node) = self.cache.nodes.get(&target.base()) else { return };
+        if self.cache.delegations[&node.root].granted > began {
+            return;
+        }
+        match (query, target, answer.as_ref().map(|(reply, _)| reply)) {
+            (Op::Stat(_), _, Ok(Reply::Attributes(found))) => self.found(target, Some(found)),
+            (Op::Stat(_), _, Err(fault)) if fault.code() == Code::NotFound => self.found(target, None),
+            (Op::Open(_), Target::Inode(inode), Ok(Reply::Opened(opened))) => {
+                self.found(target, opened.attributes.as_ref());
+                self.cache.learn_content(*inode, opened.inline.as_ref());
+            }
+            (Op::List(list), Target::Inode(inode), Ok(Reply::Listing(page))) if list.after.is_empty() && !page.more => {
+                for entry in &page.entries {
+                    self.found(&Target::Name(*inode, entry.name.clone()), entry.attributes.as_ref());
+                }
+                if let Some(directory) = self.cache.directory_mut(*inode) {
+                    directory.is_complete = true;
+                }
+            }
+            _ => return,
+        }
+        self.forget_since(began);
+    }
+
+    fn found(&mut self, target: &Target, found: Option<&v1::Attributes>) {
+        self.reservation.observe(found.map_or(0, |found| found.ctime));
+        self.cache.learn(target, found);
+    }
+
+    /// Invariant 3.
+    fn forget_since(&mut self, ticket: Ticket) {
+        self.commands.touched_since(ticket).for_each(|touch| self.cache.forget(touch));
+        self.queue_returns();
+    }
+
+    /// Invariant 4.
+    fn queue_returns(&mut self) {
+        let evictions = std::mem::take(&mut self.cache.evictions);
+        for (directory, session) in evictions.delegations {
+            self.queue.push(session, Item::Return(directory));
+        }
+        if evictions.any {
+            self.evicted = self.queue.last();
+        }
+    }
+
+    /// Returns up to which number a direct command waits for the queue, and its ticket.
+    pub(super) fn begin_command(&mut self, touched: Vec<Touch>) -> (u64, Ticket) {
+        touched.iter().for_each(|touch| self.cache.forget(touch));
+        self.queue_returns();
+        (self.queue.last(), self.commands.begin(touched))
+    }
+
+    /// One that is not decided may still change what the cache learns from now on.
+    pub(super) fn end_command(&mut self, ticket: Ticket, is_decided: bool) {
+        self.commands.end(ticket);
+        if !is_decided {
+            self.touch(Touch::Everything);
+        }
+    }
+
+    /// Forgets something, also in replies that are under way.
+    pub(super) fn touch(&mut self, touch: Touch) {
+        let (_, ticket) = self.begin_command(vec![touch]);
+        self.commands.end(ticket);
+    }
+
+    /// As [`Self::begin_query`], if it is time to request a directory.
+    pub(super) fn begin_acquire(&mut self, directory: InodeId, now: Instant) -> Option<(u64, Ticket)> {
+        self.requested.retain(|_, requested| now < *requested + RETRY);
+        let is_known = self.requested.contains_key(&directory) || self.cache.nodes.contains_key(&directory);
+        if directory == InodeId::ROOT || is_known || self.requested.len() >= DELEGATIONS {
+            return None;
+        }
+        self.requested.insert(directory, now);
+        // The reply to an earlier request, which is late, must not count.
+        self.touch(Touch::Delegation(directory));
+        Some((self.queue.last(), self.commands.ticket()))
+    }
+
+    pub(super) fn granted(
+        &mut self,
+        began: Ticket,
+        directory: InodeId,
+        mut grant: v1::Grant,
+        (session, principal): (SessionId, Arc<v1::Principal>),
+        round_trip: Range<Instant>,
+    ) {
+        // The leader recalls a delegation that is not taken up as soon as it is in somebody's way.
+        let ends = [Touch::Delegation(directory), Touch::Everything];
+        let is_overtaken = self.commands.touched_since(began).any(|touch| ends.contains(touch));
+        let Some(attributes) = grant.attributes.take().filter(|found| found.inode == directory.get() && !is_overtaken)
+        else {
+            return;
+        };
+        self.requested.remove(&directory);
+        let expires = round_trip.start + LIFETIME;
+        self.reservation.update(grant.reservation.take(), round_trip);
+        self.cache.end_delegations(|delegation| delegation.session != session);
+        let delegation = Delegation { session, principal, grant, granted: self.commands.ticket(), expires, bytes: 0 };
+        self.cache.delegations.insert(directory, delegation);
+        let is_complete = attributes.usage.is_some_and(|usage| usage.entries == 0);
+        let body = Body::Directory(Directory { parent: None, names: BTreeMap::new(), is_complete });
+        self.cache.insert(directory, attributes, body);
+        self.forget_since(began);
+    }
+
+    /// Returns a delegation at once, whether or not its grant has arrived.
+    pub(super) fn recall(&mut self, directory: InodeId, session: SessionId) {
+        if !self.cache.delegations.contains_key(&directory) {
+            self.queue.push(session, Item::Return(directory));
+        }
+        self.touch(Touch::Delegation(directory));
+        self.queue.hurry(self.queue.last());
+    }
+
+    /// Extends a delegation that the cluster had when a request was sent.
+    pub(super) fn confirm(&mut self, directory: InodeId, sent: Instant) {
+        self.cache.delegations.entry(directory).and_modify(|delegation| delegation.expires = sent + LIFETIME);
+    }
+
+    /// Returns the delegations that have expired or exceed a limit. Gives the time at which the next one expires.
+    pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
+        let all = self.cache.delegations.values();
+        let oldest = all.clone().map(|held| held.expires).min().filter(|_| all.len() > DELEGATIONS);
+        let sizes = all.map(|held| held.bytes);
+        let largest = sizes.clone().max().filter(|_| sizes.sum::<usize>() > CACHE_BYTES);
+        self.cache
+            .end_delegations(|held| held.expires <= now || Some(held.expires) == oldest || Some(held.bytes) == largest);
+        self.queue_returns();
+        self.cache.delegations.values().map(|held| held.expires).min()
+    }
+}
+
+/// Returns what an operation is about, if it may be local, and whether it changes the names of that one directory.
+fn target_of(op: &Op) -> Option<(Target, bool)> {
+    let (place, changes_name) = match op {
+        Op::Watch(watch) => return Some((Target::Inode(InodeId::new(watch.inode)), false)),
+        Op::Mkdir(v1::Mkdir { place, .. })
+        | Op::MakeSymlink(v1::MakeSymlink { place, .. })
+        | Op::Delete(v1::Delete { place, .. }) => (place, true),
+        Op::OpenHandle(open) => (&open.place, open.create.is_some()),
+        Op::Rename(v1::Rename { from, to, .. }) => (from, from.as_ref()?.base == to.as_ref()?.base),
+        Op::Link(v1::Link { to: place, .. })
+        | Op::SetAttr(v1::SetAttr { place, .. })
+        | Op::SetXattr(v1::SetXattr { place, .. })
+        | Op::WriteExtents(v1::WriteExtents { place, .. })
+        | Op::Truncate(v1::Truncate { place, .. })
+        | Op::Stat(v1::Stat { place })
+        | Op::List(v1::List { place, .. })
+        | Op::Open(v1::Open { place, .. })
+        | Op::GetXattr(v1::GetXattr { place, .. })
+        | Op::ListXattrs(v1::ListXattrs { place }) => (place, false),
+        _ => return None,
+    };
+    Some((Target::of(place.as_ref()?)?, changes_name))
+}

@@ -1,0 +1,175 @@
+//! A client that defers changes gets the replies of one that does not, and the cluster ends up with what it has seen.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use anyhow::{Context as _, Result, ensure};
+use client::{
+    AttrChange, Attributes, Client, Code, ContentOptions, HandleOptions, InodeId, Kind, MkdirOptions, Name,
+    NewHandleFile, Timestamp, User, XattrMode,
+};
+use futures::future::{join_all, try_join_all};
+use integration_tests::{Cluster, Options};
+use proptest::prelude::*;
+use proptest::strategy::ValueTree as _;
+use proptest::test_runner::TestRunner;
+use types::acl::Acl;
+
+/// Unless `ASHLAR_DEFERRED_HISTORIES` says otherwise.
+const HISTORIES: usize = 48;
+const MODES: [u32; 8] = [0o755, 0o700, 0o777, 0o750, 0o1777, 0o2775, 0o4755, 0o500];
+const LENGTHS: [usize; 5] = [1, 100, 5000, 16 << 10, 20_000];
+
+/// An operation, and numbers that choose its arguments.
+type Step = (u8, [usize; 4]);
+type Snapshot = BTreeMap<String, (Attributes, Vec<u8>)>;
+
+/// A directory, and all that a client has created in it, in order.
+#[derive(Clone)]
+struct Workspace {
+    client: Client,
+    directories: Vec<InodeId>,
+    files: Vec<InodeId>,
+}
+
+impl Workspace {
+    async fn new(client: &Client, name: String, uid: u32) -> Result<Self> {
+        let options = MkdirOptions { uid: Some(uid), gid: Some(77), mode: 0o2755, ..MkdirOptions::default() };
+        let top = client.mkdir((InodeId::ROOT, Name::new(name.as_bytes())?), options).await?.inode;
+        let client = client.as_user(User { uid, gid: uid, groups: Vec::new() });
+        Ok(Self { client, directories: vec![top], files: Vec::new() })
+    }
+
+    async fn step(&mut self, (operation, [a, b, c, d]): Step) -> Result<Option<Attributes>, client::Error> {
+        let recent = |inodes: &[InodeId], choice: usize| inodes.iter().rev().take(4).cycle().nth(choice % 12).copied();
+        let directory =
+            |choice| recent(&self.directories, choice).filter(|_| choice % 5 > 0).unwrap_or(self.directories[0]);
+        let entry = |at, name: usize| (directory(at), Name::new(&[b"abc"[name % 3]]).expect("a name"));
+        let (client, here, there, mode) = (&self.client, entry(a, b), entry(c, d), MODES[c % MODES.len()]);
+        let file = recent(&self.files, a).unwrap_or(here.0);
+        let any = if b % 3 == 0 { here.0 } else { file };
+        let (data, plain) = (vec![d as u8; LENGTHS[c % LENGTHS.len()]], ContentOptions::default());
+        let (same, acl) = (AttrChange::default(), Acl::of_mode(mode).to_xattr());
+        let found = match operation {
+            0..=2 => {
+                let made = client.mkdir(here, MkdirOptions { mode, umask: 0o22, ..MkdirOptions::default() }).await?;
+                self.directories.push(made.inode);
+                made
+            }
+            3..=7 => {
+                let create = Some(NewHandleFile { mode, exclusive: true, ..NewHandleFile::default() });
+                let (made, session) =
+                    client.open_handle(here, HandleOptions { create, ..HandleOptions::default() }).await?;
+                if d % 4 == 0 {
+                    client.close_handles(session, &[(made.inode, 1)]).await?;
+                }
+                self.files.push(made.inode);
+                made
+            }
+            8 => client.symlink(b"nowhere", here).await?,
+            9..=10 => client.link(file, there).await?,
+            11..=15 => return client.rename(here, there, a % 7 > 0).await.map(|()| None),
+            16..=19 => return client.delete(here, false).await.map(|()| None),
+            20..=21 => client.write_at(file, (b % 2 * 50) as u64, data.into(), plain).await?.attributes,
+            22 => client.append_whole(file, data.into(), plain).await?.attributes,
+            23 => client.truncate(file, data.len() as u64 - 1, plain).await?,
+            24 => client.set_attr(any, AttrChange { mode: Some(mode), ..same }).await?,
+            25 => client.set_attr(any, AttrChange { gid: Some([77, 1000, 5][c % 3]), ..same }).await?,
+            26 => client.set_attr(any, AttrChange { mtime: Some(Timestamp::EPOCH), atime_now: true, ..same }).await?,
+            27 => return client.set_xattr(any, b"system.posix_acl_access", &acl, XattrMode::Any).await.map(|()| None),
+            28 => return client.set_xattr(file, b"user.a", b"", XattrMode::Any).await.map(|()| None),
+            29 => return client.exchange(here, there).await.map(|()| None),
+            30 => client.lstat(any).await?,
+            _ => client.lstat(here).await?,
+        };
+        Ok(Some(found))
+    }
+
+    /// Returns all that a client sees in the directory.
+    async fn snapshot(&self, client: &Client) -> Result<Snapshot> {
+        let (mut found, mut left) = (Snapshot::new(), vec![(String::new(), self.directories[0])]);
+        while let Some((path, inode)) = left.pop() {
+            let attributes = client.lstat(inode).await?;
+            let mut content = vec![0; attributes.length.get() as usize];
+            if attributes.kind == Kind::File {
+                client.open(inode).await?.read_at(0, &mut content).await?;
+            } else if attributes.is_directory() {
+                let (entries, _) = client.list_page(inode, &[]).await?;
+                left.extend(entries.iter().map(|entry| (format!("{path}/{}", entry.name), entry.attributes.inode)));
+            }
+            found.insert(path, (Attributes { usage: None, ..attributes }, content));
+        }
+        Ok(found)
+    }
+
+    /// Compares what the holder sees with what the cluster has, to the nanosecond.
+    async fn check(&self, holder: &Client, other: &Client) -> Result<()> {
+        let (cached, stored) = (self.snapshot(holder).await?, self.snapshot(other).await?);
+        ensure!(cached.keys().eq(stored.keys()), "{:?} and {:?}", cached.keys(), stored.keys());
+        for ((path, cached), stored) in cached.iter().zip(stored.values()) {
+            ensure!(cached == stored, "{path}: {:?} for the holder, {:?} for others", cached.0, stored.0);
+        }
+        holder.sync_changes(self.directories[0]).await?;
+        ensure!(holder.uncommitted_changes() == 0, "changes were lost");
+        Ok(holder.close().await?)
+    }
+}
+
+/// Without what differs between two runs.
+fn comparable(reply: Result<Option<Attributes>, client::Error>) -> Result<Option<Attributes>, Code> {
+    let time = Timestamp::EPOCH;
+    let strip =
+        |found| Attributes { inode: InodeId::NONE, atime: time, mtime: time, ctime: time, usage: None, ..found };
+    reply.map(|found| found.map(strip)).map_err(|error| error.code())
+}
+
+/// Runs the first half of the steps beside a client that defers nothing, and the second half in four tasks at once. Returns how many
+/// changes were deferred.
+async fn run(cluster: &Cluster, plain: &Client, number: usize, steps: &[Step]) -> Result<usize> {
+    let (holder, uid) = (cluster.client().await?, [0, 1000][number % 2]);
+    holder.defer_changes();
+    let mut deferring = Workspace::new(&holder, format!("deferring-{number}"), uid).await?;
+    let mut reference = Workspace::new(plain, format!("reference-{number}"), uid).await?;
+    let ((serial, concurrent), mut replies, mut deferred) = (steps.split_at(steps.len() / 2), Vec::new(), 0);
+    for step in serial {
+        let before = holder.uncommitted_changes();
+        replies.push(comparable(deferring.step(*step).await));
+        deferred += usize::from(holder.uncommitted_changes() > before);
+    }
+    for (at, (step, reply)) in serial.iter().zip(replies).enumerate() {
+        let wanted = comparable(reference.step(*step).await);
+        ensure!(reply == wanted, "step {at}, {step:?}: {reply:?} instead of {wanted:?}");
+    }
+    let task = async |steps: &[Step]| {
+        let mut own = deferring.clone();
+        for step in steps {
+            drop(own.step(*step).await);
+            tokio::task::yield_now().await;
+        }
+    };
+    join_all(concurrent.chunks(concurrent.len().div_ceil(4)).map(task)).await;
+    deferring.check(&holder, plain).await?;
+    Ok(deferred)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deferred_changes_have_the_results_of_committed_ones() -> Result<()> {
+    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
+    let plain = cluster.client().await?;
+    let count = std::env::var("ASHLAR_DEFERRED_HISTORIES").map_or(Ok(HISTORIES), |text| text.parse())?;
+    let steps = prop::collection::vec((0..33_u8, prop::array::uniform4(0..840_usize)), 10..240);
+    let mut runner = TestRunner::deterministic();
+    let histories: Vec<_> = (0..count).map(|_| steps.new_tree(&mut runner).expect("no filter").current()).collect();
+    let deferred = AtomicUsize::new(0);
+    let worker = async |first| {
+        for (number, steps) in histories.iter().enumerate().skip(first).step_by(4) {
+            let changes = run(&cluster, &plain, number, steps).await.with_context(|| format!("history {number}"))?;
+            deferred.fetch_add(changes, Ordering::Relaxed);
+        }
+        anyhow::Ok(())
+    };
+    try_join_all((0..4).map(worker)).await?;
+    ensure!(deferred.load(Ordering::Relaxed) > 5 * count, "only {deferred:?} changes were deferred");
+    cluster.ashlar(&["admin", "fsck", "/"])?;
+    cluster.finish(&[]).await
+}

@@ -1,0 +1,93 @@
+//! Delegations that this leader has asked back. Not replicated: a waiting client repeats its request, and with it the recall.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use namespace::delegation::Delegation;
+use types::{InodeId, SessionId};
+
+use crate::watches::Watches;
+
+/// How long after a recall its directory is not delegated.
+const DIRECTORY_PAUSE: Duration = Duration::from_secs(10);
+/// How long its holder gets no other directory, which might be in the way again. Longer than the time between two retries of a client.
+const SESSION_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct Recalls {
+    watches: Arc<Watches>,
+    recalls: Mutex<HashMap<Delegation, Recall>>,
+}
+
+#[derive(Debug)]
+struct Recall {
+    /// When it was first sent. None: the delegation has ended.
+    open_since: Option<Instant>,
+    last: Instant,
+}
+
+impl Recalls {
+    /// Recalls travel on the streams that `watches` knows.
+    pub(super) fn new(watches: Arc<Watches>) -> Self {
+        Self { watches, recalls: Mutex::default() }
+    }
+
+    fn recalls(&self) -> MutexGuard<'_, HashMap<Delegation, Recall>> {
+        self.recalls.lock().expect("no holder of this lock panics")
+    }
+
+    pub(crate) fn recall(&self, delegations: &[Delegation], now: Instant) {
+        for delegation in delegations {
+            let mut recalls = self.recalls();
+            let since = recalls.get(delegation).and_then(|recall| recall.open_since).unwrap_or(now);
+            recalls.insert(*delegation, Recall { open_since: Some(since), last: now });
+            self.watches.recall(delegation.session, delegation.directory);
+        }
+    }
+
+    /// Whether a delegation would be in the way of other clients. Those who watch the directory are asked to stop.
+    pub(crate) fn is_contended(&self, directory: InodeId, session: SessionId, now: Instant) -> bool {
+        let is_paused = self.recalls().iter().any(|(recalled, Recall { last, .. })| {
+            recalled.directory == directory || recalled.session == session && now < *last + SESSION_PAUSE
+        });
+        is_paused || self.watches.request_unwatch(directory, session)
+    }
+
+    /// Returns the recalls that are not known to be followed, with their age. Forgets old ones that are.
+    pub(super) fn open(&self, now: Instant) -> Vec<(Delegation, Duration)> {
+        let mut recalls = self.recalls();
+        recalls.retain(|_, recall| recall.open_since.is_some() || now < recall.last + DIRECTORY_PAUSE);
+        recalls.iter().filter_map(|(delegation, recall)| Some((*delegation, now - recall.open_since?))).collect()
+    }
+
+    pub(super) fn ended(&self, delegation: Delegation) {
+        self.recalls().entry(delegation).and_modify(|recall| recall.open_since = None);
+    }
+
+    pub(super) fn clear(&self) {
+        self.recalls().clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recall_pauses_its_holder_briefly_and_its_directory_for_longer() {
+        let (recalls, start) = (Recalls::default(), Instant::now());
+        let ([directory, other], [session, another]) = ([7, 8].map(InodeId::new), [1, 2].map(SessionId::new));
+        let delegation = Delegation { directory, session };
+        recalls.recall(&[delegation], start);
+        assert!(recalls.is_contended(other, session, start) && !recalls.is_contended(other, another, start));
+        let later = start + SESSION_PAUSE;
+        assert!(!recalls.is_contended(other, session, later));
+        recalls.recall(&[delegation], later);
+        assert_eq!(recalls.open(later), [(delegation, SESSION_PAUSE)], "a repeated recall gives no more time");
+        recalls.ended(delegation);
+        assert!(recalls.open(later).is_empty() && recalls.is_contended(directory, another, later));
+        let end = later + DIRECTORY_PAUSE;
+        assert!(recalls.open(end).is_empty() && !recalls.is_contended(directory, another, end));
+    }
+}

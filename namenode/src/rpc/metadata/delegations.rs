@@ -1,0 +1,51 @@
+//! What a stream does about delegations: those that its client asks for, and those that are in its way.
+
+use std::time::Instant;
+
+use namespace::Error;
+use namespace::delegation::Delegation;
+use proto::v1;
+use types::{ClusterLevel, Code, InodeId, SessionId};
+
+use super::Client;
+use crate::wire::{self, Refused};
+
+impl Client {
+    /// Refuses the delegation of a directory that other clients use.
+    pub(super) fn check_uncontended(&self, directory: InodeId, session: SessionId) -> Result<(), Refused> {
+        if !self.service.leader.recalls.is_contended(directory, session, Instant::now()) {
+            return Ok(());
+        }
+        let message = format!("other clients use {directory}; commit each change by itself");
+        Err(Refused { code: Code::LeaseHeld, message })
+    }
+
+    /// Recalls a new delegation if somebody began to watch the directory while it was committed. A later watch finds its row.
+    pub(super) fn granted(&self, directory: InodeId) {
+        if let Some(session) = self.identity.session
+            && self.service.clients.watches.request_unwatch(directory, session)
+        {
+            self.service.leader.recalls.recall(&[Delegation { directory, session }], Instant::now());
+        }
+    }
+
+    /// Returns the reply that makes the client repeat an operation, at the member that can recall these delegations.
+    pub(super) fn blocked(&mut self, tag: u64, delegations: Vec<Delegation>) -> v1::Reply {
+        // Only its last attempt is audited.
+        self.work.pending.remove(&tag);
+        self.work.renewals.remove(&tag);
+        self.service.metrics.refuse_as("delegated", 1);
+        let busy = wire::refusal(&Error::Delegated { delegations: Vec::new() });
+        let error = if self.reads_only && self.level > ClusterLevel::FIRST {
+            // The client may be the holder, which only the stream of its session shows.
+            v1::Error { delegated: true, ..busy }
+        } else if self.leadership.borrow().serving {
+            self.service.leader.recalls.recall(&delegations, Instant::now());
+            busy
+        } else {
+            proto::error(Code::NotLeader, "only the leader can recall a delegation; ask another namenode")
+        };
+        let applied = self.service.replica.progress.applied.get();
+        v1::Reply { tag, applied, result: Some(v1::reply::Result::Error(error)) }
+    }
+}

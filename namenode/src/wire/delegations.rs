@@ -1,0 +1,117 @@
+//! Delegations and deferred changes, off and on the wire.
+
+use std::sync::Arc;
+
+use namespace::audit::AuditedOperation;
+use namespace::command::{Command, CommitDeferred, DeferredChange, DeferredCommand, Delegate, Principal, Where};
+use namespace::delegation::{Grant, InodeRange, Reservation};
+use proto::{WireError, v1};
+use types::deferred::BATCH_CHANGES;
+use types::{ByteSize, InodeId, Timestamp};
+
+use super::{Answer, ClientRequest, Refused, content, inode, layout, reply, request, wrong};
+use crate::settings::Settings;
+
+/// What the audit log records of a deferred change.
+pub(crate) type AuditedChange = (AuditedOperation, Arc<Principal>);
+
+pub(super) fn delegate(wire: v1::Delegate, settings: &Settings) -> Result<Command, WireError> {
+    let directory = inode(wire.directory, "Delegate.directory")?;
+    Ok(Delegate { directory, layout: layout(None, settings)?, inline_max: settings.files.inline_max }.into())
+}
+
+/// Reads deferred changes. `authorize` returns the principal of one that names this one, or none.
+pub(crate) fn commit_deferred(
+    wire: v1::CommitDeferred,
+    settings: &Settings,
+    authorize: impl Fn(Option<v1::Principal>) -> Result<Arc<Principal>, Refused>,
+) -> Result<(Command, Vec<AuditedChange>), Refused> {
+    if wire.changes.len().max(wire.returned.len()) > BATCH_CHANGES {
+        return Err(wrong("CommitDeferred", "has more than 512 changes or returned delegations").into());
+    }
+    // The limit of the grant counts, which the state machine has.
+    let mut settings = settings.clone();
+    settings.files.inline_max = ByteSize::new(content::INLINE as u64);
+    let (mut changes, mut audited) = (Vec::new(), Vec::new());
+    for change in wire.changes {
+        let op = change.op.ok_or(wrong("DeferredChange.op", "is missing"))?;
+        let (request, principal) = (request(op.kind, &settings)?, authorize(op.principal)?);
+        audited.push((request.audit(), principal.clone()));
+        changes.push(DeferredChange {
+            directory: inode(change.directory, "DeferredChange.directory")?,
+            time: Timestamp::from_signed_nanos(change.time),
+            inode: change.inode.map(InodeId::new),
+            principal: Principal::clone(&principal),
+            command: deferred(request).ok_or(wrong("DeferredChange.op", "cannot be deferred"))?,
+        });
+    }
+    let returned = wire.returned.into_iter().map(InodeId::new).collect();
+    Ok((CommitDeferred { changes, returned, next_inode: InodeId::new(wire.next_inode) }.into(), audited))
+}
+
+fn deferred(request: ClientRequest) -> Option<DeferredCommand> {
+    let ClientRequest::Command(command, None) = request else { return None };
+    // The work of each is small, so that a whole batch is a bounded step.
+    Some(match command {
+        Command::Mkdir(command) if !command.parents => DeferredCommand::Mkdir(command),
+        Command::Rename(command) => DeferredCommand::Rename(command),
+        Command::SetAttr(command) if command.change.replication.is_none() => DeferredCommand::SetAttr(command),
+        Command::Link(command) => DeferredCommand::Link(command),
+        Command::Symlink(command) => DeferredCommand::Symlink(command),
+        Command::WriteExtents(command) => DeferredCommand::WriteExtents(command),
+        Command::Truncate(command) => DeferredCommand::Truncate(command),
+        Command::OpenHandle(command) => DeferredCommand::OpenHandle(command),
+        Command::SoftDelete(command) if !command.recursive => DeferredCommand::SoftDelete(command),
+        _ => return None,
+    })
+}
+
+pub(super) fn grant(grant: Grant) -> Answer {
+    let Grant { attributes, path, layout, inline_max, gid, reservation: reserved } = grant;
+    Answer::Grant(Box::new(v1::Grant {
+        attributes: Some(reply::attributes(&attributes)),
+        path: path.into_iter().map(|Where { base, path }| v1::Where { base: base.get(), path }).collect(),
+        layout: Some(v1::Layout { replication: layout.replication.into(), block_size: layout.block_size.get() }),
+        spread: reply::spread_of(layout.spread).into(),
+        inline_max: inline_max.get(),
+        gid,
+        reservation: Some(reservation(&reserved)),
+    }))
+}
+
+pub(super) fn reservation(reservation: &Reservation) -> v1::Reservation {
+    let range = |range: &InodeRange| v1::InodeRange { start: range.start.get(), end: range.end.get() };
+    v1::Reservation { time: reservation.time.signed_nanos(), inodes: reservation.inodes.iter().map(range).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::Code;
+    use v1::op::Kind;
+
+    use super::*;
+
+    fn read(kind: Option<Kind>, uid: u32, count: usize) -> Result<usize, Code> {
+        let op = v1::Op { kind, principal: Some(v1::Principal { uid, ..Default::default() }), ..Default::default() };
+        let changes = vec![v1::DeferredChange { directory: 5, op: Some(op), ..Default::default() }; count];
+        let authorize = |named: Option<v1::Principal>| match named {
+            Some(named) if named.uid != 0 => Ok(Arc::new(crate::wire::principal(named)?)),
+            _ => Err(Refused { code: Code::NotPermitted, message: String::new() }),
+        };
+        let read =
+            commit_deferred(v1::CommitDeferred { changes, ..Default::default() }, &Settings::default(), authorize);
+        read.map(|(_, audited)| audited.len()).map_err(|refused| refused.code)
+    }
+
+    #[test]
+    fn a_batch_holds_few_small_changes_of_permitted_principals() {
+        let delete = |recursive| Some(Kind::Delete(v1::Delete { place: Some(v1::Where::default()), recursive }));
+        assert_eq!(read(delete(false), 7, BATCH_CHANGES), Ok(BATCH_CHANGES));
+        assert_eq!(read(delete(false), 7, BATCH_CHANGES + 1), Err(Code::InvalidArgument));
+        assert_eq!(read(delete(false), 0, 1), Err(Code::NotPermitted));
+        let others = [Kind::CommitDeferred(Default::default()), Kind::SetSupergroup(Default::default())];
+        for kind in others.map(Some).into_iter().chain([delete(true), None]) {
+            assert_eq!(read(kind, 7, 1), Err(Code::InvalidArgument));
+        }
+    }
+}

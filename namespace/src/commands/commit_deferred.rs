@@ -1,0 +1,205 @@
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use minicbor::{Decode, Encode};
+use types::{InodeId, Timestamp};
+
+use crate::commands::link::Link;
+use crate::commands::mkdir::Mkdir;
+use crate::commands::open_handle::OpenHandle;
+use crate::commands::operation::Operation;
+use crate::commands::rename::Rename;
+use crate::commands::set_attr::SetAttr;
+use crate::commands::soft_delete::SoftDelete;
+use crate::commands::symlink::Symlink;
+use crate::commands::truncate::Truncate;
+use crate::commands::write_extents::WriteExtents;
+use crate::model::{
+    AuditedOperation, ContentTerms, DelegationRow, Error, HolderRow, NewOpenFile, Outcome, Principal, QueryError,
+    Reply, Rows, View, Where, key,
+};
+use crate::rules::transaction::Transaction;
+use crate::rules::{delegations, quota};
+
+/// Applies changes that the holder of delegations has already acknowledged, in their order, up to the first one that is refused.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct CommitDeferred {
+    #[n(0)]
+    pub changes: Vec<DeferredChange>,
+    /// Delegations that end, unless a change is refused.
+    #[n(1)]
+    pub returned: Vec<InodeId>,
+    /// The holder does not use its reserved inode numbers below this one.
+    #[n(2)]
+    pub next_inode: InodeId,
+}
+
+/// A command, with the values that the holder has chosen for it.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct DeferredChange {
+    /// The delegated directory that covers it.
+    #[n(0)]
+    pub directory: InodeId,
+    /// Counts as no earlier than the grant and no later than the commit.
+    #[n(1)]
+    pub time: Timestamp,
+    /// A reserved number, if it creates an inode.
+    #[n(2)]
+    pub inode: Option<InodeId>,
+    #[n(3)]
+    pub principal: Principal,
+    #[n(4)]
+    pub command: DeferredCommand,
+}
+
+/// The commands that may be deferred, under their numbers in the log.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub enum DeferredCommand {
+    #[n(4)]
+    Mkdir(#[n(0)] Mkdir),
+    #[n(13)]
+    Rename(#[n(0)] Rename),
+    #[n(16)]
+    SetAttr(#[n(0)] SetAttr),
+    #[n(30)]
+    Link(#[n(0)] Link),
+    #[n(31)]
+    Symlink(#[n(0)] Symlink),
+    #[n(42)]
+    WriteExtents(#[n(0)] WriteExtents),
+    #[n(43)]
+    Truncate(#[n(0)] Truncate),
+    #[n(52)]
+    OpenHandle(#[n(0)] OpenHandle),
+    #[n(160)]
+    SoftDelete(#[n(0)] SoftDelete),
+}
+
+/// A delegation, and the inodes that were found to lie in it. Deferred changes move nothing out of it.
+struct Coverage {
+    row: DelegationRow,
+    inside: BTreeSet<InodeId>,
+}
+
+impl Operation for CommitDeferred {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::internal("CommitDeferred")
+    }
+
+    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+        let session = txn.need_session()?;
+        let mut holder = delegations::of_session(&txn.rows, session)?;
+        holder.skip_to(self.next_inode);
+        let (mut used, mut applied, mut refusal) = (BTreeMap::new(), 0, None);
+        for change in &self.changes {
+            match change.apply(txn, &mut holder, &mut used) {
+                Ok(()) => applied += 1,
+                Err(QueryError::Refused(error)) => {
+                    refusal = Some(error);
+                    break;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        for directory in self.returned.iter().filter(|_| refusal.is_none()) {
+            delegations::remove(txn, &mut holder, *directory)?;
+        }
+        let mut recalled = Vec::new();
+        for directory in used.into_keys().filter(|directory| holder.directories.contains(directory)) {
+            if delegations::is_quota_tight(&txn.rows, directory)? {
+                recalled.push(directory);
+            }
+        }
+        Ok(Reply::Committed { applied, refusal, recalled, reservation: delegations::save(txn, session, holder) })
+    }
+}
+
+impl DeferredChange {
+    fn apply<V: View>(
+        &self,
+        txn: &mut Transaction<'_, V>,
+        holder: &mut HolderRow,
+        used: &mut BTreeMap<InodeId, Coverage>,
+    ) -> Outcome<()> {
+        let directory = self.directory;
+        if !holder.directories.contains(&directory) {
+            return Err(Error::DelegationLost { directory }.into());
+        }
+        let coverage = match used.entry(directory) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                new.insert(Coverage { row: txn.rows.need(&key::delegation(directory))?, inside: [directory].into() })
+            }
+        };
+        for place in self.command.places() {
+            if !coverage.contains(&txn.rows, place.base)? {
+                return Err(Error::OutsideDelegation { directory, inode: place.base }.into());
+            }
+        }
+        if let Some(inode) = self.inode {
+            if !holder.has_reserved(inode) {
+                return Err(Error::OutsideDelegation { directory, inode }.into());
+            }
+            holder.skip_to(inode.next());
+        }
+        let time = self.time.max(coverage.row.granted).min(txn.now);
+        let mut step = Transaction::at(&txn.rows, txn.system.clone(), time, txn.session, Some(&self.principal));
+        step.reserved_inode = self.inode;
+        self.command.apply(&mut step, &coverage.row)?;
+        quota::check_all(&step)?;
+        let step = step.into_step();
+        txn.absorb(step);
+        Ok(())
+    }
+}
+
+impl Coverage {
+    fn contains(&mut self, view: &impl View, inode: InodeId) -> Outcome<bool> {
+        let (mut passed, mut at) = (Vec::new(), inode);
+        while !self.inside.contains(&at) {
+            passed.push(at);
+            let parent = match view.link(at)? {
+                Some(link) => Some(link.parent),
+                None => view.directory(at)?.map(|row| row.parent),
+            };
+            let Some(parent) = parent else { return Ok(false) };
+            at = parent;
+        }
+        self.inside.extend(passed);
+        Ok(true)
+    }
+}
+
+impl DeferredCommand {
+    fn places(&self) -> [&Where; 2] {
+        match self {
+            Self::Rename(Rename { from, to, .. }) | Self::Link(Link { from, to }) => [from, to],
+            Self::Mkdir(Mkdir { place, .. })
+            | Self::SetAttr(SetAttr { place, .. })
+            | Self::Symlink(Symlink { place, .. })
+            | Self::WriteExtents(WriteExtents { place, .. })
+            | Self::Truncate(Truncate { place, .. })
+            | Self::OpenHandle(OpenHandle { place, .. })
+            | Self::SoftDelete(SoftDelete { place, .. }) => [place, place],
+        }
+    }
+
+    /// Applies the command with the settings of the grant.
+    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>, grant: &DelegationRow) -> Outcome<Reply> {
+        let terms = |terms: ContentTerms| ContentTerms { inline_max: grant.inline_max, ..terms };
+        match self {
+            Self::Mkdir(command) => command.apply(txn),
+            Self::Rename(command) => command.apply(txn),
+            Self::SetAttr(command) => command.apply(txn),
+            Self::Link(command) => command.apply(txn),
+            Self::Symlink(command) => command.apply(txn),
+            Self::SoftDelete(command) => command.apply(txn),
+            Self::WriteExtents(command) => WriteExtents { terms: terms(command.terms), ..command.clone() }.apply(txn),
+            Self::Truncate(command) => Truncate { terms: terms(command.terms), ..command.clone() }.apply(txn),
+            Self::OpenHandle(command) => {
+                let create = command.create.map(|create| NewOpenFile { layout: grant.layout, ..create });
+                OpenHandle { create, ..command.clone() }.apply(txn)
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+use minicbor::{Decode, Encode};
+use types::acl::Permissions;
+use types::{ByteSize, InodeId};
+
+use crate::commands::operation::Operation;
+use crate::model::limits::{MAX_DELEGATION_DEPTH, MAX_DELEGATIONS};
+use crate::model::{
+    AuditedOperation, Body, DelegationRow, DirectoryRow, Error, Grant, InodeRow, Layout, Outcome, QueryError, Reply,
+    Rows, View, Where, key,
+};
+use crate::rules::transaction::Transaction;
+use crate::rules::{delegations, directory_policy, resolve};
+
+/// Delegates a directory to the session. Others wait for its return before they read or change anything below.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Delegate {
+    #[n(0)]
+    pub directory: InodeId,
+    /// Of new files, as far as no directory has a policy.
+    #[n(1)]
+    pub layout: Layout,
+    #[n(2)]
+    pub inline_max: ByteSize,
+}
+
+impl Operation for Delegate {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::internal("Delegate").on(self.directory)
+    }
+
+    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+        let Self { directory, layout, inline_max } = *self;
+        let session = txn.need_session()?;
+        let (_, row) = resolve::find(&txn.rows, txn.caller, &Where { base: directory, path: Vec::new() })?;
+        self.check(txn, &row)?;
+        let mut holder = delegations::of_session(&txn.rows, session)?;
+        delegations::remove(txn, &mut holder, directory)?;
+        if holder.directories.len() >= MAX_DELEGATIONS {
+            return Err(self.refusal("the session has too many delegations"));
+        }
+        let path = self.path(&txn.rows)?;
+        let policy = directory_policy::nearest(&txn.rows, directory)?.policy();
+        let layout =
+            Layout { replication: policy.replication.unwrap_or(layout.replication), spread: policy.spread, ..layout };
+        let ancestors = path.iter().map(|entry| entry.base).collect();
+        let delegation = DelegationRow { session, granted: txn.now, ancestors, layout, inline_max };
+        delegations::add(txn, &mut holder, directory, &delegation);
+        let reservation = delegations::save(txn, session, holder);
+        let (attributes, (_, gid)) = (row.attributes(txn.rows.directory(directory)?.as_ref()), txn.caller.ids());
+        Ok(Reply::Granted { grant: Box::new(Grant { attributes, path, layout, inline_max, gid, reservation }) })
+    }
+}
+
+impl Delegate {
+    fn check<V: View>(&self, txn: &Transaction<'_, V>, row: &InodeRow) -> Outcome<()> {
+        let reason = if row.body != Body::Directory {
+            "it is no directory"
+        } else if row.inode == InodeId::ROOT {
+            "all clients need the root"
+        } else if !txn.caller.owns(row) || txn.caller.check_all(row, Permissions::ALL.bits(), String::new).is_err() {
+            // A holder can make others wait. An owner could also lock them out.
+            "only its owner gets it, with all rights"
+        } else if row.default_acl.is_some() {
+            "it has a default access control list"
+        } else if delegations::is_quota_tight(&txn.rows, row.inode)? {
+            "a quota is nearly full"
+        } else {
+            return Ok(());
+        };
+        Err(self.refusal(reason))
+    }
+
+    fn path(&self, view: &impl View) -> Outcome<Vec<Where>> {
+        let (mut path, mut at) = (Vec::new(), self.directory);
+        while at != InodeId::ROOT {
+            if path.len() == MAX_DELEGATION_DEPTH {
+                return Err(self.refusal("it lies too deep"));
+            }
+            let DirectoryRow { parent, name, .. } = view.need(&key::directory(at))?;
+            path.push(Where { base: parent, path: name });
+            at = parent;
+        }
+        Ok(path)
+    }
+
+    fn refusal(&self, reason: &str) -> QueryError {
+        Error::NotDelegable { directory: self.directory, reason: reason.to_owned() }.into()
+    }
+}

@@ -1,0 +1,25 @@
+use minicbor::{Decode, Encode};
+use types::SessionId;
+
+use crate::commands::operation::Operation;
+use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::rules::delegations;
+use crate::rules::transaction::Transaction;
+
+/// Ends all delegations of a session that does not follow a recall. The changes that it has not committed are lost. Issued by the leader.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct RevokeDelegations {
+    #[n(0)]
+    pub session: SessionId,
+}
+
+impl Operation for RevokeDelegations {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::internal("RevokeDelegations")
+    }
+
+    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+        delegations::revoke(txn, self.session)?;
+        Ok(Reply::Done)
+    }
+}

@@ -1,0 +1,98 @@
+//! Finds the delegations that stand in the way of an operation. They are derived from the rows that it reads and writes, so a new
+//! operation cannot forget them.
+//!
+//! 1. An operation conflicts with the delegation of a directory whose row or entries it reads. Whatever reaches an object below does so:
+//!    by a path it reads entries, and by an inode number the rows of all directories above.
+//! 2. A command conflicts with all delegations below a directory that it moves or removes, or whose rights, quota or policy it changes.
+//! 3. A session does not conflict with itself.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use types::{InodeId, SessionId};
+
+use crate::model::{
+    Body, Delegation, DirectoryRow, EntryRow, InodeRow, Page, Row, Rows, View, ViewError, Write, codec, key,
+};
+use crate::rules::delegations;
+
+/// A view that records which directories one operation reads.
+#[derive(Debug)]
+pub struct DelegationGuard<'a, V> {
+    view: &'a V,
+    /// None: nothing can conflict.
+    read: Option<RefCell<BTreeSet<InodeId>>>,
+}
+
+impl<'a, V: View> DelegationGuard<'a, V> {
+    pub fn new(view: &'a V) -> Result<Self, ViewError> {
+        let has_delegations = view.system()?.is_some_and(|system| system.delegations.is_some());
+        Ok(Self { view, read: has_delegations.then(RefCell::default) })
+    }
+
+    /// For an operation that waits for no delegation.
+    pub(crate) const fn disabled(view: &'a V) -> Self {
+        Self { view, read: None }
+    }
+
+    /// Returns the delegations that must end before the result of the operation counts.
+    pub fn conflicts(self, session: Option<SessionId>, writes: &[Write]) -> Result<Vec<Delegation>, ViewError> {
+        let Some(read) = self.read else { return Ok(Vec::new()) };
+        let (mut directories, mut found) = (read.into_inner(), BTreeSet::new());
+        for write in writes {
+            if let Some(directory) = changed_tree(self.view, write)? {
+                directories.insert(directory);
+                found.extend(delegations::below(self.view, directory)?);
+            }
+        }
+        for directory in directories {
+            found
+                .extend(delegations::holder_of(self.view, directory)?.map(|session| Delegation { directory, session }));
+        }
+        Ok(found.into_iter().filter(|delegation| Some(delegation.session) != session).collect())
+    }
+
+    fn record(&self, key: &[u8]) {
+        if let (Some(read), Some(b'n' | b'd')) = (&self.read, key.first()) {
+            read.borrow_mut().extend(key::owner_of(key).ok());
+        }
+    }
+}
+
+/// Returns the directory for whose whole tree a write matters (invariant 2).
+fn changed_tree(before: &impl View, Write { key, value }: &Write) -> Result<Option<InodeId>, ViewError> {
+    match (key.first(), value) {
+        (Some(b'n'), _) => {
+            let Some(EntryRow::Inode(old @ InodeRow { body: Body::Directory, .. })) = before.row(key)? else {
+                return Ok(None);
+            };
+            let rights = |row: &InodeRow| (row.inode, row.mode, row.uid, row.gid, row.acl.clone());
+            let new = value.as_ref().map(|value| codec::decode(key, value)).transpose()?;
+            let is_same = matches!(new, Some(EntryRow::Inode(new)) if rights(&new) == rights(&old));
+            Ok((!is_same).then_some(old.inode))
+        }
+        (Some(b'd'), Some(value)) => {
+            let settings = |row: DirectoryRow| (row.quota, row.policy);
+            let new = settings(codec::decode(key, value)?);
+            before.row(key)?.is_some_and(|old| settings(old) != new).then(|| key::owner_of(key)).transpose()
+        }
+        _ => Ok(None),
+    }
+}
+
+impl<V: View> View for DelegationGuard<'_, V> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
+        self.record(key);
+        self.view.get(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Page, ViewError> {
+        self.record(from);
+        self.view.scan(from, to, limit)
+    }
+
+    fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {
+        self.record(from);
+        self.view.last(from, to)
+    }
+}

@@ -1,0 +1,104 @@
+//! The rows of delegations.
+//!
+//! 1. A delegation has a row, a mark at each directory above it, and a place in the row of its holder. The system row counts them.
+//! 2. Delegations end with their session.
+//! 3. A reserved inode number is used at most once.
+
+use types::{InodeId, SessionId, deferred};
+
+use crate::model::limits::MAX_STEP;
+use crate::model::{
+    Delegation, DelegationRow, HolderRow, InodeRange, QuotaKind, Reservation, Rows, View, ViewError, key,
+};
+use crate::rules::transaction::Transaction;
+
+/// A holder that has fewer inode numbers left gets so many more.
+const RESERVED: u64 = 2 * deferred::QUEUE_CHANGES as u64;
+/// A quota must have room for the full queues of so many clients.
+const QUEUES: u64 = 4;
+
+/// Returns the session to which a directory is delegated.
+pub fn holder_of(view: &impl View, directory: InodeId) -> Result<Option<SessionId>, ViewError> {
+    Ok(view.row::<DelegationRow>(&key::delegation(directory))?.map(|row| row.session))
+}
+
+/// Returns the delegations below a directory; of very many, the first ones.
+pub fn below(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegation>, ViewError> {
+    let delegation = |(mark, _): (Vec<u8>, _)| {
+        let directory = key::inode_of_session(&mark)?;
+        Ok(Delegation { directory, session: view.need::<DelegationRow>(&key::delegation(directory))?.session })
+    };
+    view.page(&key::delegations_below(ancestor), MAX_STEP as usize)?.into_iter().map(delegation).collect()
+}
+
+pub(crate) fn of_session(view: &impl View, session: SessionId) -> Result<HolderRow, ViewError> {
+    Ok(view.row(&key::holder(session))?.unwrap_or_default())
+}
+
+/// Stores a new delegation. The caller stores `holder`.
+pub(crate) fn add<V: View>(
+    txn: &mut Transaction<'_, V>,
+    holder: &mut HolderRow,
+    directory: InodeId,
+    row: &DelegationRow,
+) {
+    holder.directories.insert(directory);
+    row.ancestors.iter().for_each(|ancestor| txn.mark(key::delegation_below(*ancestor, directory)));
+    txn.put(key::delegation(directory), row);
+    *txn.system.delegations.get_or_insert(0) += 1;
+}
+
+/// Ends a delegation, if the holder has it. The caller stores `holder`.
+pub(crate) fn remove<V: View>(
+    txn: &mut Transaction<'_, V>,
+    holder: &mut HolderRow,
+    directory: InodeId,
+) -> Result<(), ViewError> {
+    if holder.directories.remove(&directory) {
+        let row: DelegationRow = txn.rows.need(&key::delegation(directory))?;
+        row.ancestors.iter().for_each(|ancestor| txn.remove(key::delegation_below(*ancestor, directory)));
+        txn.remove(key::delegation(directory));
+        txn.system.delegations = txn.system.delegations.filter(|count| *count > 1).map(|count| count - 1);
+    }
+    Ok(())
+}
+
+/// Ends all delegations of a session, and its reservation.
+pub(crate) fn revoke<V: View>(txn: &mut Transaction<'_, V>, session: SessionId) -> Result<(), ViewError> {
+    let Some(mut holder) = txn.rows.row::<HolderRow>(&key::holder(session))? else { return Ok(()) };
+    while let Some(directory) = holder.directories.first().copied() {
+        remove(txn, &mut holder, directory)?;
+    }
+    txn.remove(key::holder(session));
+    Ok(())
+}
+
+/// Stores the row of a holder, with enough inode numbers for a full queue.
+pub(crate) fn save<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, mut holder: HolderRow) -> Reservation {
+    let left: u64 = holder.inodes.iter().map(|range| range.end.get() - range.start.get()).sum();
+    if left < RESERVED && !holder.directories.is_empty() {
+        let start = txn.system.next_inode;
+        txn.system.next_inode = InodeId::new(start.get() + RESERVED);
+        holder.inodes.push(InodeRange { start, end: txn.system.next_inode });
+    }
+    txn.put(key::holder(session), &holder);
+    Reservation { time: txn.now, inodes: holder.inodes }
+}
+
+/// Whether a quota at or above a directory might refuse changes that clients have already acknowledged.
+pub(crate) fn is_quota_tight(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
+    let mut at = directory;
+    while let Some(row) = view.directory(at)? {
+        let quota = row.quota.unwrap_or_default();
+        let lacks = |kind: QuotaKind, limit: Option<u64>, queue: u64| {
+            limit.is_some_and(|limit| limit.saturating_sub(kind.of(&row.usage)) < QUEUES * queue)
+        };
+        if lacks(QuotaKind::RawBytes, quota.raw_bytes, deferred::QUEUE_RAW_BYTES)
+            || lacks(QuotaKind::Inodes, quota.inodes, deferred::QUEUE_CHANGES as u64)
+        {
+            return Ok(true);
+        }
+        at = row.parent;
+    }
+    Ok(false)
+}

@@ -1,0 +1,205 @@
+use types::Timestamp;
+
+use super::*;
+use crate::command::{
+    CloseSession, CommitDeferred, DeferredChange, DeferredCommand, Delegate, Request, RevokeDelegations, SetAttr,
+    SetQuota,
+};
+use crate::delegation::{Delegation, DelegationGuard, Grant};
+use crate::model::{AttrChange, Ownership, Principal, Quota};
+use crate::restore;
+
+const fn user(uid: u32) -> Principal {
+    Principal { uid, gid: OWNER.gid, groups: Vec::new() }
+}
+
+/// A session that holds /top/held.
+struct Holder {
+    cluster: Cluster,
+    session: SessionId,
+    grant: Grant,
+}
+
+impl Cluster {
+    fn request_of(&mut self, session: SessionId, uid: u32, command: impl Into<Command>) -> Request {
+        Request { principal: Some(user(uid)), ..self.request(Some(session), command) }
+    }
+
+    fn delegate(&mut self, session: SessionId, uid: u32, path: &str) -> Result<Reply, Error> {
+        let delegate = Delegate { directory: self.stat(path).inode, layout: LAYOUT, inline_max: ByteSize::new(8) };
+        let request = self.request_of(session, uid, delegate);
+        self.apply(&request).reply
+    }
+}
+
+impl Holder {
+    fn new() -> Self {
+        let mut cluster = Cluster::formatted();
+        for command in [mkdir("/top/held/old"), mkdir("/top/beside/in"), put(to("/top/held/file"), b"x")] {
+            cluster.run(command).expect("made");
+        }
+        let session = cluster.open_session();
+        let Ok(Reply::Granted { grant }) = cluster.delegate(session, OWNER.uid, "/top/held") else { panic!("granted") };
+        Self { cluster, session, grant: *grant }
+    }
+
+    fn directory(&self) -> InodeId {
+        self.grant.attributes.inode
+    }
+
+    fn reserved(&self, index: u64) -> InodeId {
+        InodeId::new(self.grant.reservation.inodes[0].start.get() + index)
+    }
+
+    fn mkdir(&self, parent: InodeId, name: &str, index: u64) -> DeferredChange {
+        let (place, ownership) = (inode(parent.get(), name), Ownership { mode: 0o700, ..OWNER });
+        DeferredChange {
+            directory: self.directory(),
+            time: self.grant.reservation.time,
+            inode: Some(self.reserved(index)),
+            principal: user(OWNER.uid),
+            command: DeferredCommand::Mkdir(Mkdir { place, ownership, parents: false }),
+        }
+    }
+
+    /// Commits changes and returns the delegation.
+    fn commit(&mut self, changes: Vec<DeferredChange>) -> (u32, Option<Code>) {
+        let commit = CommitDeferred { changes, returned: vec![self.directory()], next_inode: InodeId::NONE };
+        let reply = self.cluster.by(self.session, commit);
+        let Ok(Reply::Committed { applied, refusal, .. }) = reply else { panic!("{reply:?}") };
+        invariants::check(&self.cluster.state);
+        crate::checks::rows::check(&self.cluster.state);
+        (applied, refusal.map(|error| error.code()))
+    }
+
+    fn conflict(&self) -> Vec<Delegation> {
+        vec![Delegation { directory: self.directory(), session: self.session }]
+    }
+}
+
+/// Invariant 12.
+#[test]
+fn a_conflicting_command_leaves_no_trace_and_is_applied_after_the_return() {
+    let chmod = |place| SetAttr { place, change: AttrChange { mode: Some(0o500), ..AttrChange::default() } }.into();
+    let by_number = |path, name| inode(Holder::new().cluster.stat(path).inode.get(), name);
+    let commands = [
+        mkdir("/top/held/new"),
+        Mkdir { place: by_number("/top/held/old", "deeper"), ownership: OWNER, parents: false }.into(),
+        chmod(by_number("/top/held/file", "")),
+        rename("/top/beside", "/top/held/in", false),
+        delete("/top/held"),
+        delete("/top"),
+        rename("/top", "/other", false),
+        chmod(at("/")),
+        SetQuota { place: at("/top"), quota: Quota { raw_bytes: Some(1), inodes: None } }.into(),
+    ];
+    for command in commands {
+        let mut holder = Holder::new();
+        let other = holder.cluster.open_session();
+        let request = holder.cluster.request_of(other, 0, command);
+        let applied = holder.cluster.apply(&request);
+        assert_eq!(applied.reply, Err(Error::Delegated { delegations: holder.conflict() }), "{request:?}");
+        assert_eq!(applied.writes, []);
+        holder.commit(Vec::new());
+        holder.cluster.apply(&request).reply.expect("nothing is in the way");
+    }
+}
+
+#[test]
+fn neither_the_holder_nor_work_beside_it_waits() {
+    let Holder { mut cluster, session, .. } = Holder::new();
+    let other = cluster.open_session();
+    for (session, command) in
+        [(session, mkdir("/top/held/new")), (other, mkdir("/top/new")), (other, delete("/top/beside"))]
+    {
+        let request = cluster.request_of(session, 0, command);
+        cluster.apply(&request).reply.expect("nothing is in the way");
+    }
+}
+
+#[test]
+fn a_query_conflicts_if_it_looks_at_the_directory_or_into_it() {
+    let holder = Holder::new();
+    for (path, conflicts) in [("/top/held", true), ("/top/held/absent", true), ("/top", false), ("/top/beside", false)]
+    {
+        for session in [None, Some(holder.session)] {
+            let guard = DelegationGuard::new(&holder.cluster.state).expect("readable");
+            drop(query::stat(&guard, Caller::SYSTEM, &at(path)));
+            let expected = if conflicts && session.is_none() { holder.conflict() } else { Vec::new() };
+            assert_eq!(guard.conflicts(session, &[]), Ok(expected), "{path}");
+        }
+    }
+}
+
+#[test]
+fn changes_keep_their_numbers_and_their_times_between_grant_and_commit() {
+    let mut holder = Holder::new();
+    let granted = holder.grant.reservation.time.nanos();
+    holder.cluster.clock = granted + 99;
+    let cases = [("a", 0, granted), ("b", granted + 5, granted + 5), ("c", granted + 500, granted + 100)];
+    let change = |((name, time, _), index)| DeferredChange {
+        time: Timestamp::from_nanos(time),
+        ..holder.mkdir(holder.directory(), name, index)
+    };
+    assert_eq!(holder.commit(cases.into_iter().zip(0..).map(change).collect()), (3, None));
+    for ((name, _, time), index) in cases.into_iter().zip(0..) {
+        let found = holder.cluster.stat(&format!("/top/held/{name}"));
+        assert_eq!((found.inode, found.ctime.nanos()), (holder.reserved(index), time));
+    }
+}
+
+#[test]
+fn a_batch_ends_at_the_first_change_that_its_holder_may_not_make() {
+    let holder = Holder::new();
+    let (held, beside) = (holder.directory(), holder.cluster.stat("/top/beside").inode);
+    let refused = [
+        (holder.mkdir(held, "first", 1), Code::Exists),
+        (holder.mkdir(held, "same number", 0), Code::InvalidArgument),
+        (holder.mkdir(held, "not reserved", 1 << 20), Code::InvalidArgument),
+        (holder.mkdir(beside, "outside", 1), Code::InvalidArgument),
+        (DeferredChange { directory: beside, ..holder.mkdir(beside, "not held", 1) }, Code::LeaseLost),
+        (DeferredChange { principal: user(7), ..holder.mkdir(held, "no right", 1) }, Code::Denied),
+    ];
+    for (change, code) in refused {
+        let mut holder = Holder::new();
+        let last = holder.mkdir(holder.reserved(0), "last", 2);
+        assert_eq!(holder.commit(vec![holder.mkdir(held, "first", 0), change, last.clone()]), (1, Some(code)));
+        assert_eq!(holder.commit(vec![last]), (1, None), "it was not applied, and the delegation is still held");
+    }
+}
+
+#[test]
+fn delegations_end_by_revocation_with_a_restore_and_with_their_session() {
+    let (mut revoked, mut restored, mut closed) = (Holder::new(), Holder::new(), Holder::new());
+    revoked.cluster.run(RevokeDelegations { session: revoked.session }).expect("revoked");
+    restored.cluster.state.store(restore::writes(&restored.cluster.state, CLUSTER).expect("of this cluster"));
+    for mut holder in [revoked, restored] {
+        assert_eq!(holder.commit(vec![holder.mkdir(holder.directory(), "late", 0)]), (0, Some(Code::LeaseLost)));
+    }
+    closed.cluster.run(CloseSession { session: closed.session }).expect("closed");
+    invariants::check(&closed.cluster.state);
+    assert!(!invariants::tags(&closed.cluster.state).contains(['D', 'E', 'H']));
+}
+
+#[test]
+fn grants_have_limits() {
+    let Holder { mut cluster, session, .. } = Holder::new();
+    let deep = "/d".repeat(65);
+    for path in ["/tight/in", "/1", "/2", "/3", "/4", &deep] {
+        cluster.run(mkdir(path)).expect("made");
+    }
+    cluster.run(SetQuota { place: at("/tight"), quota: Quota { raw_bytes: None, inodes: Some(9000) } }).expect("set");
+    let mut outcome =
+        |uid, path: &str| cluster.delegate(session, uid, path).map(drop).map_err(|error| error.to_string());
+    for (uid, path, reason) in [
+        (0, "/", "root"),
+        (0, "/top/held/file", "no directory"),
+        (7, "/top/beside", "owner"),
+        (0, "/tight/in", "quota"),
+        (0, &deep, "deep"),
+    ] {
+        assert!(outcome(uid, path).is_err_and(|text| text.contains(reason)), "{path}");
+    }
+    assert_eq!(["/1", "/2", "/3", "/3", "/4"].map(|path| outcome(0, path).is_ok()), [true, true, true, true, false]);
+    invariants::check(&cluster.state);
+}
