@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Sourced by scripts that try the mount with other programs: a cluster of its own, mounted on $point. See cluster.sh, which it
-# sources. $mounted is the process of the mount.
+# sources. $mounted is the process of the mount. ASHLAR_MOUNT_DURABILITY is its mode: close or fsync.
 
 . scripts/cluster.sh
 point=$dir/mount
@@ -59,7 +59,8 @@ start_mounted() {
 
 # mount_again: after finish_mounted, or in place of a daemon that was killed.
 mount_again() {
-    "$ashlar" mount "$point" --foreground -o allow_other --log-file "$dir/mount.log" >"$dir/mount.out" 2>&1 &
+    "$ashlar" mount "$point" --foreground -o "allow_other,durability=${ASHLAR_MOUNT_DURABILITY:-close}" \
+        --log-file "$dir/mount.log" >"$dir/mount.out" 2>&1 &
     mounted=$!
     until_line 'mounted on' "$dir/mount.out" "$mounted"
 }

@@ -82,10 +82,13 @@ scripts/s3-networks.sh
 scripts/s3-matrix.sh
 meet
 
-step "the web page, in a browser"
+step "the web page, in a browser, and beside it the same programs on a mount that defers changes"
+beside env ASHLAR_MOUNT_DURABILITY=fsync scripts/mount-programs.sh
 SCREENSHOTS=$CARGO_TARGET_DIR/web-page scripts/web-page.sh
+meet
 
 step "the mount, held against pjdfstest"
 scripts/pjdfstest.sh
+ASHLAR_MOUNT_DURABILITY=fsync scripts/pjdfstest.sh
 
 step "done"

@@ -125,10 +125,12 @@ impl Coherence {
             _stop: stop.clone().drop_guard(),
         });
         let listener = listen(Arc::downgrade(&coherence), coherence.watcher.clone());
+        let yielder = yield_idle(Arc::downgrade(&coherence), coherence.watcher.clone());
         tokio::spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
                 () = listener => {}
+                () = yielder => {}
             }
         });
         (coherence, Notices { names: names_receiver, pages: pages_receiver, given_up: given_up_receiver })
@@ -264,11 +266,10 @@ impl Coherence {
         if state.full_until.is_some_and(|until| now < until) {
             return;
         }
-        let idle = |directory: &Directory| now.duration_since(directory.used) >= IN_USE && directory.since.is_some();
         let mut idle: Vec<(Instant, InodeId)> = state
             .directories
             .iter()
-            .filter(|(_, known)| idle(known))
+            .filter(|(_, known)| is_idle(known, now))
             .map(|(inode, known)| (known.used, *inode))
             .collect();
         idle.sort_unstable_by_key(|(used, _)| *used);
@@ -279,11 +280,15 @@ impl Coherence {
             if state.directories.len() <= WATCHED - WATCHED / ROOM {
                 return;
             }
-            let mut drops = state.leave(directory);
-            drops.names.push(Notice::Unwatch(directory));
-            self.drop_attributes(drops.attributes);
-            self.notify_later(&self.names, drops.names);
+            self.leave(state, directory);
         }
+    }
+
+    fn leave(&self, state: &mut State, directory: InodeId) {
+        let mut drops = state.leave(directory);
+        drops.names.push(Notice::Unwatch(directory));
+        self.drop_attributes(drops.attributes);
+        self.notify_later(&self.names, drops.names);
     }
 
     /// Has the kernel drop something in its own time, in this order (invariant 4).
@@ -627,4 +632,20 @@ async fn listen(coherence: Weak<Coherence>, watcher: Arc<Watcher>) {
         let Some(coherence) = coherence.upgrade() else { return };
         coherence.news(event).await;
     }
+}
+
+/// Gives up idle directories whose delegation another mount wants.
+async fn yield_idle(coherence: Weak<Coherence>, watcher: Arc<Watcher>) {
+    loop {
+        let directory = watcher.wanted().await;
+        let Some(coherence) = coherence.upgrade() else { return };
+        let mut state = coherence.lock();
+        if state.directories.get(&directory).is_some_and(|known| is_idle(known, Instant::now())) {
+            coherence.leave(&mut state, directory);
+        }
+    }
+}
+
+fn is_idle(directory: &Directory, now: Instant) -> bool {
+    now.duration_since(directory.used) >= IN_USE && directory.since.is_some()
 }

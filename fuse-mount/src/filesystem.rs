@@ -301,9 +301,9 @@ impl fuser::Filesystem for Mounted {
         reply.ok();
     }
 
-    /// What a directory holds is durable when the operation that changed it is answered.
-    fn fsyncdir(&self, _: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        reply.ok();
+    fn fsyncdir(&self, request: &Request, inode: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        let (client, inode) = (self.files.client.clone(), self.names.numbers.of_kernel(inode));
+        self.empty(("fsyncdir", request), reply, async move { Ok(client.sync_changes(inode).await?) });
     }
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {

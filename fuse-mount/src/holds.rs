@@ -12,16 +12,17 @@ use std::time::{Duration, Instant};
 
 use client::{Client, HandleOptions};
 use futures::FutureExt as _;
+use futures::future::join_all;
 use tokio::sync::{Notify, Semaphore, watch};
 use tracing::debug;
-use types::{InodeId, SessionId};
+use types::{Code, InodeId, SessionId};
 
 use crate::coherence::{Coherence, Ticket};
 use crate::users::Actor;
 
 /// Files closed within this time are told of at once.
 const GATHER: Duration = Duration::from_millis(100);
-/// Opened files that are being said.
+/// Files that are reported at a time, as opened or as closed.
 const AT_ONCE: usize = 256;
 /// How long a file stays held after it was closed, and how many such files there are.
 const LINGER: Duration = Duration::from_secs(10);
@@ -268,10 +269,16 @@ impl Holds {
 
     async fn tell_closed(&self) {
         let closed = mem::take(&mut self.lock().closed);
-        for (session, files) in closed {
-            if let Err(error) = self.client.close_handles(session, &files).await {
+        let parts = closed.iter().flat_map(|(session, files)| files.chunks(AT_ONCE).map(|files| (*session, files)));
+        for (session, files) in parts.collect::<Vec<_>>() {
+            match self.client.close_handles(session, files).await {
+                Ok(()) => {}
+                // The opening of one was a deferred change that was lost.
+                Err(error) if error.code() == Code::InvalidArgument => {
+                    join_all(files.chunks(1).map(|file| self.client.close_handles(session, file))).await;
+                }
                 // They are closed with the session at the latest.
-                debug!(%error, files = files.len(), "closed files were not told of");
+                Err(error) => debug!(%error, files = files.len(), "closed files were not told of"),
             }
         }
     }

@@ -245,15 +245,24 @@ impl Files {
     /// A descriptor of the handle is closed: everything is written, and then what its process had locked is free.
     pub(crate) async fn flush(&self, handle: FileHandle, owner: LockOwner) -> Result<(), Failure> {
         let open = self.handle(handle)?;
-        let synced = self.sync(handle).await;
+        let stored = self.store(handle).await;
         if self.locks.has(open.file.inode, owner.0) {
             open.file.stored().await;
         }
         self.locks.closed(open.file.inode, owner.0).await;
-        synced
+        stored
     }
 
+    /// Makes the file durable, with all changes that were made before.
     pub(crate) async fn sync(&self, handle: FileHandle) -> Result<(), Failure> {
+        let stored = self.store(handle).await;
+        // First: its failure is the cause of the other.
+        self.client.sync_changes(self.handle(handle)?.file.inode).await?;
+        stored
+    }
+
+    /// Makes what was written visible to all clients.
+    async fn store(&self, handle: FileHandle) -> Result<(), Failure> {
         let file = &self.handle(handle)?.file;
         file.flush().await?;
         // Data that was written under a lost lock is not stored.

@@ -31,6 +31,6 @@ mod users;
 mod write_back;
 mod xattrs;
 
-pub use options::{AccessTimes, Options, Refused};
+pub use options::{AccessTimes, Durability, Options, Refused};
 pub use read_ahead::raise as raise_read_ahead;
 pub use session::{Mount, MountError, PATIENCE};

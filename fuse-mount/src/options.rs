@@ -26,6 +26,15 @@ pub enum AccessTimes {
     Strict,
 }
 
+/// When a change is durable at the latest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Durability {
+    /// Written data when close(2) returns, and any other change when its call does.
+    Close,
+    /// When fsync(2) returns, as on a local disk.
+    Fsync,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
     /// The name of the cluster in mount(8) and df(1), which show `SOURCE:DIRECTORY`.
@@ -36,6 +45,7 @@ pub struct Options {
     pub access_times: AccessTimes,
     /// A write returns when it is durable.
     pub synchronous: bool,
+    pub durability: Durability,
     /// What the kernel is to refuse here, whatever the files say.
     pub refused: Vec<Refused>,
     /// Other users than the one who mounts may use it.
@@ -62,6 +72,7 @@ impl Default for Options {
             read_only: false,
             access_times: AccessTimes::Relative,
             synchronous: false,
+            durability: Durability::Close,
             refused: Vec::new(),
             allow_other: false,
             root_squash: false,

@@ -17,7 +17,7 @@ use crate::coherence::Coherence;
 use crate::files::Files;
 use crate::filesystem::Mounted;
 use crate::names::Names;
-use crate::options::{Options, Refused};
+use crate::options::{Durability, Options, Refused};
 use crate::personal::PersonalIds;
 use crate::read_ahead;
 use crate::users::UserMap;
@@ -71,6 +71,9 @@ impl Mount {
         may_mount()?;
         // Before mounting: afterwards the path cannot be resolved until the mount is served.
         let point = &resolve(point).map_err(failed)?;
+        if options.durability == Durability::Fsync && !options.synchronous {
+            client.defer_changes();
+        }
         let config = config(&options);
         let local = User::of_process();
         let users = UserMap::new(client.acting_user().clone(), client.acts_for(), local.uid, options.root_squash);

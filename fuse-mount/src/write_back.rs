@@ -253,7 +253,7 @@ impl WriteBack {
     }
 
     /// Stores all dirty data, unless that times out. Returns the number of files that lost written data since the mount, or still have some
-    /// that is not stored.
+    /// that is not stored, plus that of such deferred changes.
     pub(crate) async fn drain(&self) -> usize {
         // A file whose flush fails counts itself.
         self.flush().await;
@@ -261,6 +261,9 @@ impl WriteBack {
         for file in &left {
             warn!(inode = %file.inode, "written data is not stored");
         }
-        self.lost.load(Ordering::Relaxed) + left.len()
+        if let Err(error) = self.client.with_op_timeout(self.patience).sync_changes(InodeId::ROOT).await {
+            warn!(%error, "deferred changes are not committed");
+        }
+        self.lost.load(Ordering::Relaxed) + left.len() + self.client.uncommitted_changes()
     }
 }

@@ -31,7 +31,8 @@ pub(crate) struct MountArgs {
     /// Mount this directory of the namespace instead of its root
     #[arg(long, value_name = "PATH")]
     subdir: Option<String>,
-    /// ro, sync, allow_other, root_squash, timeout=60s, attr_timeout=60s, write_memory=256MiB, threads=4, subdir=/path,
+    /// durability=fsync (fast changes that are durable after fsync, as on a local disk), ro, sync, allow_other,
+    /// root_squash, timeout=60s, attr_timeout=60s, write_memory=256MiB, threads=4, subdir=/path,
     /// cluster=host:port; several with commas
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<MountOption>,

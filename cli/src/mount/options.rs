@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use fuse_mount::{AccessTimes, Options, Refused};
+use fuse_mount::{AccessTimes, Durability, Options, Refused};
 use rustix::mount::MountFlags;
 use types::{ByteSize, Path};
 
@@ -15,6 +15,7 @@ pub(super) enum MountOption {
     ReadOnly(bool),
     AccessTimes(AccessTimes),
     Synchronous(bool),
+    Durability(Durability),
     Refuse(Refused),
     /// Of a mount that is there: `ro`, `nosuid` and their like are as this line says from now on.
     Remount,
@@ -31,7 +32,7 @@ pub(super) enum MountOption {
 }
 
 /// Words that mean nothing to us: of mount(8), or what is always so.
-const IGNORED: [&str; 15] = [
+const IGNORED: [&str; 14] = [
     "defaults",
     "default_permissions",
     "auto",
@@ -43,12 +44,13 @@ const IGNORED: [&str; 15] = [
     "nouser",
     "nodiratime",
     "lazytime",
-    "dirsync",
     "exec",
     "suid",
     "dev",
 ];
-const KNOWN: [&str; 19] = [
+const KNOWN: [&str; 21] = [
+    "durability",
+    "dirsync",
     "remount",
     "relatime",
     "noatime",
@@ -86,6 +88,9 @@ impl FromStr for MountOption {
             "noatime" => Self::AccessTimes(AccessTimes::Ignored),
             "sync" => Self::Synchronous(true),
             "async" => Self::Synchronous(false),
+            "durability" if value == "fsync" => Self::Durability(Durability::Fsync),
+            "durability" if value != "close" => return Err(wants("fsync or durability=close")),
+            "durability" | "dirsync" => Self::Durability(Durability::Close),
             "nosuid" => Self::Refuse(Refused::Privileges),
             "nodev" => Self::Refuse(Refused::Devices),
             "noexec" => Self::Refuse(Refused::Programs),
@@ -128,6 +133,7 @@ impl MountOption {
             Self::ReadOnly(read_only) => options.read_only = *read_only,
             Self::AccessTimes(kept) => options.access_times = *kept,
             Self::Synchronous(is_synchronous) => options.synchronous = *is_synchronous,
+            Self::Durability(durability) => options.durability = *durability,
             Self::Refuse(what) => options.refused.push(*what),
             Self::AllowOther => options.allow_other = true,
             Self::RootSquash(squash) => options.root_squash = *squash,
@@ -162,7 +168,7 @@ mod tests {
     fn options_of_an_fstab_line_are_read() {
         let mut options = Options::default();
         let mut cluster = Vec::new();
-        let line = "defaults,_netdev,noatime,sync,nosuid,nodev,ro,write_memory=1GiB,timeout=9s,attr_timeout=5s,subdir=/a/b,cluster=h:1,cluster=h:2,x-systemd.automount";
+        let line = "defaults,_netdev,noatime,durability=fsync,sync,nosuid,nodev,ro,write_memory=1GiB,timeout=9s,attr_timeout=5s,subdir=/a/b,cluster=h:1,cluster=h:2,x-systemd.automount";
         for word in line.split(',') {
             word.parse::<MountOption>().expect("legal").apply(&mut options, &mut cluster);
         }
@@ -170,6 +176,7 @@ mod tests {
             read_only: true,
             access_times: AccessTimes::Ignored,
             synchronous: true,
+            durability: Durability::Fsync,
             timeout: Duration::from_secs(9),
             refused: vec![Refused::Privileges, Refused::Devices],
             write_memory: ByteSize::mib(1024),
@@ -188,6 +195,10 @@ mod tests {
             "\"allow_others\" is not an option of this mount; did you mean allow_other?"
         );
         assert_eq!(refused("write_memory=much"), "write_memory wants a value; write write_memory=256MiB");
+        assert_eq!(
+            refused("durability=memory"),
+            "durability wants a value; write durability=fsync or durability=close"
+        );
         assert_eq!(refused("threads=0"), "threads wants a value; write threads=4 (at most 64)");
     }
 }

@@ -17,9 +17,13 @@ async fn a_program_cannot_tell_the_mount_from_a_local_file_system() -> Result<()
     if crate::skipped("a_program_cannot_tell_the_mount_from_a_local_file_system") {
         return Ok(());
     }
+    tokio::try_join!(try_sequences("durability=close"), try_sequences("durability=fsync")).map(drop)
+}
+
+async fn try_sequences(option: &'static str) -> Result<()> {
     let seconds = std::env::var("ASHLAR_DIFFERENTIAL_SECONDS").ok().and_then(|text| text.parse().ok());
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
-    let mount = Mounted::start(&cluster, &[])?;
+    let mount = Mounted::start(&cluster, &["-o", option])?;
     // The default directory for temporary files may be in memory, which is another file system again.
     let local = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let until = Instant::now() + Duration::from_secs(seconds.unwrap_or(SECONDS));
@@ -38,7 +42,7 @@ async fn a_program_cannot_tell_the_mount_from_a_local_file_system() -> Result<()
         });
         match outcome {
             Err(proptest::test_runner::TestError::Abort(_)) => Ok(()),
-            outcome => outcome.map_err(|error| anyhow::anyhow!("{error}")),
+            outcome => outcome.map_err(|error| anyhow::anyhow!("{option}: {error}")),
         }
     })
     .await??;

@@ -1,6 +1,7 @@
 //! The mount, as programs use it. One binary, so that it links once.
 
 mod coherence;
+mod delegations;
 mod differential;
 mod life;
 mod locks;

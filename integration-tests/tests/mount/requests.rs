@@ -27,7 +27,7 @@ async fn requests(cluster: &Cluster) -> Result<Requests> {
 }
 
 /// How many requests of some kinds `work` causes until it returns.
-async fn caused<T: Send + 'static>(
+pub(crate) async fn caused<T: Send + 'static>(
     cluster: &Cluster,
     operations: &[&str],
     work: impl FnOnce() -> Result<T> + Send + 'static,

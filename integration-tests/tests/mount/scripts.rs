@@ -29,8 +29,15 @@ async fn scripts_print_the_same_on_the_mount_and_on_a_local_file_system() -> Res
     if crate::skipped("scripts_print_the_same_on_the_mount_and_on_a_local_file_system") {
         return Ok(());
     }
+    for options in ["allow_other", "allow_other,durability=fsync"] {
+        run_all(options).await.context(options)?;
+    }
+    Ok(())
+}
+
+async fn run_all(options: &str) -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
-    let mount = Mounted::start(&cluster, &["-o", "allow_other"])?;
+    let mount = Mounted::start(&cluster, &["-o", options])?;
     let local = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let (there, here) = (mount.path().to_owned(), local.path().to_owned());
     tokio::task::spawn_blocking(move || {

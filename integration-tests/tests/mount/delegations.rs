@@ -1,0 +1,282 @@
+//! `-o durability=fsync`: what others see of deferred changes, and what is left of them after a fault.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use client::{Client, Config, InodeId, MkdirOptions, Name, ReadFrom};
+use integration_tests::{
+    Cluster, Mounted, Options, Pattern, Snapshot, no_disks_here, no_mounts_here, no_release_here, released_binary,
+    skipped, snapshot, until,
+};
+
+use crate::requests::caused;
+
+const DEFERRING: &[&str] = &["-o", "durability=fsync"];
+
+/// What a program does in a new directory. Each step is one change.
+const STEPS: [fn(&Path) -> io::Result<()>; 11] = [
+    |root| fs::create_dir(root.join("a")),
+    |root| File::create(root.join("a/new")).map(drop),
+    |root| fill(&root.join("a/new"), 700),
+    |root| fs::rename(root.join("a/new"), root.join("file")),
+    |root| File::create(root.join("a/long")).map(drop),
+    |root| fill(&root.join("a/long"), 50_000),
+    |root| fs::hard_link(root.join("file"), root.join("a/old")),
+    |root| fs::rename(root.join("a/long"), root.join("file")),
+    |root| fs::rename(root.join("a"), root.join("b")),
+    |root| fs::remove_file(root.join("b/old")),
+    |root| fs::remove_dir(root.join("b")),
+];
+
+fn fill(path: &Path, length: usize) -> io::Result<()> {
+    File::options().write(true).open(path)?.write_all(&Pattern(1).bytes(0, length))
+}
+
+/// Does the first steps in a new directory, whose name is their number.
+fn begin(parent: &Path, steps: usize) -> Result<PathBuf> {
+    let root = parent.join(steps.to_string());
+    fs::create_dir(&root)?;
+    STEPS[..steps].iter().try_for_each(|step| step(&root))?;
+    Ok(root)
+}
+
+fn expected(steps: usize) -> Result<Snapshot> {
+    snapshot(&begin(tempfile::tempdir()?.path(), steps)?)
+}
+
+fn seen(mount: &Mounted, steps: usize) -> Result<Snapshot> {
+    snapshot(&mount.path().join(steps.to_string()))
+}
+
+async fn small_cluster() -> Result<Cluster> {
+    Cluster::start(Options { namenodes: 1, ..Options::default() }.with("ASHLAR_NAMENODE__TTL_INTERVAL", "200ms")).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_mount_sees_every_change_at_every_point() -> Result<()> {
+    if crate::skipped("a_second_mount_sees_every_change_at_every_point") {
+        return Ok(());
+    }
+    let cluster = small_cluster().await?;
+    let reader = Mounted::start(&cluster, &[])?;
+    for point in 1..=STEPS.len() {
+        // One whose delegation was just recalled would not get the next.
+        let writer = Mounted::start(&cluster, DEFERRING)?;
+        let (here, there) = (writer.path().to_owned(), reader.path().join(point.to_string()));
+        let work = move || Ok((begin(&here, point)?, snapshot(&there)?));
+        let (commits, (root, found)) = caused(&cluster, &["CommitDeferred"], work).await?;
+        ensure!(commits[0] > 0 && found == expected(point)?, "after {point} steps: {:?}", found.keys());
+        // The writer has watched what it created.
+        STEPS[point..].iter().try_for_each(|step| step(&reader.path().join(point.to_string())))?;
+        let end = expected(STEPS.len())?;
+        until("the first mount sees the rest", async || Ok(snapshot(&root).is_ok_and(|found| found == end))).await?;
+        writer.finish().await?;
+    }
+    reader.finish().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mount_that_is_killed_at_any_point_leaves_a_prefix_with_all_that_was_synced() -> Result<()> {
+    if crate::skipped("a_mount_that_is_killed_at_any_point_leaves_a_prefix_with_all_that_was_synced") {
+        return Ok(());
+    }
+    let cluster = small_cluster().await?;
+    for synced in 0..=STEPS.len() {
+        let mut mount = Mounted::start(&cluster, DEFERRING)?;
+        let root = begin(mount.path(), synced)?;
+        File::open(&root)?.sync_all()?;
+        STEPS[synced..].iter().take(3).try_for_each(|step| step(&root))?;
+        mount.kill()?;
+    }
+    // Waits until all of the delegations are revoked.
+    cluster.ashlar(&["fs", "ls", "/"])?;
+    let mount = Mounted::start(&cluster, &[])?;
+    for synced in 0..=STEPS.len() {
+        let prefixes = (synced..=STEPS.len()).take(4).map(expected).collect::<Result<Vec<_>>>()?;
+        ensure!(prefixes.contains(&seen(&mount, synced)?), "with {synced} synced steps");
+    }
+    cluster.ashlar(&["admin", "fsck", "/"])?;
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_is_killed_at_any_point_costs_no_change() -> Result<()> {
+    if crate::skipped("a_leader_that_is_killed_at_any_point_costs_no_change") {
+        return Ok(());
+    }
+    let mut cluster = Cluster::start(Options::default()).await?;
+    let mount = Mounted::start(&cluster, DEFERRING)?;
+    for point in 1..=STEPS.len() {
+        let leader = cluster.leader().await?;
+        let root = begin(mount.path(), point)?;
+        cluster.kill(&leader)?;
+        cluster.spawn(&leader)?;
+        STEPS[point..].iter().try_for_each(|step| step(&root))?;
+        File::open(&root)?.sync_all()?;
+    }
+    let other = Mounted::start(&cluster, &[])?;
+    for point in 1..=STEPS.len() {
+        ensure!(seen(&other, point)? == expected(STEPS.len())?, "killed after {point} steps");
+    }
+    tokio::try_join!(mount.finish(), other.finish())?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_was_synced_survives_a_power_cut() -> Result<()> {
+    if skipped("what_was_synced_survives_a_power_cut", &[no_mounts_here(), no_disks_here()]) {
+        return Ok(());
+    }
+    let mut cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }.on_disk("nn1", 192)).await?;
+    let mut mount = Mounted::start(&cluster, DEFERRING)?;
+    File::open(begin(mount.path(), 9)?.join("file"))?.sync_data()?;
+    mount.kill()?;
+    cluster.pause("nn1")?;
+    cluster.disk("nn1")?.cut_power()?;
+    cluster.kill("nn1")?;
+    cluster.disk("nn1")?.remount()?;
+    cluster.spawn("nn1")?;
+    mount.restart(&cluster, &[])?;
+    ensure!(seen(&mount, 9)? == expected(9)?);
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mount_that_sleeps_through_a_recall_overwrites_nothing_and_reports_its_loss() -> Result<()> {
+    if crate::skipped("a_mount_that_sleeps_through_a_recall_overwrites_nothing_and_reports_its_loss") {
+        return Ok(());
+    }
+    let mut cluster = small_cluster().await?;
+    let mut mount = Mounted::start(&cluster, DEFERRING)?;
+    let root = begin(mount.path(), 1)?.join("a");
+    File::open(&root)?.sync_all()?;
+    // So that the change cannot be committed before the mount sleeps.
+    cluster.pause("nn1")?;
+    std::os::unix::fs::symlink("late", root.join("name"))?;
+    mount.pause()?;
+    cluster.kill("nn1")?;
+    cluster.spawn("nn1")?;
+    cluster.ashlar(&["fs", "mkdir", "/1/a/name"])?;
+    mount.resume()?;
+    let error = File::open(&root)?.sync_all().err().context("fsync reports the loss")?;
+    ensure!(error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()), "{error}");
+    until("the mount shows what the cluster has", async || Ok(root.join("name").is_dir())).await?;
+    File::open(begin(mount.path(), STEPS.len())?)?.sync_all()?;
+    ensure!(mount.stop().await?.code() == Some(1), "the exit code reports the loss");
+    cluster.finish(&[]).await
+}
+
+/// Creates `/NAME/new` by a deferred change of a new client.
+async fn defer_in(cluster: &Cluster, name: &str) -> Result<Client> {
+    let holder = cluster.client().await?;
+    holder.defer_changes();
+    let options = MkdirOptions { parents: true, ..MkdirOptions::default() };
+    let directory = holder.mkdir((InodeId::ROOT, Name::new(name.as_bytes())?), options).await?.inode;
+    holder.mkdir((directory, Name::new(b"new")?), MkdirOptions::default()).await?;
+    Ok(holder)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_objects_and_the_released_program_see_deferred_changes() -> Result<()> {
+    if skipped("followers_objects_and_the_released_program_see_deferred_changes", &[no_release_here()]) {
+        return Ok(());
+    }
+    let cluster = Cluster::start(Options::default()).await?;
+    let (mut holders, released) = (Vec::new(), released_binary().context("it is there")?);
+    for member in ["nn1", "nn2", "nn3"] {
+        let namenodes = vec![cluster.address(member)?];
+        let reader =
+            Client::connect(Config { namenodes, read_from: ReadFrom::Any, ..cluster.client_config()? }).await?;
+        holders.push(defer_in(&cluster, member).await?);
+        reader.stat(client::Path::parse(format!("/{member}/new").as_bytes())?).await?;
+
+        holders.push(defer_in(&cluster, &format!("old-{member}")).await?);
+        let mut stat = Command::new(released);
+        stat.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(",")).env("ASHLAR_READ_FROM", "any");
+        let output = stat.args(["fs", "stat", &format!("/old-{member}/new")]).output()?;
+        ensure!(output.status.success(), "{output:?}");
+    }
+    let objects = cluster.client().await?.objects();
+    objects.create_bucket("bucket", &client::Path::parse(b"/bucket")?, 0o755).await?;
+    holders.push(defer_in(&cluster, "bucket").await?);
+    objects.head("bucket", b"new/").await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_time_to_live_and_safe_mode_reach_a_mount_that_never_pauses() -> Result<()> {
+    if crate::skipped("a_time_to_live_and_safe_mode_reach_a_mount_that_never_pauses") {
+        return Ok(());
+    }
+    let cluster = small_cluster().await?;
+    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let churn = |root: &Path| fs::write(root.join("busy"), "x").and_then(|()| fs::remove_file(root.join("busy")));
+    let root = begin(mount.path(), 0)?;
+    cluster.client().await?.set_ttl(client::Path::parse(b"/0")?, Some(Duration::from_secs(2))).await?;
+    fs::write(root.join("old"), "x")?;
+    until("the file expires", async || Ok(churn(&root).is_ok() && !root.join("old").exists())).await?;
+    mount.finish().await?;
+
+    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let root = begin(mount.path(), 4)?;
+    cluster.ashlar(&["admin", "safemode", "enter"])?;
+    let flip = || fs::rename(root.join("a"), root.join("b")).and_then(|()| fs::rename(root.join("b"), root.join("a")));
+    until("changes are refused", async || Ok(flip().is_err())).await?;
+    // Nothing that it has acknowledged is lost.
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_two_mounts_that_create_the_same_names_one_wins_each() -> Result<()> {
+    if crate::skipped("of_two_mounts_that_create_the_same_names_one_wins_each") {
+        return Ok(());
+    }
+    let cluster = small_cluster().await?;
+    let mounts = [Mounted::start(&cluster, DEFERRING)?, Mounted::start(&cluster, DEFERRING)?];
+    // Each begins in a directory of its own and goes on in that of the other, so they recall each other.
+    let race = |own: usize| {
+        let root = mounts[own].path().to_owned();
+        tokio::task::spawn_blocking(move || {
+            let mut won = 0;
+            for number in 0..200 {
+                let directory = root.join(((own + number / 25) % 2).to_string());
+                match File::create_new(directory.join(format!("{}-{}", number / 50, number % 25))) {
+                    Ok(_) => won += 1,
+                    Err(error) => ensure!(error.kind() == io::ErrorKind::AlreadyExists, error),
+                }
+            }
+            Ok(won)
+        })
+    };
+    cluster.ashlar(&["fs", "mkdir", "/0", "/1"])?;
+    let (first, second) = tokio::try_join!(race(0), race(1))?;
+    ensure!(first? + second? == 200);
+    futures::future::try_join_all(mounts.map(Mounted::finish)).await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_tree_takes_few_commits_and_each_of_its_changes_is_counted() -> Result<()> {
+    if crate::skipped("a_new_tree_takes_few_commits_and_each_of_its_changes_is_counted") {
+        return Ok(());
+    }
+    let cluster = small_cluster().await?;
+    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let root = begin(mount.path(), 1)?;
+    let write = move || {
+        (0..500).try_for_each(|number| fs::write(root.join(format!("a/{number}")), "content"))?;
+        Ok(File::open(root)?.sync_all()?)
+    };
+    let (counts, ()) = caused(&cluster, &["WriteExtents", "CommitDeferred", "Stat"], write).await?;
+    ensure!(matches!(counts[..], [500, 1..250, 0..50]), "{counts:?}");
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
