@@ -206,8 +206,7 @@ async fn outcome(point: &Path, lost: std::io::Result<usize>, client: &Client) ->
     match lost {
         0 => Ok(()),
         files => Err(Failure::Failed(format!(
-            "{}: something that was written to {files} files could not be stored; the programs were told, and the log names \
-             the files",
+            "{}: {files} written files or deferred changes could not be stored; the log names them",
             point.display()
         ))),
     }

@@ -11,6 +11,7 @@
 mod cache;
 mod changes;
 mod committer;
+mod directory;
 mod footprint;
 mod queries;
 mod queue;

@@ -79,6 +79,7 @@ impl Workspace {
             27 => return client.set_xattr(any, b"system.posix_acl_access", &acl, XattrMode::Any).await.map(|()| None),
             28 => return client.set_xattr(file, b"user.a", b"", XattrMode::Any).await.map(|()| None),
             29 => return client.exchange(here, there).await.map(|()| None),
+            31 => return client.remove_xattr(any, b"system.posix_acl_default").await.map(|()| None),
             30 => client.lstat(any).await?,
             _ => client.lstat(here).await?,
         };
@@ -157,7 +158,7 @@ async fn deferred_changes_have_the_results_of_committed_ones() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
     let plain = cluster.client().await?;
     let count = std::env::var("ASHLAR_DEFERRED_HISTORIES").map_or(Ok(HISTORIES), |text| text.parse())?;
-    let steps = prop::collection::vec((0..33_u8, prop::array::uniform4(0..840_usize)), 10..240);
+    let steps = prop::collection::vec((0..34_u8, prop::array::uniform4(0..840_usize)), 10..240);
     let mut runner = TestRunner::deterministic();
     let histories: Vec<_> = (0..count).map(|_| steps.new_tree(&mut runner).expect("no filter").current()).collect();
     let deferred = AtomicUsize::new(0);

@@ -264,8 +264,8 @@ async fn of_two_mounts_that_create_the_same_names_one_wins_each() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_tree_takes_few_commits_and_each_of_its_changes_is_counted() -> Result<()> {
-    if crate::skipped("a_new_tree_takes_few_commits_and_each_of_its_changes_is_counted") {
+async fn a_tree_is_made_and_removed_in_few_commits() -> Result<()> {
+    if crate::skipped("a_tree_is_made_and_removed_in_few_commits") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
@@ -277,6 +277,15 @@ async fn a_new_tree_takes_few_commits_and_each_of_its_changes_is_counted() -> Re
     };
     let (counts, ()) = caused(&cluster, &["WriteExtents", "CommitDeferred", "Stat"], write).await?;
     ensure!(matches!(counts[..], [500, 1..250, 0..50]), "{counts:?}");
+    begin(&mount.path().join("1"), 7)?;
+    mount.finish().await?;
+
+    // For another session it is an older tree, whose directories are delegated one by one.
+    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let root = mount.path().join("1");
+    let (counts, ()) = caused(&cluster, &["Delete", "CommitDeferred"], || Ok(fs::remove_dir_all(root)?)).await?;
+    ensure!(matches!(counts[..], [507, 1..250]), "{counts:?}");
+    ensure!(cluster.ashlar(&["fs", "ls", "/"])?.is_empty());
     mount.finish().await?;
     cluster.finish(&[]).await
 }

@@ -3,17 +3,15 @@
 //! A delegation covers its directory, the directories that were created in it locally, and the other inodes whose names all lie in these.
 //! Only covered inodes are cached. The user who got the delegation has all rights in all of its directories.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use proto::v1;
 use tokio::time::Instant;
 use types::{InodeId, SessionId};
 
+use super::directory::{Dentry, Directory, ENTRY_BYTES};
 use super::footprint::{Target, Ticket, Touch};
-
-/// Of a name and its node, roughly.
-const ENTRY_BYTES: usize = 512;
 
 /// Why an operation cannot be local yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +36,8 @@ pub(super) struct Delegation {
     pub(super) session: SessionId,
     pub(super) principal: Arc<v1::Principal>,
     pub(super) grant: v1::Grant,
-    pub(super) granted: Ticket,
+    /// Nothing is learned from queries that began before.
+    pub(super) since: Ticket,
     /// It is not used from then on.
     pub(super) expires: Instant,
     /// What was added to the cache under it.
@@ -75,33 +74,10 @@ pub(super) enum Body {
     Unknown,
 }
 
-#[derive(Debug)]
-pub(super) struct Directory {
-    /// None for the delegated one.
-    pub(super) parent: Option<InodeId>,
-    pub(super) names: BTreeMap<Vec<u8>, Dentry>,
-    /// All other names are absent.
-    pub(super) is_complete: bool,
-}
-
-impl Directory {
-    pub(super) fn get(&self, name: &[u8]) -> Dentry {
-        self.names.get(name).copied().unwrap_or(if self.is_complete { Dentry::Absent } else { Dentry::Unknown })
-    }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Dentry {
-    Absent,
-    /// Its node is missing if another name of it was forgotten.
-    Inode(InodeId),
-    /// Or not covered.
-    Unknown,
-}
-
 /// What has left the cache.
 #[derive(Debug, Default)]
 pub(super) struct Evictions {
+    /// Queued changes may concern something that is not cached.
     pub(super) any: bool,
     pub(super) delegations: Vec<(InodeId, SessionId)>,
 }
@@ -142,16 +118,20 @@ impl Cache {
         }
     }
 
+    /// Returns the delegated directory that has a name.
+    pub(super) fn root_at(&self, target: &Target) -> Option<InodeId> {
+        let Target::Name(parent, name) = target else { return None };
+        let is_named = |entry: &v1::Where| entry.base == parent.get() && entry.path == *name;
+        self.delegations.iter().find(|(_, held)| held.grant.path.first().is_some_and(is_named)).map(|(root, _)| *root)
+    }
+
     pub(super) fn insert(&mut self, root: InodeId, attributes: v1::Attributes, body: Body) {
         let inode = InodeId::new(attributes.inode);
         self.nodes.insert(inode, Node { root, attributes: Some(Box::new(attributes)), body, is_open: false });
     }
 
     pub(super) fn set_name(&mut self, inode: InodeId, name: &[u8], dentry: Dentry) {
-        let Some(directory) = self.directory_mut(inode) else { return };
-        if dentry == Dentry::Absent && directory.is_complete {
-            directory.names.remove(name);
-        } else if directory.names.insert(name.to_vec(), dentry).is_none() {
+        if self.directory_mut(inode).is_some_and(|directory| directory.set(name, dentry)) {
             self.charge(inode, ENTRY_BYTES);
         }
     }
@@ -208,6 +188,10 @@ impl Cache {
                 self.evict(*directory, *directory)
             }
             Touch::Delegation(_) => {}
+            Touch::Path(directory) => {
+                self.evictions.any = true;
+                self.end_delegations(|delegation| delegation.lies_below(&Target::Inode(*directory)));
+            }
             Touch::Everything => self.end_delegations(|_| true),
         }
     }
@@ -222,6 +206,7 @@ impl Cache {
                 if let Dentry::Inode(named) = directory.get(name) {
                     self.evict(root, named);
                 }
+                self.evictions.any = true;
                 self.set_name(*inode, name, Dentry::Unknown);
             }
             (_, body) => *body = Body::Unknown,
@@ -233,6 +218,25 @@ impl Cache {
         ending.into_iter().for_each(|root| self.evict(root, root));
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.delegations.values().map(|delegation| delegation.bytes).sum()
+    }
+
+    /// Evicts everything but directories.
+    pub(super) fn trim(&mut self, now: Ticket) {
+        self.evictions.any = true;
+        self.nodes.retain(|_, node| matches!(node.body, Body::Directory(_)));
+        self.delegations.values_mut().for_each(|delegation| (delegation.bytes, delegation.since) = (0, now));
+        let kept = self.nodes.keys().copied().collect();
+        for node in self.nodes.values_mut() {
+            if let (Body::Directory(directory), Some(delegation)) =
+                (&mut node.body, self.delegations.get_mut(&node.root))
+            {
+                delegation.bytes += directory.trim(&kept);
+            }
+        }
+    }
+
     /// Takes an inode, and all below it, out of the delegation of `root`.
     fn evict(&mut self, root: InodeId, top: InodeId) {
         self.evictions.any = true;
@@ -241,8 +245,7 @@ impl Cache {
             if self.nodes.get(&inode).is_some_and(|node| node.root == root)
                 && let Some(Node { body: Body::Directory(directory), .. }) = self.nodes.remove(&inode)
             {
-                let named = |dentry| if let Dentry::Inode(inode) = dentry { Some(inode) } else { None };
-                left.extend(directory.names.into_values().filter_map(named));
+                left.extend(directory.inodes());
             }
         }
         if top == root {

@@ -1,15 +1,14 @@
 //! Applies a change to the cache as the state machine will. It takes the common cases, in which the change cannot fail, and checks
 //! everything before it changes anything.
 
-use std::collections::BTreeMap;
-
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
 use types::acl::Acl;
 use types::{InodeId, WATCHED_NAMES};
 
-use super::cache::{Body, Cache, Caller, Delegation, Dentry, Directory, Miss, Node, require};
+use super::cache::{Body, Cache, Caller, Delegation, Miss, Node, require};
+use super::directory::{Dentry, Directory};
 use super::footprint::Target;
 
 const SETGID: u32 = 0o2000;
@@ -40,6 +39,7 @@ pub(super) struct Effects {
     pub(super) instead: Option<Op>,
     pub(super) created: Option<InodeId>,
     pub(super) removed: Option<InodeId>,
+    pub(super) moved_directory: Option<InodeId>,
     /// Includes the directories whose entries change.
     pub(super) changed: Vec<InodeId>,
     /// An upper bound of what it adds to the usage of a quota.
@@ -64,12 +64,13 @@ impl LocalChange<'_> {
             Op::Delete(op) if !op.recursive => self.delete(op)?,
             Op::SetAttr(op) => self.set_attr(op)?,
             Op::SetXattr(op) => self.set_plain_acl(op)?,
+            Op::RemoveXattr(op) => self.remove_default_acl(op)?,
             Op::WriteExtents(op) if op.inline.is_none() => return self.write(op),
             Op::Truncate(op) => return self.truncate(op),
             _ => return Err(Miss::Unsupported),
         };
         Ok(match op {
-            Op::Rename(_) | Op::Delete(_) | Op::SetXattr(_) => Reply::Done(v1::Done {}),
+            Op::Rename(_) | Op::Delete(_) | Op::SetXattr(_) | Op::RemoveXattr(_) => Reply::Done(v1::Done {}),
             _ => Reply::Attributes(self.attributes(inode)?.clone()),
         })
     }
@@ -80,7 +81,7 @@ impl LocalChange<'_> {
         require(self.stays_covered(&new))?;
         new.mode |= self.attributes(entry.directory)?.mode & SETGID;
         let new = v1::Attributes { links: 2, usage: Some(v1::Usage::default()), ..new };
-        let directory = Directory { parent: Some(entry.directory), names: BTreeMap::new(), is_complete: true };
+        let directory = Directory::new(Some(entry.directory), true);
         Ok(self.create(&entry, new, Body::Directory(directory)))
     }
 
@@ -124,6 +125,7 @@ impl LocalChange<'_> {
         if self.is_directory(inode) {
             let mut above = std::iter::successors(Some(to.directory), |at| self.cache.directory(*at)?.parent);
             require(to.inode.is_none() && above.all(|at| at != inode) && !self.has_delegations_below(inode))?;
+            self.effects.moved_directory = Some(inode);
         }
         if let Some(replaced) = to.inode {
             require(op.overwrite && replaced != inode && !self.is_directory(replaced))?;
@@ -136,9 +138,13 @@ impl LocalChange<'_> {
     }
 
     fn delete(&mut self, op: &v1::Delete) -> Result<InodeId, Miss> {
-        let entry = self.entry(op.place.as_ref())?;
+        let entry = self.entry(op.place.as_ref()).or_else(|miss| self.entry_of_root(op.place.as_ref()).ok_or(miss))?;
         let inode = entry.inode.ok_or(Miss::Unsupported)?;
-        require(self.cache.directory(inode).is_none_or(|directory| directory.names.is_empty()))?;
+        require(self.cache.directory(inode).is_none_or(Directory::is_empty))?;
+        self.cache
+            .evictions
+            .delegations
+            .extend(self.cache.delegations.remove(&inode).map(|held| (inode, held.session)));
         self.detach(&entry, inode);
         self.unlink(inode);
         Ok(inode)
@@ -180,8 +186,18 @@ impl LocalChange<'_> {
         let (_, old) = self.existing(op.place.as_ref())?;
         let chmod =
             v1::SetAttr { place: op.place.clone(), mode: Some(old.mode & !0o777 | acl.mode()), ..Default::default() };
-        let inode = self.set_attr(&chmod)?;
-        self.effects.instead = Some(Op::SetAttr(chmod));
+        self.set_attr_instead(chmod)
+    }
+
+    /// It also removes the default list of each directory. Covered ones have none.
+    fn remove_default_acl(&mut self, op: &v1::RemoveXattr) -> Result<InodeId, Miss> {
+        require(op.name == b"system.posix_acl_default" && self.is_directory(self.existing(op.place.as_ref())?.0))?;
+        self.set_attr_instead(v1::SetAttr { place: op.place.clone(), ..Default::default() })
+    }
+
+    fn set_attr_instead(&mut self, op: v1::SetAttr) -> Result<InodeId, Miss> {
+        let inode = self.set_attr(&op)?;
+        self.effects.instead = Some(Op::SetAttr(op));
         Ok(inode)
     }
 
@@ -248,6 +264,14 @@ impl LocalChange<'_> {
         let inode = self.cache.lookup(self.root, &target)?.map(|found| InodeId::new(found.inode));
         let Target::Name(directory, name) = target else { return Err(Miss::Unsupported) };
         Ok(Entry { directory, name, inode })
+    }
+
+    /// Returns the entry of an older subdirectory that has a delegation of its own, as when `rm -r` has emptied it.
+    fn entry_of_root(&self, place: Option<&v1::Where>) -> Option<Entry> {
+        let target = Target::of(place?)?;
+        let inode = self.cache.root_at(&target).filter(|root| self.cache.attributes(*root, *root).is_ok())?;
+        let Target::Name(directory, name) = target else { return None };
+        (self.attributes(directory).ok()?.links > 2).then_some(Entry { directory, name, inode: Some(inode) })
     }
 
     fn existing(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), Miss> {

@@ -47,6 +47,8 @@ pub(super) enum Touch {
     Times(InodeId),
     /// Anything about an object. For a directory that affects all below.
     Object(Target),
+    /// The place of a directory, by a local change.
+    Path(InodeId),
     /// Whether the session holds the delegation of a directory.
     Delegation(InodeId),
     Everything,

@@ -7,7 +7,7 @@ use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
 use types::{Code, InodeId};
 
-use super::cache::{Body, Cache, Caller, Miss, require};
+use super::cache::{Body, Cache, Caller, Miss};
 use super::footprint::Target;
 use crate::error::Fault;
 
@@ -22,7 +22,11 @@ pub(super) fn answer(
     target: &Target,
 ) -> Result<Result<Reply, Fault>, Miss> {
     let refused = |code: Code| Ok(Err(Fault::Refused { code, message: code.to_string() }));
-    let Some(found) = cache.lookup(root, target)? else { return refused(Code::NotFound) };
+    let found = cache.lookup(root, target).or_else(|miss| {
+        let below = cache.root_at(target).filter(|_| matches!(query, Op::Stat(_))).ok_or(miss)?;
+        cache.attributes(below, below).map(Some)
+    })?;
+    let Some(found) = found else { return refused(Code::NotFound) };
     let inode = InodeId::new(found.inode);
     let is_bare = found.no_xattrs && !found.access_acl && found.kind() != v1::Kind::Symlink;
     Ok(Ok(match (query, &cache.nodes[&inode].body) {
@@ -35,8 +39,8 @@ pub(super) fn answer(
             ..Default::default()
         }),
         (Op::List(list), Body::Directory(directory)) => {
-            require(directory.is_complete && list.limit > 0)?;
-            let mut names = directory.names.range::<[u8], _>((Bound::Excluded(&list.after[..]), Bound::Unbounded));
+            let names = directory.all_names().filter(|_| list.limit > 0).ok_or(Miss::Unsupported)?;
+            let mut names = names.range::<[u8], _>((Bound::Excluded(&list.after[..]), Bound::Unbounded));
             let mut entries = Vec::new();
             while entries.len() < list.limit as usize
                 && let Some((name, _)) = names.next()

@@ -1,6 +1,6 @@
 //! Keeps the cache and the queue in step. No IO here.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,9 @@ use tokio::time::Instant;
 use types::deferred::LIFETIME;
 use types::{Code, InodeId, SessionId, Timestamp};
 
-use super::cache::{Body, Cache, Caller, Delegation, Directory, Miss, require};
+use super::cache::{Body, Cache, Caller, Delegation, Miss, require};
 use super::changes::{Effects, LocalChange};
+use super::directory::{Dentry, Directory};
 use super::footprint::{CommandLog, Target, Ticket, Touch};
 use super::queries;
 use super::queue::{Item, Queue};
@@ -25,7 +26,7 @@ use crate::metadata::{Answer, Scope};
 const RETRY: Duration = Duration::from_secs(2);
 /// Delegations at once; the namenodes allow more.
 const DELEGATIONS: usize = 384;
-/// When the cache has grown by so much, the largest delegation is returned.
+/// A cache of this size is trimmed. If more than half of it is left, all delegations are returned.
 const CACHE_BYTES: usize = 128 << 20;
 
 #[derive(Debug, Default)]
@@ -100,7 +101,13 @@ impl State {
         let kind = effects.instead.take().or_else(|| Some(op.clone()));
         let op = Some(v1::Op { principal: Some(principal.clone()), kind, ..Default::default() });
         let change = v1::DeferredChange { directory: root.get(), time, inode, op };
+        let moved = effects.moved_directory;
         self.queue.push(session, Item::Change(Box::new((change, effects))));
+        self.queue_returns();
+        if let Some(directory) = moved {
+            // A grant that is under way may have the old path.
+            self.touch(Touch::Path(directory));
+        }
         Ok(reply)
     }
 
@@ -117,7 +124,7 @@ impl State {
             Target::Name(_, name) => is_listing || entry.base == base.get() && entry.path == *name,
         };
         let is_untouched = matches!((target, self.cache.directory(base)), (Target::Name(_, name), Some(directory))
-            if !directory.is_complete && !directory.names.contains_key(name));
+            if directory.parent.is_none() && directory.get(name) == Dentry::Unknown);
         self.cache.nodes.contains_key(&base) && !is_untouched
             || self.queue.removes(base)
             || self.cache.delegations.values().filter_map(|delegation| delegation.grant.path.first()).any(shows)
@@ -126,7 +133,7 @@ impl State {
     /// Fills the cache from the answer to a direct query.
     pub(super) fn learn(&mut self, began: Ticket, query: &Op, target: &Target, answer: &Result<Answer, Fault>) {
         let Some(node) = self.cache.nodes.get(&target.base()) else { return };
-        if self.cache.delegations[&node.root].granted > began {
+        if self.cache.delegations[&node.root].since > began {
             return;
         }
         match (query, target, answer.as_ref().map(|(reply, _)| reply)) {
@@ -196,13 +203,17 @@ impl State {
     pub(super) fn begin_acquire(&mut self, directory: InodeId, now: Instant) -> Option<(u64, Ticket)> {
         self.requested.retain(|_, requested| now < *requested + RETRY);
         let is_known = self.requested.contains_key(&directory) || self.cache.nodes.contains_key(&directory);
-        if directory == InodeId::ROOT || is_known || self.requested.len() >= DELEGATIONS {
+        if directory == InodeId::ROOT
+            || is_known
+            || self.queue.removes(directory)
+            || self.requested.len() >= DELEGATIONS
+        {
             return None;
         }
         self.requested.insert(directory, now);
         // The reply to an earlier request, which is late, must not count.
         self.touch(Touch::Delegation(directory));
-        Some((self.queue.last(), self.commands.ticket()))
+        Some((self.evicted, self.commands.ticket()))
     }
 
     pub(super) fn granted(
@@ -224,10 +235,10 @@ impl State {
         let expires = round_trip.start + LIFETIME;
         self.reservation.update(grant.reservation.take(), round_trip);
         self.cache.end_delegations(|delegation| delegation.session != session);
-        let delegation = Delegation { session, principal, grant, granted: self.commands.ticket(), expires, bytes: 0 };
+        let delegation = Delegation { session, principal, grant, since: self.commands.ticket(), expires, bytes: 0 };
         self.cache.delegations.insert(directory, delegation);
         let is_complete = attributes.usage.is_some_and(|usage| usage.entries == 0);
-        let body = Body::Directory(Directory { parent: None, names: BTreeMap::new(), is_complete });
+        let body = Body::Directory(Directory::new(None, is_complete));
         self.cache.insert(directory, attributes, body);
         self.forget_since(began);
     }
@@ -236,6 +247,7 @@ impl State {
     pub(super) fn recall(&mut self, directory: InodeId, session: SessionId) {
         if !self.cache.delegations.contains_key(&directory) {
             self.queue.push(session, Item::Return(directory));
+            self.evicted = self.queue.last();
         }
         self.touch(Touch::Delegation(directory));
         self.queue.hurry(self.queue.last());
@@ -248,12 +260,14 @@ impl State {
 
     /// Returns the delegations that have expired or exceed a limit. Gives the time at which the next one expires.
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
-        let all = self.cache.delegations.values();
-        let oldest = all.clone().map(|held| held.expires).min().filter(|_| all.len() > DELEGATIONS);
-        let sizes = all.map(|held| held.bytes);
-        let largest = sizes.clone().max().filter(|_| sizes.sum::<usize>() > CACHE_BYTES);
-        self.cache
-            .end_delegations(|held| held.expires <= now || Some(held.expires) == oldest || Some(held.bytes) == largest);
+        if self.cache.bytes() > CACHE_BYTES {
+            self.cache.trim(self.commands.ticket());
+            let is_too_large = self.cache.bytes() > CACHE_BYTES / 2;
+            self.cache.end_delegations(|_| is_too_large);
+        }
+        let expiries = self.cache.delegations.values().map(|held| held.expires);
+        let oldest = expiries.clone().min().filter(|_| expiries.len() > DELEGATIONS);
+        self.cache.end_delegations(|held| held.expires <= now || Some(held.expires) == oldest);
         self.queue_returns();
         self.cache.delegations.values().map(|held| held.expires).min()
     }
@@ -271,6 +285,7 @@ fn target_of(op: &Op) -> Option<(Target, bool)> {
         Op::Link(v1::Link { to: place, .. })
         | Op::SetAttr(v1::SetAttr { place, .. })
         | Op::SetXattr(v1::SetXattr { place, .. })
+        | Op::RemoveXattr(v1::RemoveXattr { place, .. })
         | Op::WriteExtents(v1::WriteExtents { place, .. })
         | Op::Truncate(v1::Truncate { place, .. })
         | Op::Stat(v1::Stat { place })
