@@ -23,6 +23,7 @@ use types::{Code, SessionId, Timestamp};
 use crate::errno::Failure;
 use crate::file::{File, Writer};
 use crate::filesystem::MAX_IO;
+use crate::store;
 
 /// What one commit takes, unless a single call brings more: a block of a good size.
 const AT_ONCE: usize = 4 << 20;
@@ -226,7 +227,7 @@ impl File {
         options: ContentOptions,
     ) -> Result<Attributes, Failure> {
         let client = self.writer(&self.write_back.client(session));
-        match client.append_whole(self.inode, data.clone(), options).await {
+        match store::append(&client, self.target(), data.clone(), options).await {
             // The session expired before the reply came, so the data may be in the file.
             Err(error) if session.is_none() && matches!(error.code(), Code::SessionExpired | Code::Unknown) => {
                 match find(&client.open(self.inode).await?, length, data).await? {

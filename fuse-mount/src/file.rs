@@ -427,9 +427,13 @@ impl File {
         });
     }
 
+    pub(crate) fn target(&self) -> Target {
+        Target::of(&self.lock().attributes)
+    }
+
     async fn store_once(&self, frozen: &Frozen, options: ContentOptions) -> Result<Attributes, Failure> {
         let client = self.write_back.client(frozen.session);
-        let target = Target::of(&self.lock().attributes);
+        let target = self.target();
         let stored = {
             let _permit = self.write_back.upload().await;
             store::prepare(&client, target, &frozen.batch).await

@@ -1,7 +1,7 @@
 //! How a batch gets into the cluster: first its bytes, side by side with other batches, and then, in its turn, one commit.
 
 use bytes::{Bytes, BytesMut};
-use client::{Attributes, Client, ContentOptions, Copies, Edit, StoredBlock};
+use client::{Attributes, Client, ContentOptions, Copies, Edit, StoredBlock, Written};
 use futures::future::try_join_all;
 use types::{Code, InodeId};
 
@@ -125,6 +125,22 @@ pub(crate) async fn commit(
         attributes = Some(client.commit(target.inode, blocks, &edits, false, options).await?.attributes);
     }
     Ok(attributes.expect("a batch is never empty"))
+}
+
+/// Appends data in one piece. A file that is known to be in blocks is not looked at first.
+pub(crate) async fn append(
+    client: &Client,
+    target: Target,
+    data: Bytes,
+    options: ContentOptions,
+) -> Result<Written, client::Error> {
+    if target.length <= client.defaults().inline_max.get() || !(1..=SHARED.min(target.block_size)).contains(&data.len())
+    {
+        return client.append_whole(target.inode, data, options).await;
+    }
+    let edit = Edit::Block { offset: 0, length: data.len() as u64, block: 0, block_offset: 0 };
+    let block = client.store_block(data, target.copies, None).await?;
+    client.commit(target.inode, vec![block], &[edit], true, options).await
 }
 
 #[cfg(test)]
