@@ -33,19 +33,16 @@ use table::{Cleanup, RecordTable};
 pub(super) struct Containers {
     files: ContainerFiles,
     table: Mutex<RecordTable>,
-    /// Whether the file system can have them, and whether the cluster's level and the settings allow new records.
-    is_supported: bool,
+    /// Whether the file system can have them. None while that cannot be tried, as on a full disk.
+    is_supported: Mutex<Option<bool>>,
+    /// Whether the cluster's level and the settings allow new records.
     is_allowed: AtomicBool,
 }
 
 impl Containers {
     pub(super) fn open(root: &Path) -> io::Result<Self> {
         let files = ContainerFiles { directory: root.join(CONTAINERS) };
-        // A full disk still serves what it has.
-        let is_supported = files.prepare().unwrap_or(false);
-        if !is_supported {
-            info!(volume = %root.display(), "cannot make holes of 4 KiB; each replica gets a file of its own");
-        }
+        let is_supported = Mutex::new(probe(&files));
         let containers = Self { files, table: Mutex::default(), is_supported, is_allowed: AtomicBool::new(false) };
         for id in containers.files.list()? {
             if let Err(error) = containers.load(id) {
@@ -84,7 +81,9 @@ impl Containers {
     }
 
     pub(super) fn takes_records(&self) -> bool {
-        self.is_supported && self.is_allowed.load(Ordering::Relaxed)
+        let mut is_supported = self.is_supported.lock().unwrap_or_else(PoisonError::into_inner);
+        *is_supported = is_supported.or_else(|| probe(&self.files));
+        *is_supported == Some(true) && self.is_allowed.load(Ordering::Relaxed)
     }
 
     pub(super) fn entry(&self, block: BlockId, generation: GenStamp) -> Option<IndexEntry> {
@@ -166,6 +165,14 @@ impl Containers {
         table.remove(entry);
         self.clean_up(&mut table, entry.place.container);
     }
+}
+
+fn probe(files: &ContainerFiles) -> Option<bool> {
+    let is_supported = files.prepare().ok()?;
+    if !is_supported {
+        info!(directory = %files.directory.display(), "cannot make holes of 4 KiB; each replica gets a file of its own");
+    }
+    Some(is_supported)
 }
 
 impl Volume {

@@ -7,6 +7,7 @@ mod balance;
 mod bit_rot;
 mod command_line;
 mod compaction;
+mod containers;
 mod copies;
 mod damaged_wire;
 mod datanode_loss;

@@ -1,0 +1,156 @@
+//! The only replicas of small files, in containers on a disk that loses power or fills up.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
+use client::{Client, CreateOptions, ErrorKind, Path};
+use integration_tests::{
+    Cluster, Options, Pattern, Tampering, check_content, containers, no_disks_here, no_strace_here, skipped, until,
+};
+
+const LENGTH: usize = 40_000;
+
+/// The files whose puts were acknowledged.
+struct Files {
+    client: Client,
+    stored: BTreeSet<u64>,
+    next: u64,
+}
+
+impl Files {
+    async fn start() -> Result<(Cluster, Self)> {
+        let options = Options { namenodes: 1, datanodes: 1, ..Options::default() }
+            .with("ASHLAR_DATANODE__RESERVE", "0")
+            .with("ASHLAR_NAMENODE__BLOCK_SIZE", "64KiB")
+            .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s")
+            .with("ASHLAR_NAMENODE__DELETE_GRACE", "0s");
+        let cluster = Cluster::start(options.on_disk("dn1", 96)).await?;
+        let files = Self { client: cluster.client().await?, stored: BTreeSet::new(), next: 0 };
+        Ok((cluster, files))
+    }
+
+    fn path(number: u64) -> Path {
+        Path::parse(format!("/{number}").as_bytes()).expect("a plain name")
+    }
+
+    async fn put(&mut self) -> Result<(), client::Error> {
+        self.next += 1;
+        self.client.put(Self::path(self.next), Pattern(self.next).bytes(0, LENGTH), CreateOptions::default()).await?;
+        self.stored.insert(self.next);
+        Ok(())
+    }
+
+    async fn put_many(&mut self, count: usize) -> Result<(), client::Error> {
+        for _ in 0..count {
+            self.put().await?;
+        }
+        Ok(())
+    }
+
+    async fn remove(&mut self, is_removed: impl Fn(u64) -> bool) -> Result<()> {
+        for number in self.stored.clone().into_iter().filter(|number| is_removed(*number)) {
+            self.stored.remove(&number);
+            self.client.delete(Self::path(number), false).await?;
+        }
+        Ok(())
+    }
+
+    /// Cuts the power of a datanode that has died, starts it, and reads every file.
+    async fn check_after_power_cut(&mut self, cluster: &mut Cluster) -> Result<()> {
+        cluster.disk("dn1")?.cut_power()?;
+        cluster.disk("dn1")?.remount()?;
+        cluster.spawn("dn1")?;
+        let address = self.client.admin().report().await?.remove(0).transfer;
+        until("the datanode listens", async || Ok(std::net::TcpStream::connect(&address).is_ok())).await?;
+        // One that avoids no datanode.
+        self.client = cluster.client().await?;
+        for number in &self.stored {
+            check_content(&mut self.client.open(Self::path(*number)).await?, Pattern(*number), LENGTH as u64).await?;
+        }
+        Ok(())
+    }
+}
+
+fn check_all_are_records(cluster: &Cluster) -> Result<()> {
+    let replicas = cluster.replicas("dn1")?;
+    ensure!(
+        !replicas.is_empty() && replicas.iter().all(|replica| containers::locate(replica).1.is_some()),
+        "{replicas:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_power_cut_at_any_step_loses_no_acknowledged_record() -> Result<()> {
+    if skipped("a_power_cut_at_any_step_loses_no_acknowledged_record", &[no_disks_here(), no_strace_here()]) {
+        return Ok(());
+    }
+    let (mut cluster, mut files) = Files::start().await?;
+    // The datanode dies before a call, when one of its threads makes it for the n-th time. After each start it makes a new container, and
+    // indexes of the others, which are not synced.
+    let steps = [
+        ("the new format of the volume", "/^rename", 1),
+        ("the name of a container", "fsync", 1),
+        ("the first record", "pwrite64", 1),
+        ("its sync", "fdatasync", 1),
+        ("a later record", "pwrite64", 5),
+        ("its sync", "fdatasync", 5),
+        ("a hole", "fallocate", 2),
+        ("the removal of an index", "/^unlink", 1),
+        ("the removal of its container", "/^unlink", 2),
+    ];
+    for (step, call, nth) in steps {
+        let removes = matches!(call, "fallocate" | "/^unlink");
+        if removes {
+            // A container that is closed, and has no record of an interrupted put.
+            files.put_many(40).await?;
+            cluster.kill("dn1")?;
+            files.check_after_power_cut(&mut cluster).await?;
+        }
+        let newest = files.next.saturating_sub(40);
+        let tampering = Tampering::with(cluster.pid("dn1")?, call, &format!("signal=KILL:when={nth}"), None).await?;
+        let work = async {
+            if removes {
+                files.remove(|number| number > newest && (call != "fallocate" || number % 2 == 0)).await?;
+            } else {
+                ensure!(files.put_many(500).await.is_err(), "the datanode does not die");
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            failed = work => failed,
+            gone = cluster.gone("dn1") => gone,
+        }
+        .context(step)?;
+        drop(tampering);
+        files.check_after_power_cut(&mut cluster).await.context(step)?;
+    }
+    files.put().await?;
+    check_all_are_records(&cluster)?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_disk_refuses_records_keeps_the_others_and_has_room_after_a_removal() -> Result<()> {
+    if skipped("a_full_disk_refuses_records_keeps_the_others_and_has_room_after_a_removal", &[no_disks_here()]) {
+        return Ok(());
+    }
+    let (mut cluster, mut files) = Files::start().await?;
+    files.put_many(200).await?;
+    // Including the blocks that only root may use.
+    let filler = cluster.root().join("dn1/other data");
+    let full = std::fs::write(&filler, vec![1; 96 << 20]).err().context("the disk is smaller")?;
+    ensure!(full.kind() == std::io::ErrorKind::StorageFull, full);
+    let refused = files.put_many(200).await.err().context("there is no room")?;
+    ensure!(refused.kind() == ErrorKind::Full, refused);
+    rustix::fs::syncfs(std::fs::File::open(&filler)?)?;
+    cluster.kill("dn1")?;
+    files.check_after_power_cut(&mut cluster).await?;
+
+    files.remove(|number| number % 20 > 0).await?;
+    until("the holes make room", async || Ok(files.put().await.is_ok())).await?;
+    cluster.kill("dn1")?;
+    files.check_after_power_cut(&mut cluster).await?;
+    check_all_are_records(&cluster)?;
+    cluster.finish(&[]).await
+}
