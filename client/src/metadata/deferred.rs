@@ -18,6 +18,7 @@ mod queue;
 mod reservation;
 mod state;
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
 
@@ -37,6 +38,8 @@ use state::State;
 
 /// The longest directory that is read when it is delegated. Names in others are looked up as they are needed.
 const LISTED: u32 = 1000;
+/// One in so many of these lookups also reads the following entries: that costs little if they are not needed.
+const READ_AHEAD: u32 = 32;
 /// What one change may need: a delegation, room in the queue, and the two directories, names and files of a rename.
 const PREPARATIONS: usize = 8;
 
@@ -49,12 +52,19 @@ pub(crate) struct Deferral {
     wake: Notify,
     /// The queue holds nothing up to this number.
     done: watch::Sender<u64>,
+    lookups: AtomicU32,
 }
 
 impl Deferral {
     pub(super) fn new(principal: v1::Principal) -> Self {
         let state = Mutex::new(State::new(principal.uid == 0));
-        Self { state, principal: Arc::new(principal), wake: Notify::new(), done: watch::Sender::new(0) }
+        Self {
+            state,
+            principal: Arc::new(principal),
+            wake: Notify::new(),
+            done: watch::Sender::new(0),
+            lookups: AtomicU32::new(1),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -86,7 +96,7 @@ impl Deferral {
             match &miss {
                 Miss::Unsupported => break,
                 Miss::Delegation(directory) => Box::pin(self.acquire(metadata, *directory, principal)).await?,
-                Miss::Attributes(target) => self.fetch(metadata, Op::Stat(v1::Stat { place: target.place() })).await?,
+                Miss::Attributes(target) => self.look_up(metadata, target).await?,
                 Miss::Content(inode) => {
                     let open = v1::Open { place: Target::Inode(*inode).place(), ..Default::default() };
                     self.fetch(metadata, Op::Open(open)).await?;
@@ -129,6 +139,15 @@ impl Deferral {
         }
     }
 
+    async fn look_up(&self, metadata: &Metadata, target: &Target) -> Result<(), Fault> {
+        if let Target::Name(directory, name) = target
+            && self.lookups.fetch_add(1, Ordering::Relaxed).is_multiple_of(READ_AHEAD)
+        {
+            self.fetch(metadata, page(*directory, name.clone())).await?;
+        }
+        self.fetch(metadata, Op::Stat(v1::Stat { place: target.place() })).await
+    }
+
     /// Tries to get the delegation of a directory.
     async fn acquire(
         &self,
@@ -154,8 +173,7 @@ impl Deferral {
         self.state().granted(ticket, directory, grant, (session, principal.clone()), sent..Instant::now());
         self.wake.notify_one();
         if (1..=LISTED.into()).contains(&entries) {
-            let list = v1::List { place: Target::Inode(directory).place(), limit: LISTED, ..Default::default() };
-            self.fetch(metadata, Op::List(list)).await?;
+            self.fetch(metadata, page(directory, Vec::new())).await?;
         }
         Ok(())
     }
@@ -187,6 +205,10 @@ impl Deferral {
     pub(crate) fn uncommitted(&self) -> usize {
         self.state().queue.uncommitted()
     }
+}
+
+fn page(directory: InodeId, after: Vec<u8>) -> Op {
+    Op::List(v1::List { place: Target::Inode(directory).place(), after, limit: LISTED, searches_itself: false })
 }
 
 /// A direct command under way. Its caller may stop waiting at any point.

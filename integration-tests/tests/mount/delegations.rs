@@ -272,19 +272,20 @@ async fn a_tree_is_made_and_removed_in_few_commits() -> Result<()> {
     let mount = Mounted::start(&cluster, DEFERRING)?;
     let root = begin(mount.path(), 1)?;
     let write = move || {
-        (0..500).try_for_each(|number| fs::write(root.join(format!("a/{number}")), "content"))?;
+        (0..1500).try_for_each(|number| fs::write(root.join(format!("a/{number}")), "content"))?;
         Ok(File::open(root)?.sync_all()?)
     };
     let (counts, ()) = caused(&cluster, &["WriteExtents", "CommitDeferred", "Stat"], write).await?;
-    ensure!(matches!(counts[..], [500, 1..250, 0..50]), "{counts:?}");
+    ensure!(matches!(counts[..], [1500, 1..750, 0..150]), "{counts:?}");
     begin(&mount.path().join("1"), 7)?;
     mount.finish().await?;
 
     // For another session it is an older tree, whose directories are delegated one by one.
     let mount = Mounted::start(&cluster, DEFERRING)?;
     let root = mount.path().join("1");
-    let (counts, ()) = caused(&cluster, &["Delete", "CommitDeferred"], || Ok(fs::remove_dir_all(root)?)).await?;
-    ensure!(matches!(counts[..], [507, 1..250]), "{counts:?}");
+    let (counts, ()) =
+        caused(&cluster, &["Delete", "CommitDeferred", "Stat"], || Ok(fs::remove_dir_all(root)?)).await?;
+    ensure!(matches!(counts[..], [1507, 1..750, 0..750]), "{counts:?}");
     ensure!(cluster.ashlar(&["fs", "ls", "/"])?.is_empty());
     mount.finish().await?;
     cluster.finish(&[]).await

@@ -143,12 +143,12 @@ impl State {
                 self.found(target, opened.attributes.as_ref());
                 self.cache.learn_content(*inode, opened.inline.as_ref());
             }
-            (Op::List(list), Target::Inode(inode), Ok(Reply::Listing(page))) if list.after.is_empty() && !page.more => {
+            (Op::List(list), Target::Inode(inode), Ok(Reply::Listing(page))) => {
                 for entry in &page.entries {
                     self.found(&Target::Name(*inode, entry.name.clone()), entry.attributes.as_ref());
                 }
                 if let Some(directory) = self.cache.directory_mut(*inode) {
-                    directory.is_complete = true;
+                    directory.is_complete |= list.after.is_empty() && !page.more;
                 }
             }
             _ => return,
