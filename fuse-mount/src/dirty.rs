@@ -20,6 +20,8 @@ const GROWN: usize = 1 << 20;
 pub(crate) struct Dirty {
     /// By offset. None overlap or touch, unless the two together would be longer than a run may be.
     runs: BTreeMap<u64, BytesMut>,
+    /// No run is longer. Spares each small write a search for runs to freeze.
+    longest_run: usize,
     /// Oldest first.
     batches: VecDeque<Batch>,
     next_batch: u64,
@@ -94,6 +96,7 @@ impl Dirty {
             let next = self.runs.remove(&end).expect("just seen");
             self.runs.get_mut(&at).expect("just written").extend_from_slice(&next);
         }
+        self.longest_run = self.longest_run.max(self.runs[&at].len());
     }
 
     /// Takes `[from, to)` out of the runs.
@@ -156,6 +159,10 @@ impl Dirty {
 
     /// Freezes runs: all of them, or those of at least `shortest` bytes. Nothing if there are none.
     pub(crate) fn freeze(&mut self, shortest: usize) -> Option<Batch> {
+        if self.longest_run < shortest {
+            return None;
+        }
+        self.longest_run = shortest.saturating_sub(1);
         let taken: Vec<u64> = self.runs.iter().filter(|(_, run)| run.len() >= shortest).map(|(at, _)| *at).collect();
         if taken.is_empty() {
             return None;
