@@ -10,6 +10,9 @@ use crate::personal::PersonalIds;
 
 /// What `stat` gives as the size of an efficient read.
 const PREFERRED_IO: u32 = 1 << 20;
+/// The same of a small directory. The C library asks for so much, and Linux allocates it for each request, however few entries there are.
+const PREFERRED_LISTING: u32 = 128 << 10;
+const SMALL_DIRECTORY: u64 = 256;
 const PAGE: u64 = 4096;
 /// `st_blocks` counts in these, whatever the file system.
 const SECTOR: u64 = 512;
@@ -37,6 +40,7 @@ impl Numbers {
             Kind::Directory => PAGE,
             _ => attributes.length.get(),
         };
+        let is_small_directory = attributes.usage.is_some_and(|usage| usage.entries <= SMALL_DIRECTORY);
         let owner = (attributes.uid, attributes.gid);
         let (uid, gid) = self.personal.map_or(owner, |ids| ids.to_local(owner));
         FileAttr {
@@ -53,7 +57,7 @@ impl Numbers {
             uid,
             gid,
             rdev: attributes.device.and_then(|device| u32::try_from(device).ok()).unwrap_or(0),
-            blksize: PREFERRED_IO,
+            blksize: if is_small_directory { PREFERRED_LISTING } else { PREFERRED_IO },
             flags: 0,
         }
     }
