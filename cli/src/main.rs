@@ -3,6 +3,7 @@
 //! Names, files, JSON keys and exit codes are an interface: scripts depend on them (see `docs/operations/cli.md`).
 
 mod admin;
+mod allocator;
 mod args;
 mod bench;
 mod cluster;
@@ -27,16 +28,14 @@ use clap::Parser as _;
 use args::{Arguments, Command};
 use exit::Failure;
 
-/// What one thread allocates, another frees here: requests, replies and packets cross threads. With the C library's
-/// allocator, a cluster on two cores makes and removes a fifth fewer files per second.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// How long threads that are still reading or writing files may take to clean up at the end.
 const CLEAN_UP: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse_from(mount::helper_arguments(std::env::args_os().collect()));
+    if matches!(arguments.command, Command::S3(_)) {
+        allocator::release_memory_early();
+    }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return Failure::Failed(format!("cannot start: {}", exit::reason(&error))).exit(),

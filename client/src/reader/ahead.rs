@@ -102,7 +102,8 @@ impl Ahead {
 
     /// The next bytes; none at the end. Of no use after an error.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
-        self.plan.limit(self.file.client.0.config.read_ahead.get().min(self.memory.bytes() as u64));
+        // The other half is for the piece that the application still holds.
+        self.plan.limit(self.file.client.0.config.read_ahead.get().min(self.memory.bytes() as u64 / 2));
         loop {
             while let Some((from, to)) = self.plan.next() {
                 self.parts.push_back(Stretch::start(Arc::clone(&self.file), from, to));
