@@ -206,11 +206,11 @@ pub(crate) fn is_present(volume: &Path, storage: StorageId) -> Result<(), Identi
 /// file carries the lock of the volume and the time of its formatting.
 pub(crate) fn announce_containers(volume: &Path) -> io::Result<()> {
     #[derive(Deserialize)]
-    struct Located {
+    struct FormatField {
         format: toml::Spanned<u32>,
     }
     let mut file = File::options().read(true).write(true).open(volume.join(VOLUME_FILE))?;
-    let Located { format } =
+    let FormatField { format } =
         toml::from_str(&io::read_to_string((&mut file).take(MAX_FILE))?).map_err(io::Error::other)?;
     if *format.get_ref() == FORMAT {
         let formatted = file.metadata()?.modified()?;
