@@ -66,6 +66,10 @@ impl LoopDisk {
     /// Unmounts and mounts again. Nobody may have a file open.
     pub fn remount(&self) -> Result<()> {
         unmount(&self.point, UnmountFlags::empty()).context("unmounting")?;
+        // The mount namespace of another test may keep the file system alive, and mount(8) would return to it for the same file.
+        let copy = self.image.with_added_extension("copy");
+        run(Command::new("cp").arg("--sparse=always").arg(&self.image).arg(&copy))?;
+        fs::rename(copy, &self.image)?;
         self.mount()
     }
 
