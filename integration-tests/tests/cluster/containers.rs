@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use client::{Client, CreateOptions, ErrorKind, Path};
+use integration_tests::http::get;
 use integration_tests::{
     Cluster, Options, Pattern, Tampering, check_content, containers, no_disks_here, no_strace_here, skipped, until,
 };
@@ -25,6 +26,7 @@ impl Files {
             .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s")
             .with("ASHLAR_NAMENODE__DELETE_GRACE", "0s");
         let cluster = Cluster::start(options.on_disk("dn1", 96)).await?;
+        until_containers_are_used(&cluster).await?;
         let files = Self { client: cluster.client().await?, stored: BTreeSet::new(), next: 0 };
         Ok((cluster, files))
     }
@@ -60,8 +62,7 @@ impl Files {
         cluster.disk("dn1")?.cut_power()?;
         cluster.disk("dn1")?.remount()?;
         cluster.spawn("dn1")?;
-        let address = self.client.admin().report().await?.remove(0).transfer;
-        until("the datanode listens", async || Ok(std::net::TcpStream::connect(&address).is_ok())).await?;
+        until_containers_are_used(cluster).await?;
         // One that avoids no datanode.
         self.client = cluster.client().await?;
         for number in &self.stored {
@@ -69,6 +70,16 @@ impl Files {
         }
         Ok(())
     }
+}
+
+/// A datanode learns from the leader that it may use them.
+async fn until_containers_are_used(cluster: &Cluster) -> Result<()> {
+    until("the datanode knows the level of the cluster", async || {
+        let metrics = get(cluster.web_address("dn1")?, "/metrics", &[]).await?.text();
+        let level = metrics.lines().find_map(|line| line.strip_prefix("ashlar_datanode_cluster_level "));
+        Ok(level.context("the metric exists")?.parse::<u32>()? >= 2)
+    })
+    .await
 }
 
 fn check_all_are_records(cluster: &Cluster) -> Result<()> {
@@ -89,8 +100,9 @@ async fn a_power_cut_at_any_step_loses_no_acknowledged_record() -> Result<()> {
     // The datanode dies before a call, when one of its threads makes it for the n-th time. After each start it makes a new container, and
     // indexes of the others, which are not synced.
     let steps = [
-        ("the new format of the volume", "/^rename", 1),
-        ("the name of a container", "fsync", 1),
+        ("the new format of the volume", "pwrite64", 1),
+        ("its sync", "fsync", 1),
+        ("the name of a container", "fsync", 2),
         ("the first record", "pwrite64", 1),
         ("its sync", "fdatasync", 1),
         ("a later record", "pwrite64", 5),

@@ -156,16 +156,19 @@ async fn a_mount_that_sleeps_through_a_recall_overwrites_nothing_and_reports_its
     let mut cluster = small_cluster().await?;
     let mut mount = Mounted::start(&cluster, DEFERRING)?;
     let root = begin(mount.path(), 1)?.join("a");
-    File::open(&root)?.sync_all()?;
+    // The path to it may need the namenode.
+    let directory = File::open(&root)?;
+    directory.sync_all()?;
     // So that the change cannot be committed before the mount sleeps.
     cluster.pause("nn1")?;
-    std::os::unix::fs::symlink("late", root.join("name"))?;
+    rustix::fs::symlinkat("late", &directory, "name")?;
     mount.pause()?;
     cluster.kill("nn1")?;
     cluster.spawn("nn1")?;
     cluster.ashlar(&["fs", "mkdir", "/1/a/name"])?;
     mount.resume()?;
-    let error = File::open(&root)?.sync_all().err().context("fsync reports the loss")?;
+    let error = directory.sync_all().err().context("fsync reports the loss")?;
+    drop(directory);
     ensure!(error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()), "{error}");
     until("the mount shows what the cluster has", async || Ok(root.join("name").is_dir())).await?;
     File::open(begin(mount.path(), STEPS.len())?)?.sync_all()?;
