@@ -70,6 +70,5 @@ finish_mounted() {
     kill "$mounted"
     wait "$mounted" || { echo "the mount could not write everything:"; cat "$dir/mount.out" "$dir/mount.log"; exit 1; }
     mounted=
-    # The FUSE library logs this one when a program is killed just as its request is answered: the kernel has nothing left to interrupt.
-    if grep -E 'ERROR|panicked' "$dir/mount.log" | grep -v 'Failed to send FUSE reply: No such file'; then exit 1; fi
+    if grep -E 'ERROR|panicked' "$dir/mount.log"; then exit 1; fi
 }
