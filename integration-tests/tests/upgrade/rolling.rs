@@ -2,6 +2,7 @@
 //! and with clients of both versions at work.
 
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -11,6 +12,9 @@ use integration_tests::http::get;
 use integration_tests::{
     Cluster, Options, binary, host_address, manual, no_release_here, released_binary, skipped, until,
 };
+use proto::v1::StatusRequest;
+use proto::v1::admin_client::AdminClient;
+use tonic::transport::Endpoint;
 
 use crate::load::Load;
 use crate::rows;
@@ -25,6 +29,8 @@ fn commands(section: &str) -> Result<Vec<String>> {
 /// A cluster, the clients that work with it, and the program that its nodes are to get.
 struct Upgrade<'a> {
     cluster: &'a mut Cluster,
+    /// The RPC address of each namenode.
+    addresses: &'a [(&'a str, String)],
     load: &'a mut Load,
     program: &'a Path,
 }
@@ -111,26 +117,38 @@ impl Upgrade<'_> {
     /// Stops a namenode until the others have cut the log that it lacks: it gets the state from the leader.
     async fn install_snapshot(&mut self, name: &str) -> Result<()> {
         let web = self.cluster.web_address(name)?;
-        let mut installed = false;
-        for _ in 0..10 {
-            self.cluster.stop(name).await?;
-            self.fill_the_log().await?;
-            // It fails because one member does not answer.
-            self.cluster.ashlar_raw(&["admin", "raft", "snapshot"]);
-            self.load.progress().await?;
-            let leader = self.cluster.web_address(&self.cluster.leader().await?)?;
-            let missed = metric(leader, "applied_index").await?;
-            self.cluster.spawn(name)?;
-            until("it has caught up", async || Ok(metric(web, "applied_index").await? >= missed)).await?;
-            self.cluster.until_healthy().await?;
-            installed = metric(web, "installed_snapshots_total").await? > 0;
-            if installed {
-                break;
-            }
+        let others: Vec<_> =
+            self.addresses.iter().filter_map(|(other, address)| (*other != name).then_some(address)).collect();
+        self.cluster.stop(name).await?;
+        let mut end = 0;
+        for other in &others {
+            end = end.max(*log_range(other).await?.end());
         }
-        ensure!(installed, "{name} never needed a snapshot");
-        Ok(())
+        for other in &others {
+            // A leader that has served a snapshot keeps its log until that snapshot expires.
+            until(&format!("{other} has cut its log beyond {end}"), async || {
+                self.fill_the_log().await?;
+                // It fails because one member does not answer.
+                self.cluster.ashlar_raw(&["admin", "raft", "snapshot"]);
+                Ok(*log_range(other).await?.start() > end + 1)
+            })
+            .await?;
+        }
+        self.load.progress().await?;
+        self.cluster.spawn(name)?;
+        let is_installed = async || Ok(metric(web, "installed_snapshots_total").await? > 0);
+        until(&format!("{name} has installed a snapshot"), is_installed).await?;
+        let missed = *log_range(others[0]).await?.end();
+        until(&format!("{name} has caught up"), async || Ok(metric(web, "applied_index").await? >= missed)).await?;
+        self.cluster.until_healthy().await
     }
+}
+
+/// Returns the indexes in the log of the namenode at an RPC address.
+async fn log_range(address: &str) -> Result<RangeInclusive<u64>> {
+    let channel = Endpoint::from_shared(format!("http://{address}"))?.connect().await?;
+    let status = AdminClient::new(channel).status(StatusRequest {}).await?.into_inner();
+    Ok(status.first_index..=status.last_index)
 }
 
 /// A number that a namenode reports; 0 while it does not answer.
@@ -184,9 +202,10 @@ async fn nodes_are_replaced_one_by_one_and_back_and_no_client_notices() -> Resul
     for command in commands("Before")? {
         succeeds(&cluster, old, &command)?;
     }
+    let addresses = NAMENODES.iter().map(|name| Ok((*name, cluster.address(name)?))).collect::<Result<Vec<_>>>()?;
     let mut load = Load::start(&cluster, old, new).await?;
     for (program, faults) in [(new, true), (old, true), (new, false)] {
-        Upgrade { cluster: &mut cluster, load: &mut load, program }.run(faults).await?;
+        Upgrade { cluster: &mut cluster, addresses: &addresses, load: &mut load, program }.run(faults).await?;
     }
     for command in commands("Finish")? {
         succeeds(&cluster, new, &command)?;
