@@ -8,8 +8,8 @@ use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow};
 use crate::model::key;
 use crate::model::{
     AccessKeyRow, BlockRow, BucketRow, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow,
-    HolderRow, InodeRow, JobRow, LeaseRow, LinkRow, LocksRow, NodeRow, PartRow, PolicyRow, ResultRow, SessionRow,
-    SystemRow, TokenKeysRow, TrashRow, UploadRow, UserRow, ViewError, XattrRow,
+    HolderRow, InodeRow, JobRow, LeaseRow, LinkRow, LocksRow, NodeRow, PartRow, PolicyRow, RemovalRow, ResultRow,
+    SessionRow, SystemRow, TokenKeysRow, TrashRow, UploadRow, UserRow, ViewError, XattrRow,
 };
 
 /// Reads a row and returns its value as this version writes it.
@@ -91,6 +91,10 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             key::text_of(key)?;
             rewrite::<InvitationRow>
         }
+        Some(b'r') if value != EMPTY => {
+            key::removal_of(key)?;
+            rewrite::<RemovalRow>
+        }
         Some(tag) => {
             match tag {
                 b'a' => drop(key::pending_block(key)?),
@@ -117,5 +121,24 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
 pub(crate) fn check(state: &crate::model::MemoryView) {
     for (key, value) in state.rows() {
         assert_eq!(rewrite_row(key, value).as_ref(), Ok(value), "{}", key::show(key));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{BlockId, ByteSize, GenStamp, InodeId, StorageId, Timestamp};
+
+    use super::*;
+    use crate::model::DeletedReplica;
+
+    #[test]
+    fn a_removal_is_read_with_and_without_its_length() {
+        let block = BlockId::new(InodeId::new(7), 0);
+        let replica = DeletedReplica { due: Timestamp::EPOCH, block, generation: GenStamp::new(1) };
+        let key = key::removal(StorageId::from_bytes([1; 16]), &replica);
+        for value in [EMPTY.to_vec(), codec::encode(&RemovalRow { length: ByteSize::mib(1) })] {
+            assert_eq!(rewrite_row(&key, &value), Ok(value));
+        }
+        assert!(rewrite_row(&key, b"rubbish").is_err());
     }
 }
