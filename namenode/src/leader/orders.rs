@@ -23,6 +23,8 @@ const CHECKS: usize = 10_000;
 const CHECKS_AT_ONCE: usize = 256;
 /// A step of a recovery without a result for so long is handed out again.
 const ORDER_RETRY: Duration = Duration::from_secs(5);
+/// A repair without a result for so long is handed out again. A writer may be waiting for it.
+const COPY_RETRY: Duration = Duration::from_secs(10);
 /// A deletion without a result for so long is handed out again.
 const DELETE_RETRY: Duration = Duration::from_secs(30);
 
@@ -36,6 +38,8 @@ struct Copy {
     target: StorageId,
     /// When it was handed out, and who serves it first.
     started: Option<(Instant, NodeId)>,
+    /// When it was last handed out again.
+    repeated: Option<Instant>,
 }
 
 /// What a node may be given at a time.
@@ -167,7 +171,8 @@ impl DatanodeOrders {
         lively: usize,
         task: v1::CopyReplica,
     ) {
-        let copy = Copy { node: target.node, urgency, lively, task, target: target.storage, started: None };
+        let copy =
+            Copy { node: target.node, urgency, lively, task, target: target.storage, started: None, repeated: None };
         self.tasks().copies.insert(block, copy);
     }
 
@@ -354,12 +359,25 @@ impl DatanodeOrders {
         let is_late =
             |copy: &Copy| copy.started.is_some_and(|(started, _)| now - started >= budget.timeout + copy.paced());
         tasks.copies.retain(|_, copy| !is_late(copy));
+        handed.extend(tasks.repeat_copies(node, now));
         handed.extend(tasks.begin_copies(node, budget, now));
         handed
     }
 }
 
 impl Tasks {
+    /// Repeats the repairs that a node may have lost, with a reply or by a restart. It ignores those that it is working on.
+    fn repeat_copies(&mut self, node: NodeId, now: Instant) -> Vec<v1::Task> {
+        let mut repeated = Vec::new();
+        for copy in self.copies.values_mut().filter(|copy| copy.node == node && copy.task.instead_of.is_empty()) {
+            if copy.started.is_some_and(|(started, _)| now - copy.repeated.unwrap_or(started) >= COPY_RETRY) {
+                copy.repeated = Some(now);
+                repeated.push(v1::Task { kind: Some(v1::task::Kind::Copy(copy.task.clone())) });
+            }
+        }
+        repeated
+    }
+
     /// Begins the copies of a node that fit its budget and those of their sources.
     fn begin_copies(&mut self, node: NodeId, budget: CopyBudget, now: Instant) -> Vec<v1::Task> {
         let mut serving: BTreeMap<NodeId, u64> = BTreeMap::new();
@@ -477,6 +495,29 @@ mod tests {
         assert_eq!(begun(&orders), [(1, 7)]);
         orders.copied(block(1));
         assert_eq!(begun(&orders), [(2, 8)]);
+    }
+
+    #[test]
+    fn a_copy_is_repeated_until_it_has_a_result() {
+        let orders = DatanodeOrders::default();
+        copy(&orders, 1, 90, 1, &[7]);
+        copy(&orders, 2, 90, 2, &[7]);
+        assert_eq!(begun(&orders), [(1, 7)]);
+        let age = || {
+            let mut tasks = orders.tasks();
+            let copy = tasks.copies.get_mut(&block(1)).expect("it runs");
+            copy.started = copy.started.map(|(started, source)| (started - COPY_RETRY, source));
+            copy.repeated = copy.repeated.map(|repeated| repeated - COPY_RETRY);
+        };
+        for _ in 0..2 {
+            assert_eq!(begun(&orders), []);
+            age();
+            assert_eq!(orders.hand_out(NodeId::new(2), BUDGET), []);
+            assert_eq!(begun(&orders), [(1, 7)], "the other one still waits for the budget");
+        }
+        age();
+        orders.copied(block(1));
+        assert_eq!(begun(&orders), [(2, 7)]);
     }
 
     fn copied_blocks(tasks: &[v1::Task]) -> Vec<u64> {
