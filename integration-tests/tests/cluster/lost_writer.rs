@@ -132,7 +132,9 @@ async fn two_of_three_datanodes_die_in_a_block_and_the_write_goes_on() -> Result
         }
         writer.write(PATTERN.bytes(piece * PIECE as u64, PIECE)).await?;
     }
-    writer.close().await?;
+    // It waits for a repair, of which only the servers can say why it does not come.
+    let log = |name: &String| format!("{name}:\n{}", cluster.log_of(name));
+    writer.close().await.with_context(|| cluster.names().iter().map(log).collect::<String>())?;
     check_content(&mut client.open(&path()?).await?, PATTERN, 48 * PIECE as u64).await?;
     cluster.finish(&[]).await
 }
