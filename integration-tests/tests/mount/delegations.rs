@@ -12,6 +12,7 @@ use integration_tests::{
     Cluster, Mounted, Options, Pattern, Snapshot, no_disks_here, no_mounts_here, no_release_here, released_binary,
     skipped, snapshot, until,
 };
+use rustix::fs::{Mode, OFlags};
 
 use crate::requests::caused;
 
@@ -102,6 +103,51 @@ async fn a_mount_that_is_killed_at_any_point_leaves_a_prefix_with_all_that_was_s
     }
     cluster.ashlar(&["admin", "fsck", "/"])?;
     mount.finish().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_synchronous_write_survives_the_death_of_the_mount() -> Result<()> {
+    if crate::skipped("a_synchronous_write_survives_the_death_of_the_mount") {
+        return Ok(());
+    }
+    let cluster = small_cluster().await?;
+    // The last two bypass the page cache.
+    for (steps, flags) in [OFlags::empty(), OFlags::APPEND, OFlags::DIRECT].into_iter().enumerate() {
+        let mut mount = Mounted::start(&cluster, DEFERRING)?;
+        let flags = flags | OFlags::CREATE | OFlags::WRONLY | OFlags::DSYNC | OFlags::CLOEXEC;
+        let mut file = File::from(rustix::fs::open(begin(mount.path(), steps)?.join("log"), flags, Mode::RWXU)?);
+        file.write_all(b"record")?;
+        mount.kill()?;
+        ensure!(cluster.ashlar(&["fs", "cat", &format!("/{steps}/log")])? == "record", "{flags:?}");
+    }
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_mount_gives_up_a_directory_and_keeps_nothing_stale() -> Result<()> {
+    if crate::skipped("an_idle_mount_gives_up_a_directory_and_keeps_nothing_stale") {
+        return Ok(());
+    }
+    let cluster = small_cluster().await?;
+    // Its kernel would keep what it has seen for longer than the test waits.
+    let idle = Mounted::start(&cluster, &["-o", "attr_timeout=1h"])?;
+    ensure!(snapshot(&begin(idle.path(), 4)?)? == expected(4)?);
+    let busy = Mounted::start(&cluster, DEFERRING)?;
+    let root = busy.path().join("4");
+    until("changes are deferred", async || {
+        let root = root.clone();
+        let churn = move || {
+            fs::create_dir(root.join("probe"))?;
+            fs::remove_dir(root.join("probe"))?;
+            Ok(File::open(root)?.sync_all()?)
+        };
+        Ok(caused(&cluster, &["CommitDeferred"], churn).await?.0[0] > 0)
+    })
+    .await?;
+    fs::rename(root.join("file"), root.join("renamed"))?;
+    ensure!(!idle.path().join("4/file").try_exists()? && seen(&idle, 4)? == seen(&busy, 4)?);
+    tokio::try_join!(idle.finish(), busy.finish())?;
     cluster.finish(&[]).await
 }
 

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use integration_tests::{Cluster, Mounted, Options};
 use rustix::fs::{FallocateFlags, fallocate};
 
@@ -17,8 +17,15 @@ async fn a_full_quota_refuses_writes_and_moves() -> Result<()> {
     if crate::skipped("a_full_quota_refuses_writes_and_moves") {
         return Ok(());
     }
+    for option in ["durability=close", "durability=fsync"] {
+        check_full_quota(option).await.context(option)?;
+    }
+    Ok(())
+}
+
+async fn check_full_quota(option: &str) -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let mut mount = Mounted::start(&cluster, &[])?;
+    let mut mount = Mounted::start(&cluster, &["-o", option])?;
     let root = mount.path().to_owned();
     let small = root.join("small");
     fs::create_dir_all(small.join("below"))?;
