@@ -5,7 +5,7 @@
 //! 2. Every change has a number in the log of changes, and what was not heard stays in it. When it overflows, the oldest
 //!    go, and the missing numbers tell.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -17,7 +17,7 @@ use types::{BlockId, GenStamp};
 use super::StoreError;
 use super::error::during;
 use super::volume::Volume;
-use crate::replica::{Layout, State, directory_path, final_path, parse_name};
+use crate::replica::{FINAL, Layout, State, directory_path, final_path, parse_name};
 
 /// Changes that wait to be heard. Whoever missed more compares the whole volume.
 const MAX_LOG: usize = 1 << 16;
@@ -259,7 +259,9 @@ impl Volume {
     pub(crate) fn names(&self, bucket: Bucket) -> Result<Vec<(BlockId, GenStamp)>, StoreError> {
         self.check_alive()?;
         let mut names = self.containers.names(bucket);
-        for directory in bucket.directories() {
+        // Most of the 65,536 directories do not exist, and trying to open each takes longer than the rest of a start.
+        let upper = self.upper_directories()?;
+        for directory in bucket.directories().filter(|directory| upper.contains(&(directory >> 8))) {
             let entries = match fs::read_dir(directory_path(&self.root, directory)) {
                 Ok(entries) => entries,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -275,6 +277,21 @@ impl Volume {
         names.sort_unstable();
         names.dedup();
         Ok(names)
+    }
+
+    /// Returns the numbers of the directories directly below `final/`.
+    fn upper_directories(&self) -> Result<BTreeSet<u64>, StoreError> {
+        let failed = |error| self.write_failed("listing a directory", error);
+        let entries = match fs::read_dir(self.root.join(FINAL)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
+            entries => entries.map_err(failed)?,
+        };
+        let mut numbers = BTreeSet::new();
+        for entry in entries {
+            let name = entry.map_err(failed)?.file_name();
+            numbers.extend(name.to_str().and_then(|name| u64::from_str_radix(name, 16).ok()));
+        }
+        Ok(numbers)
     }
 
     /// Looks at the header and the size of a complete replica. None: it is not there.
