@@ -48,7 +48,8 @@ impl LoopDisk {
         fs::remove_dir(point.join("lost+found"))?;
         run(Command::new("cp").arg("-a").arg(aside.join(".")).arg(point))?;
         fs::remove_dir_all(&aside)?;
-        rustix::fs::sync();
+        // Not sync(2), which would wait for the file systems of all other tests.
+        rustix::fs::syncfs(File::open(point)?)?;
         Ok(disk)
     }
 
@@ -63,10 +64,13 @@ impl LoopDisk {
         Ok(unsafe { ioctl(root, Setter::<SHUTDOWN, u32>::new(NO_LOG_FLUSH)) }?)
     }
 
-    /// Unmounts and mounts again. Nobody may have a file open.
+    /// Mounts what is on the disk again, as a reboot would. Call it after [`Self::cut_power`] or [`Self::make_read_only`], when
+    /// nothing changes the disk any more.
     pub fn remount(&self) -> Result<()> {
-        unmount(&self.point, UnmountFlags::empty()).context("unmounting")?;
-        // The mount namespace of another test may keep the file system alive, and mount(8) would return to it for the same file.
+        // A test cannot ensure that the old file system is unused: a process that another thread starts has copies of all descriptors
+        // until it executes its program, and a new mount namespace has copies of all mounts.
+        unmount(&self.point, UnmountFlags::DETACH).context("unmounting")?;
+        // For the same image file, mount(8) would return to the old file system.
         let copy = self.image.with_added_extension("copy");
         run(Command::new("cp").arg("--sparse=always").arg(&self.image).arg(&copy))?;
         fs::rename(copy, &self.image)?;
@@ -115,4 +119,22 @@ fn run(command: &mut Command) -> Result<()> {
     let output = command.output().with_context(|| format!("{command:?}"))?;
     ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
+}
+
+#[test]
+fn remount_succeeds_while_a_file_is_open() -> Result<()> {
+    if crate::skipped("remounting a disk", &[no_disks_here()]) {
+        return Ok(());
+    }
+    let directory = tempfile::tempdir()?;
+    let point = directory.path().join("disk");
+    fs::create_dir(&point)?;
+    fs::write(point.join("synced"), "text")?;
+    let disk = LoopDisk::under(&point, 16)?;
+    let _open = File::open(point.join("synced"))?;
+    disk.cut_power()?;
+    ensure!(fs::write(point.join("synced"), "lost").is_err(), "the disk has no power");
+    disk.remount()?;
+    ensure!(fs::read(point.join("synced"))? == b"text");
+    Ok(fs::write(point.join("synced"), "writable again")?)
 }
