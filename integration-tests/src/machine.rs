@@ -13,18 +13,22 @@ use tempfile::TempDir;
 use crate::cluster::binary;
 use crate::wait::DEADLINE;
 
-/// Prints the process id that the machine has outside, and waits for the end. `$1` becomes `/tmp`, and `$2` the command `ashlar`.
+/// Prints the process id that the machine has outside, and waits for the end. `$1` becomes `/tmp`, `$2` the command `ashlar`, and
+/// the sources `$3` appear at `$4`. Both may be below `/tmp` or `/mnt`, so these are covered last.
 const BOOT: &str = r#"
 read -r outside rest </proc/self/stat
-mount -t proc proc /proc && mount --bind "$1" /tmp && ip link set lo up || exit
+mount -t proc proc /proc && ip link set lo up || exit
 for directory in /etc /usr/sbin; do
   mount -t tmpfs machine /mnt && cp -a $directory/. /mnt && mount --move /mnt $directory || exit
 done
-mount -t tmpfs machine /mnt && touch /usr/sbin/ashlar && mount --bind "$2" /usr/sbin/ashlar || exit
+touch /usr/sbin/ashlar && mount --bind "$2" /usr/sbin/ashlar && mount --bind "$3" "$4" || exit
+mount --bind "$1" /tmp && mount -t tmpfs machine /mnt || exit
 echo "bob:x:1001:1001::/:/bin/sh" >>/etc/passwd && echo "bob:x:1001:" >>/etc/group || exit
 echo $outside
 read -r end
 "#;
+/// The directory of the sources on the machine.
+const SOURCES: &str = "/usr/src";
 /// Precedes the exit code of each command.
 const END: &str = "--- ended with ";
 
@@ -53,7 +57,12 @@ impl Machine {
         fs::set_permissions(tmp.path(), std::os::unix::fs::PermissionsExt::from_mode(0o1777))?;
         let mut command = Command::new("unshare");
         command.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "sh", "-c", BOOT, "sh"]);
-        let mut boot = command.arg(tmp.path()).arg(binary()).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate is in the workspace")?;
+        let mut boot = command
+            .args([tmp.path(), binary(), sources, Path::new(SOURCES)])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()?;
         let mut pid = String::new();
         BufReader::new(boot.stdout.take().expect("it is piped")).read_line(&mut pid)?;
         let machine = Self { boot, pid: pid.trim_end().to_owned(), _tmp: tmp };
@@ -87,8 +96,7 @@ impl Machine {
         let mut terminal = Terminal { shell, input: input.expect("it is piped"), lines };
         terminal.run("exec 2>&1")?;
         if user == 0 {
-            let sources = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate is in the workspace")?;
-            terminal.run(&format!("cd '{}'", sources.display()))?;
+            terminal.run(&format!("cd {SOURCES}"))?;
         }
         Ok(terminal)
     }
