@@ -12,10 +12,12 @@ impl Pattern {
     /// The bytes of `offset..offset + length`; both multiples of 8 but for the length at the end of a file.
     pub fn bytes(self, offset: u64, length: usize) -> Bytes {
         assert!(offset.is_multiple_of(8), "the pattern is made of words");
-        let words = length.div_ceil(8) as u64;
-        let mut out = Vec::with_capacity(words as usize * 8);
-        for word in offset / 8..offset / 8 + words {
-            out.extend_from_slice(&self.word(word).to_le_bytes());
+        let mut out = vec![0; length.next_multiple_of(8)];
+        // No iterators: they are slow without optimization, and tests make gigabytes.
+        let (words, mut at) = (out.as_chunks_mut::<8>().0, 0);
+        while at < words.len() {
+            words[at] = self.word(offset / 8 + at as u64).to_le_bytes();
+            at += 1;
         }
         out.truncate(length);
         out.into()

@@ -7,6 +7,10 @@ use anyhow::{Result, bail};
 /// Longer than any failover, repair or restart takes with the settings of the tests, on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(90);
 
+/// The pause between two checks grows with the wait: most checks start a process, which takes CPU time from the cluster.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_millis(250);
+
 /// Asks `condition` until it is true.
 pub async fn until(what: &str, mut condition: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
     until_some(what, async || Ok(condition().await?.then_some(()))).await
@@ -22,6 +26,6 @@ pub async fn until_some<T>(what: &str, mut condition: impl AsyncFnMut() -> Resul
         if start.elapsed() > DEADLINE {
             bail!("within {DEADLINE:?} it did not come true that {what}");
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        tokio::time::sleep((start.elapsed() / 8).clamp(MIN_PAUSE, MAX_PAUSE)).await;
     }
 }
