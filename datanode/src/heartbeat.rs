@@ -134,8 +134,16 @@ async fn report(
         news.mark_unchanged();
         let begun = Instant::now();
         let every = reporter.node.settings.heartbeat;
+        let node = Arc::clone(&reporter.node);
+        let interrupted = async {
+            stop.cancelled().await;
+            // The namenode could handle an abandoned heartbeat after the last one, and take the volumes for healthy again.
+            if node.has_failed() {
+                std::future::pending().await
+            }
+        };
         let every = tokio::select! {
-            () = stop.cancelled() => break,
+            () = interrupted => break,
             () = reporter.beat() => if reporter.node.is_useful() { every } else { every.min(REGISTER_EVERY) },
         };
         tokio::select! {
@@ -169,7 +177,7 @@ struct Reporter {
 impl Reporter {
     /// A node that ends because its last disk has failed tells why, or it would be taken for one that was lost.
     async fn tell_the_end(&mut self) {
-        if self.node.volumes.values().all(|volume| volume.has_failed()) {
+        if self.node.has_failed() {
             self.node.set_reports(self.node.volumes.values().map(|volume| volume.report_failed()).collect());
             self.beat().await;
         }

@@ -197,7 +197,7 @@ async fn watch_volumes(
     stop: CancellationToken,
 ) {
     loop {
-        if node.volumes.values().all(|volume| volume.has_failed()) {
+        if node.has_failed() {
             failed.send_replace(Some(Failure { part: "volumes", reason: "every volume has failed".to_owned() }));
         }
         tokio::select! {

@@ -227,6 +227,11 @@ impl Node {
         opened.chain(unavailable).collect()
     }
 
+    /// Returns whether every volume has failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.volumes.values().all(|volume| volume.has_failed())
+    }
+
     /// Remembers the highest term; says whether this one is not below it.
     pub(crate) fn is_current(&self, term: Term) -> bool {
         let mut said = self.said();
