@@ -1,16 +1,14 @@
 #!/usr/bin/env bash
-# Compares the public API of the library's crates with that of the release: nothing that a program could use may be gone or
-# otherwise. Functions and types may be added.
+# Compares the public API of the library's crates with that of each release: functions and types may be added, and nothing that a
+# program could use may be removed or changed. `scripts/tools.sh semver` installs the checker.
 #
 # library-api.sh                  compares
-# library-api.sh --write COMMIT   writes the API of a commit that is released to integration-tests/released/COMMIT/api/
+# library-api.sh --write COMMIT   writes the API of a released commit to integration-tests/released/COMMIT/api/
 set -euo pipefail
 cd "$(dirname "$0")/.."
+. scripts/env.sh
 
-released=978d528
 crates=(client types ashlar-object-store)
-version=0.51.0
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/ashlar/target}
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -21,32 +19,39 @@ RUSTC_BOOTSTRAP=1 exec rustdoc "$@"
 SH
 chmod +x "$work/rustdoc"
 
-# describe CRATE: writes its API to the file whose name this prints.
+# Writes the API of each crate to $work/CRATE.json, with the features that a user of the library gets.
 describe() {
-    RUSTDOC=$work/rustdoc cargo rustdoc --quiet --locked --ignore-rust-version -p "$1" --lib -- \
-        -Z unstable-options --output-format json --cap-lints allow
-    echo "$CARGO_TARGET_DIR/doc/${1//-/_}.json"
+    RUSTDOC=$work/rustdoc RUSTDOCFLAGS="-Z unstable-options --output-format json --cap-lints allow" \
+        cargo doc --quiet --locked --ignore-rust-version --no-deps --lib "${crates[@]/#/--package=}"
+    for crate in "${crates[@]}"; do mv "$CARGO_TARGET_DIR/doc/${crate//-/_}.json" "$work/$crate.json"; done
 }
 
 if [ "${1:-}" = --write ]; then
     kept=$PWD/integration-tests/released/$2/api
     mkdir -p "$kept" "$work/source"
     git archive "$2" | tar --extract --touch --directory "$work/source"
+    # The next build of a checkout must not take these crates for its own.
+    rm -f "$CARGO_TARGET_DIR/checkout"
     cd "$work/source"
-    for crate in "${crates[@]}"; do
-        zstd --quiet --force -19 "$(describe "$crate")" -o "$kept/$crate.json.zst"
-    done
+    describe
+    for crate in "${crates[@]}"; do zstd --quiet --force -19 "$work/$crate.json" -o "$kept/$crate.json.zst"; done
     exit
 fi
 
-if ! cargo semver-checks --version 2>/dev/null | grep -q "$version"; then
-    # Its own target directory: its dependencies must not push ours out of their cache.
-    CARGO_TARGET_DIR="$HOME/.cache/ashlar/tools" cargo install --locked --quiet "cargo-semver-checks@$version"
-fi
+describe
 failed=0
-for crate in "${crates[@]}"; do
-    zstd --quiet --decompress "integration-tests/released/$released/api/$crate.json.zst" -o "$work/$crate.json"
-    # As a minor version, which may add and not break: by the numbers before 1.0, each could be a break.
-    cargo semver-checks --baseline-rustdoc "$work/$crate.json" --current-rustdoc "$(describe "$crate")" --release-type minor || failed=1
+for release in integration-tests/released/*/; do
+    for crate in "${crates[@]}"; do
+        zstd --quiet --force --decompress "$release/api/$crate.json.zst" -o "$work/released.json"
+        # As a minor version, which may add and not break: by the numbers before 1.0, each could be a break.
+        if cargo semver-checks --baseline-rustdoc "$work/released.json" --current-rustdoc "$work/$crate.json" --release-type minor \
+            >"$work/report" 2>&1; then
+            echo "ok      $crate against $(basename "$release"): $(grep -o '[0-9]* checks: .*' "$work/report")"
+        else
+            cat "$work/report"
+            echo "FAILED  $crate against $(basename "$release")"
+            failed=1
+        fi
+    done
 done
 exit "$failed"

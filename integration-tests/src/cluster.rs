@@ -5,6 +5,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Arc, OnceLock};
@@ -18,30 +19,21 @@ use crate::loop_disk::LoopDisk;
 use crate::network::Network;
 use crate::wait::until;
 
-/// The path of the `ashlar` binary, built first if the sources are newer (invariant 1).
+/// Returns the path of the `ashlar` binary under test (invariant 1).
 pub fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace");
-        let mut command = Command::new(cargo);
-        // One dependency declares a newer Rust than ours, and compiles with it.
-        let build = ["build", "--quiet", "--locked", "--ignore-rust-version", "-p", "cli"];
-        command.args(build).current_dir(workspace);
-        // Tests run from <target>/<profile>/deps; the binary lies beside that directory.
-        let here = std::env::current_exe().expect("a running test has a path");
-        let profile = here.parent().and_then(Path::parent).expect("deps lies in the profile's directory");
-        if profile.ends_with("release") {
-            command.arg("--release");
+        if let Some(given) = std::env::var_os("ASHLAR") {
+            return given.into();
         }
-        let target = profile.parent().expect("the profile's directory lies in the target directory");
+        let mut build = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/binary.sh"));
         // Cargo sets these for a test, and would build what depends on them again.
         for (name, _) in std::env::vars_os().filter(|(name, _)| is_of_package(name)) {
-            command.env_remove(name);
+            build.env_remove(name);
         }
-        let status = command.env("CARGO_TARGET_DIR", target).status().expect("cargo can be started");
-        assert!(status.success(), "building the binary failed");
-        profile.join("ashlar")
+        let output = build.stderr(Stdio::inherit()).output().expect("the script can be started");
+        assert!(output.status.success(), "building the binary failed");
+        OsStr::from_bytes(output.stdout.trim_ascii_end()).into()
     })
 }
 
@@ -332,6 +324,17 @@ impl Cluster {
             let status = self.ashlar_raw(&["admin", "status", "--json"]);
             let leader = serde_json::from_slice::<Value>(&status.stdout).ok().and_then(|json| json["leader"].as_u64());
             Ok(leader.filter(|leader| *leader > 0).map(|leader| format!("nn{leader}")))
+        })
+        .await
+    }
+
+    /// Transfers the leadership to a namenode.
+    pub async fn lead(&self, name: &str) -> Result<()> {
+        let node = name.trim_start_matches("nn");
+        until(&format!("{name} leads"), async || {
+            // Refused while it has not caught up.
+            self.ashlar_raw(&["admin", "raft", "transfer", node]);
+            Ok(self.leader().await? == name)
         })
         .await
     }

@@ -1,7 +1,7 @@
 //! A cluster of real processes for tests: started, killed and restarted one by one.
 //!
 //! Invariants, on which the tests rely:
-//! 1. The binary under test is built from the sources as they are: a stale one is never run.
+//! 1. The binary under test is the one that `ASHLAR` names, or else is built from the sources as they are.
 //! 2. No process outlives its [`Cluster`], however the test ends.
 //! 3. Every wait has a deadline, and says what it waited for when the deadline passes.
 //! 4. A test that calls [`Cluster::finish`] fails on any ERROR in the logs that it did not expect.
@@ -32,7 +32,7 @@ pub use loop_disk::{LoopDisk, no_disks_here};
 pub use machine::{Machine, Terminal, no_machine_here};
 pub use mount::{Mounted, no_mounts_here};
 pub use network::{Capture, Network, no_network_here};
-pub use released::{RELEASE, no_release_here, released_binary};
+pub use released::Release;
 pub use skip::skipped;
 pub use strace::{Tampering, no_strace_here};
 pub use tree::{Snapshot, Tree, snapshot};

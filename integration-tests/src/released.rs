@@ -1,25 +1,51 @@
-//! The program of the release, which every later version must work with.
+//! The releases that every later version must work with.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
 
-/// The commit that is released as 0.1.0.
-pub const RELEASE: &str = "978d528";
+use anyhow::{Result, ensure};
 
-/// The `ashlar` of [`RELEASE`]; absent where it can be neither found nor built.
-pub fn released_binary() -> Option<&'static Path> {
-    static BINARY: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let find = || {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/released.sh");
-        let found = Command::new(script).arg(RELEASE).stderr(Stdio::inherit()).output().ok()?;
-        let path = String::from_utf8(found.stdout).ok()?;
-        found.status.success().then(|| PathBuf::from(path.trim_end()))
-    };
-    BINARY.get_or_init(find).as_deref()
+/// A released commit. `released/README.md` describes what is kept of each.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Release {
+    pub commit: &'static str,
+    /// The highest cluster level of its program.
+    pub level: u32,
 }
 
-/// Why no test can run the released program here, if so. `scripts/test.sh` fails without it.
-pub fn no_release_here() -> Option<&'static str> {
-    released_binary().is_none().then_some("the released program is missing; scripts/released.sh 978d528 says why")
+impl Release {
+    pub const V0_1: Self = Self { commit: "978d528", level: 1 };
+    pub const V0_2: Self = Self { commit: "4af501f", level: 2 };
+    pub const ALL: [Self; 2] = [Self::V0_1, Self::V0_2];
+
+    /// Returns the path of a file in the directory of this release.
+    pub fn file(self, name: &str) -> PathBuf {
+        [env!("CARGO_MANIFEST_DIR"), "released", self.commit, name].iter().collect()
+    }
+
+    /// Returns the path of its `ashlar`, which is built from the commit on first use.
+    pub fn binary(self) -> Result<PathBuf> {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/released.sh");
+        let output = Command::new(script).arg(self.commit).stderr(Stdio::inherit()).output()?;
+        ensure!(output.status.success(), "scripts/released.sh {} ended with {}", self.commit, output.status);
+        Ok(String::from_utf8(output.stdout)?.trim_end().into())
+    }
+}
+
+/// The scripts find the releases by their directories.
+#[test]
+fn every_release_directory_is_listed() -> Result<()> {
+    let entries = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("released"))?;
+    for entry in entries {
+        let path = entry?.path();
+        let is_listed = Release::ALL.iter().any(|release| path.ends_with(release.commit));
+        ensure!(is_listed || !path.is_dir(), "{} is not in Release::ALL", path.display());
+    }
+    Ok(())
+}
+
+#[test]
+fn every_level_below_the_highest_has_a_release() {
+    let released: Vec<u32> = Release::ALL.iter().map(|release| release.level).collect();
+    assert!((1..types::ClusterLevel::HIGHEST.get()).all(|level| released.contains(&level)), "{released:?}");
 }

@@ -15,7 +15,7 @@ const LINE: &str = "the plans for the harbour are not to be read by everybody\n"
 const NAME: &str = "harbour-plans-of-the-council";
 
 fn has(frames: &[u8], text: &[u8]) -> bool {
-    frames.windows(text.len()).any(|window| window == text)
+    memchr::memmem::find(frames, text).is_some()
 }
 
 /// Looks for the head of a token: version, right, the first key, and the highest byte of a time in these years.

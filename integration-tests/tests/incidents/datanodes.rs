@@ -81,8 +81,7 @@ async fn other_version(cluster: &mut Cluster) -> Result<()> {
     // The same program, which says that it is another one.
     let mut program = fs::read(binary())?;
     let said = format!("ashlar-{}", env!("CARGO_PKG_VERSION"));
-    let places: Vec<usize> =
-        program.windows(said.len()).enumerate().filter(|(_, at)| *at == said.as_bytes()).map(|(at, _)| at).collect();
+    let places: Vec<usize> = memchr::memmem::find_iter(&program, &said).collect();
     ensure!(!places.is_empty(), "the program does not hold {said}");
     for place in places {
         program[place + "ashlar-".len()] = b'9';

@@ -9,8 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use client::{Client, Config, InodeId, MkdirOptions, Name, ReadFrom};
 use integration_tests::{
-    Cluster, Mounted, Options, Pattern, Snapshot, no_disks_here, no_mounts_here, no_release_here, released_binary,
-    skipped, snapshot, until,
+    Cluster, Mounted, Options, Pattern, Release, Snapshot, no_disks_here, no_mounts_here, skipped, snapshot, until,
 };
 use rustix::fs::{Mode, OFlags};
 
@@ -234,11 +233,8 @@ async fn defer_in(cluster: &Cluster, name: &str) -> Result<Client> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_objects_and_the_released_program_see_deferred_changes() -> Result<()> {
-    if skipped("followers_objects_and_the_released_program_see_deferred_changes", &[no_release_here()]) {
-        return Ok(());
-    }
     let cluster = Cluster::start(Options::default()).await?;
-    let (mut holders, released) = (Vec::new(), released_binary().context("it is there")?);
+    let mut holders = Vec::new();
     for member in ["nn1", "nn2", "nn3"] {
         let namenodes = vec![cluster.address(member)?];
         let reader =
@@ -246,11 +242,14 @@ async fn followers_objects_and_the_released_program_see_deferred_changes() -> Re
         holders.push(defer_in(&cluster, member).await?);
         reader.stat(client::Path::parse(format!("/{member}/new").as_bytes())?).await?;
 
-        holders.push(defer_in(&cluster, &format!("old-{member}")).await?);
-        let mut stat = Command::new(released);
-        stat.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(",")).env("ASHLAR_READ_FROM", "any");
-        let output = stat.args(["fs", "stat", &format!("/old-{member}/new")]).output()?;
-        ensure!(output.status.success(), "{output:?}");
+        for release in Release::ALL {
+            let (program, directory) = (release.binary()?, format!("{}-{member}", release.commit));
+            holders.push(defer_in(&cluster, &directory).await?);
+            let mut stat = Command::new(program);
+            stat.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(",")).env("ASHLAR_READ_FROM", "any");
+            let output = stat.args(["fs", "stat", &format!("/{directory}/new")]).output()?;
+            ensure!(output.status.success(), "{output:?}");
+        }
     }
     let objects = cluster.client().await?.objects();
     objects.create_bucket("bucket", &client::Path::parse(b"/bucket")?, 0o755).await?;

@@ -1,13 +1,11 @@
-//! Each command, option, argument and possible value in the help of the release is accepted, and means the same.
+//! Each command, option, argument and possible value in the help of a release is accepted, and means the same.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::binary;
-
-use crate::manifest::released_file;
+use integration_tests::{Release, binary};
 
 /// The interface of one command that scripts may use.
 #[derive(Debug, Default)]
@@ -173,8 +171,12 @@ impl Checked<'_> {
 }
 
 #[test]
-fn commands_options_arguments_and_values_of_the_release_are_accepted() -> Result<()> {
-    let released = std::fs::read_to_string(released_file("help.txt"))?;
+fn commands_options_arguments_and_values_of_all_releases_are_accepted() -> Result<()> {
+    Release::ALL.into_iter().try_for_each(|release| compare_help(release).context(release.commit))
+}
+
+fn compare_help(release: Release) -> Result<()> {
+    let released = std::fs::read_to_string(release.file("help.txt"))?;
     let (mut commands, mut different) = (0, Vec::new());
     for page in released.split("#### ").skip(1) {
         let (command, help) = page.split_once('\n').context("the command, and its help")?;

@@ -1,23 +1,32 @@
-//! Each setting of the release's configuration files is read, and its value means the same.
+//! Each setting of a release's configuration files is read, and its value means the same.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::binary;
+use integration_tests::{Release, binary};
 use serde_json::Value;
 
-use crate::manifest::released_file;
+use crate::archive::Archive;
 
 /// The values of settings that have a choice.
-const CHOICES: [(&str, &str, &[&str]); 5] = [
+const CHOICES: [(&str, &str, &[&str]); 6] = [
     ("namenode", "client.read_from", &["leader", "any"]),
     ("namenode", "log.format", &["auto", "human", "json"]),
     ("namenode", "namenode.audit", &["off", "denied", "changes", "all"]),
     ("namenode", "namenode.durability", &["memory", "close", "always"]),
+    ("namenode", "namenode.local_access", &["trusted", "checked", "keys"]),
     ("namenode", "namenode.placement", &["two-racks", "spread"]),
 ];
+
+/// Copies the settings of a role into the unpacked archive of the release, whose key files they name.
+fn place(release: Release, role: &str, root: &Path) -> Result<PathBuf> {
+    let text = std::fs::read_to_string(release.file("configuration").join(role).with_extension("toml"))?;
+    let file = root.join(format!("all-{role}.toml"));
+    std::fs::write(&file, text.replace("/srv/ashlar", root.to_str().context("a plain name")?))?;
+    Ok(file)
+}
 
 /// The settings of a file, with one of them replaced.
 fn read(file: &Path, replaced: Option<&str>) -> Result<BTreeMap<String, Value>> {
@@ -35,9 +44,14 @@ fn read(file: &Path, replaced: Option<&str>) -> Result<BTreeMap<String, Value>> 
 }
 
 #[test]
-fn settings_of_the_release_are_read_with_the_same_values() -> Result<()> {
+fn settings_of_all_releases_are_read_with_the_same_values() -> Result<()> {
+    Release::ALL.into_iter().try_for_each(|release| compare_settings(release).context(release.commit))
+}
+
+fn compare_settings(release: Release) -> Result<()> {
+    let archive = Archive::new(release, 108).unpack(binary())?;
     for role in ["namenode", "datanode", "s3"] {
-        let file = released_file("configuration").join(role).with_extension("toml");
+        let file = place(release, role, &archive.root())?;
         let found = read(&file, None)?;
         for line in std::fs::read_to_string(&file)?.lines() {
             let (key, value) = line.split_once(" = ").context("a key and its value")?;
@@ -54,9 +68,10 @@ fn settings_of_the_release_are_read_with_the_same_values() -> Result<()> {
 }
 
 #[test]
-fn choices_of_the_release_are_accepted() -> Result<()> {
+fn choices_of_all_releases_are_accepted() -> Result<()> {
+    let archive = Archive::new(Release::V0_2, 109).unpack(binary())?;
     for (role, key, values) in CHOICES {
-        let file = released_file("configuration").join(role).with_extension("toml");
+        let file = place(Release::V0_2, role, &archive.root())?;
         for value in values {
             let found = read(&file, Some(&format!("{key}={value}")))?;
             ensure!(found.get(key).is_none_or(|found| found == value), "{key}: {value} is read as {}", found[key]);

@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::Cluster;
+use integration_tests::{Cluster, Release};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -22,13 +22,10 @@ pub(crate) struct Observer<'a> {
 }
 
 /// Commands whose JSON scripts read: here by its keys alone, because the values are of the moment.
-const OUTPUTS: [&[&str]; 14] = [
+const OUTPUTS: [&[&str]; 11] = [
     &["fs", "du", "/"],
-    &["fs", "quota", "/bounded"],
-    &["fs", "ttl", "get", "/aging"],
     &["object", "ls"],
     &["object", "ls", "golden"],
-    &["object", "stat", "golden/plain.txt"],
     &["admin", "status"],
     &["admin", "doctor"],
     &["admin", "report"],
@@ -37,6 +34,18 @@ const OUTPUTS: [&[&str]; 14] = [
     &["admin", "job", "standing"],
     &["admin", "raft", "status"],
     &["admin", "user", "show", "alice"],
+];
+/// Further ones, about what only the archive of 0.1.0 holds.
+const OUTPUTS_OF_0_1: [&[&str]; 3] =
+    [&["fs", "quota", "/bounded"], &["fs", "ttl", "get", "/aging"], &["object", "stat", "golden/plain.txt"]];
+/// Further ones, which are new in 0.2.0 or about what only its archive holds.
+const OUTPUTS_OF_0_2: [&[&str]; 6] = [
+    &["fs", "quota", "/"],
+    &["object", "stat", "golden/record.txt"],
+    &["admin", "job", "tasks"],
+    &["admin", "safemode", "get"],
+    &["admin", "supergroup"],
+    &["admin", "upgrade", "status"],
 ];
 
 impl Observer<'_> {
@@ -55,6 +64,14 @@ impl Observer<'_> {
 
     pub(crate) fn json(&self, arguments: &[&str]) -> Result<Value> {
         Ok(serde_json::from_slice(&self.run(&[arguments, &["--json"]].concat())?)?)
+    }
+
+    /// Stores a file of several checksum chunks at this path, and reads it back.
+    pub(crate) fn store_and_read(&self, path: &str) -> Result<()> {
+        let file = Release::V0_1.file("help.txt");
+        self.run(&["fs", "put", "-f", file.to_str().context("a plain name")?, path])?;
+        ensure!(self.run(&["fs", "cat", path])? == std::fs::read(file)?, "{path} is not what was stored");
+        Ok(())
     }
 
     fn list(&self, arguments: &[&str]) -> Result<Vec<Map<String, Value>>> {
@@ -150,9 +167,10 @@ impl Observer<'_> {
     }
 
     /// The keys of what commands print with `--json`.
-    pub(crate) fn outputs(&self) -> Result<Manifest> {
+    pub(crate) fn outputs(&self, release: Release) -> Result<Manifest> {
         let mut found = Manifest::new();
-        for arguments in OUTPUTS {
+        let further: &[_] = if release == Release::V0_1 { &OUTPUTS_OF_0_1 } else { &OUTPUTS_OF_0_2 };
+        for arguments in OUTPUTS.iter().chain(further) {
             let keys = keys(&self.json(arguments)?);
             insert(&mut found, "output", &arguments.join(" ").into(), Map::from_iter([("keys".to_owned(), keys)]));
         }

@@ -1,10 +1,9 @@
 //! The list of what the released cluster holds, and how what a later version finds there differs from it.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
-use anyhow::{Context, Result};
-use integration_tests::RELEASE;
+use anyhow::{Context, Result, ensure};
+use integration_tests::Release;
 use serde_json::{Map, Value};
 
 /// Each thing in a cluster, by its kind and its name.
@@ -45,14 +44,9 @@ const TRANSIENT: [&str; 28] = [
     "writers",
 ];
 
-/// A file beside the data of the release.
-pub(crate) fn released_file(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "released", RELEASE, name].iter().collect()
-}
-
 /// Reads `manifest.jsonl`: an object a line, with its kind in `what` and its name in `name`.
-pub(crate) fn released() -> Result<Manifest> {
-    let text = std::fs::read_to_string(released_file("manifest.jsonl"))?;
+pub(crate) fn released(release: Release) -> Result<Manifest> {
+    let text = std::fs::read_to_string(release.file("manifest.jsonl"))?;
     let entry = |line| {
         let mut object: Map<String, Value> = serde_json::from_str(line)?;
         let mut text = |key| Some(object.remove(key)?.as_str()?.to_owned());
@@ -121,6 +115,12 @@ pub(crate) fn compare(mut wanted: Manifest, found: &Manifest) -> Vec<String> {
     }
     different.extend(wanted.into_keys().map(|(what, name)| format!("{what} {name}: is gone")));
     different
+}
+
+/// Fails with the lines of [`compare`], if there are any.
+pub(crate) fn ensure_same(different: &[String]) -> Result<()> {
+    ensure!(different.is_empty(), "{} differences:\n{}", different.len(), different.join("\n"));
+    Ok(())
 }
 
 /// Keys may have been added; an empty object stands for any value.

@@ -1,4 +1,4 @@
-//! A cluster of the release is upgraded, taken back, upgraded again and finalized, by the commands of `docs/operations/upgrade.md`
+//! A cluster of each release is upgraded, taken back, upgraded again and finalized, by the commands of `docs/operations/upgrade.md`
 //! and with clients of both versions at work.
 
 use std::net::SocketAddr;
@@ -9,9 +9,7 @@ use std::process::{Command, Output};
 use anyhow::{Context, Result, ensure};
 use client::CreateOptions;
 use integration_tests::http::get;
-use integration_tests::{
-    Cluster, Options, binary, host_address, manual, no_release_here, released_binary, skipped, until,
-};
+use integration_tests::{Cluster, Options, Release, binary, host_address, manual, until};
 use proto::v1::StatusRequest;
 use proto::v1::admin_client::AdminClient;
 use tonic::transport::Endpoint;
@@ -33,12 +31,14 @@ struct Upgrade<'a> {
     addresses: &'a [(&'a str, String)],
     load: &'a mut Load,
     program: &'a Path,
+    /// The release that created the cluster.
+    release: Release,
 }
 
 impl Upgrade<'_> {
     /// Has every node run the program, as the page says. It begins with nn1 as the leader.
     async fn run(&mut self, faults: bool) -> Result<()> {
-        self.lead("nn1").await?;
+        self.cluster.lead("nn1").await?;
         for command in commands("Namenodes")? {
             self.follow(&command).await?;
             if !faults {
@@ -49,14 +49,17 @@ impl Upgrade<'_> {
                 "systemctl restart ashlar-namenode@nn2" => self.install_snapshot("nn2").await?,
                 "systemctl restart ashlar-namenode@nn3" => {
                     self.crash("nn1").await?;
-                    self.lead("nn1").await?;
+                    self.cluster.lead("nn1").await?;
                 }
                 "ashlar admin raft transfer 2" => self.install_snapshot("nn1").await?,
                 _ => {}
             }
         }
-        let refused = shell(self.cluster, binary(), "ashlar admin upgrade finalize")?;
-        ensure!(!refused.status.success(), "finalized while nodes run the old program");
+        // A leader that is back at 0.2.0 or later succeeds, because the cluster has its highest level.
+        if self.program == binary() || self.release == Release::V0_1 {
+            let refused = shell(self.cluster, binary(), "ashlar admin upgrade finalize")?;
+            ensure!(!refused.status.success(), "finalized while nodes run the old program");
+        }
         let datanodes = commands("Datanodes")?;
         for name in ["dn1", "dn2", "dn3"] {
             for command in &datanodes {
@@ -91,16 +94,6 @@ impl Upgrade<'_> {
         self.load.progress().await.with_context(|| format!("without {name}"))?;
         self.cluster.spawn(name)?;
         self.cluster.until_healthy().await
-    }
-
-    async fn lead(&mut self, name: &str) -> Result<()> {
-        let node = name.trim_start_matches("nn");
-        until(&format!("{name} leads"), async || {
-            // Refused while it has not caught up.
-            self.cluster.ashlar_raw(&["admin", "raft", "transfer", node]);
-            Ok(self.cluster.leader().await? == name)
-        })
-        .await
     }
 
     /// Adds more to the log than is kept for a namenode that is away; its length is known to 64 KiB.
@@ -185,18 +178,25 @@ async fn the_old_program_is_refused(cluster: &mut Cluster, old: &Path) -> Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_are_replaced_one_by_one_and_back_and_no_client_notices() -> Result<()> {
-    if skipped("nodes_are_replaced_one_by_one_and_back_and_no_client_notices", &[no_release_here()]) {
-        return Ok(());
-    }
-    let (old, new) = (released_binary().context("it is there")?, binary());
+async fn upgrade_from_0_1_and_rollback_disturb_no_client() -> Result<()> {
+    upgrade_and_roll_back(Release::V0_1, 110).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn upgrade_from_0_2_and_rollback_disturb_no_client() -> Result<()> {
+    upgrade_and_roll_back(Release::V0_2, 111).await
+}
+
+/// `gateway_host` must differ between the tests of this binary.
+async fn upgrade_and_roll_back(release: Release, gateway_host: usize) -> Result<()> {
+    let (old, new) = (&*release.binary()?, binary());
     let options = Options { program: Some(old.to_owned()), ..Options::default() };
     // A namenode that was away for a moment has missed more than the others keep of the log.
     let options = options
         .fast_repair()
         .with("ASHLAR_NAMENODE__LOG_KEEP", "4KiB")
         .with("ASHLAR_NAMENODE__FLUSH_INTERVAL", "200ms");
-    let gateway = format!("s3.listen={}:9000", host_address(110));
+    let gateway = format!("s3.listen={}:9000", host_address(gateway_host));
     let mut cluster = Cluster::start(options.set("s3", gateway)).await?;
     cluster.spawn("s3")?;
     for command in commands("Before")? {
@@ -205,7 +205,7 @@ async fn nodes_are_replaced_one_by_one_and_back_and_no_client_notices() -> Resul
     let addresses = NAMENODES.iter().map(|name| Ok((*name, cluster.address(name)?))).collect::<Result<Vec<_>>>()?;
     let mut load = Load::start(&cluster, old, new).await?;
     for (program, faults) in [(new, true), (old, true), (new, false)] {
-        Upgrade { cluster: &mut cluster, addresses: &addresses, load: &mut load, program }.run(faults).await?;
+        Upgrade { cluster: &mut cluster, addresses: &addresses, load: &mut load, program, release }.run(faults).await?;
     }
     for command in commands("Finish")? {
         succeeds(&cluster, new, &command)?;

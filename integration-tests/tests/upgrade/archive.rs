@@ -1,0 +1,106 @@
+//! The archived cluster of each release, unpacked and started. `released/README.md` describes their content.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use integration_tests::{Cluster, Options, Release, host_address, until};
+use serde_json::Value;
+use walkdir::WalkDir;
+
+use crate::object_gateway::S3Client;
+use crate::web_routes::Servers;
+
+pub(crate) const NAMENODES: [&str; 3] = ["nn1", "nn2", "nn3"];
+pub(crate) const DATANODES: [&str; 4] = ["dn1", "dn2", "dn3", "dn4"];
+/// The nodes that run the second program where two are mixed.
+const SECOND: [&str; 3] = ["nn2", "dn2", "dn4"];
+
+const ACCESS_KEY: &str = "GOLDENROOTKEY";
+const SECRET_KEY: &str = "golden-secret-of-root-for-tests-only";
+/// The port of the gateway, counted from that of the first namenode.
+const GATEWAY_OFFSET: u16 = 20;
+
+/// The data directories and configuration files of a released cluster.
+#[derive(Debug)]
+pub(crate) struct Archive {
+    pub(crate) release: Release,
+    /// The loopback address that replaces 127.0.0.1 in its files.
+    address: String,
+    /// The port of the first namenode.
+    first_port: u16,
+}
+
+impl Archive {
+    /// `host` must differ between the tests of this binary.
+    pub(crate) fn new(release: Release, host: usize) -> Self {
+        let first_port = if release == Release::V0_1 { 22000 } else { 23000 };
+        Self { release, address: host_address(host), first_port }
+    }
+
+    /// Unpacks it. No node runs yet.
+    pub(crate) fn unpack(&self, program: &Path) -> Result<Cluster> {
+        let options = Options { datanodes: DATANODES.len(), program: Some(program.to_owned()), ..Options::default() };
+        Cluster::prepared(options, |root| self.extract(root))
+    }
+
+    fn extract(&self, root: &Path) -> Result<()> {
+        std::fs::create_dir(root)?;
+        let mut tar = Command::new("tar");
+        tar.args(["--extract", "--no-same-owner", "--use-compress-program", "zstd --long=27", "--directory"]).arg(root);
+        let unpacked = tar.arg("--file").arg(self.release.file("data.tar.zst")).output().context("tar")?;
+        ensure!(unpacked.status.success(), "tar: {}", String::from_utf8_lossy(&unpacked.stderr));
+        // Datanodes keep the addresses of the namenodes in their volumes.
+        for entry in WalkDir::new(root).max_depth(2) {
+            let path = entry?.into_path();
+            if path.extension().is_some_and(|extension| extension == "toml") {
+                let text = std::fs::read_to_string(&path)?;
+                std::fs::write(&path, text.replace("127.0.0.1:", &format!("{}:", self.address)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Unpacks it, and starts its nodes and its gateway with two programs.
+    pub(crate) async fn open(&self, first: &Path, second: &Path) -> Result<Cluster> {
+        let mut cluster = self.unpack(first)?;
+        for name in SECOND {
+            cluster.install(name, second);
+        }
+        for name in NAMENODES.into_iter().chain(DATANODES).chain(["s3"]) {
+            cluster.spawn(name)?;
+        }
+        until_settled(&cluster).await?;
+        Ok(cluster)
+    }
+
+    /// Returns the RPC address of a namenode, counted from 0.
+    pub(crate) fn namenode(&self, index: u16) -> String {
+        format!("{}:{}", self.address, self.first_port + index)
+    }
+
+    fn gateway(&self) -> Result<SocketAddr> {
+        Ok(format!("{}:{}", self.address, self.first_port + GATEWAY_OFFSET).parse()?)
+    }
+
+    pub(crate) fn s3_client(&self) -> Result<S3Client> {
+        Ok(S3Client { gateway: self.gateway()?, access_key: ACCESS_KEY, secret_key: SECRET_KEY })
+    }
+
+    pub(crate) fn http_servers(&self, cluster: &Cluster) -> Result<Servers> {
+        let (namenode, datanode) = (cluster.web_address("nn1")?, cluster.web_address("dn1")?);
+        Ok(Servers { namenode, datanode, gateway: self.gateway()? })
+    }
+}
+
+/// Waits until all datanodes are alive and all blocks are scanned. An archive is never healthy: one file lacks replicas on purpose.
+pub(crate) async fn until_settled(cluster: &Cluster) -> Result<()> {
+    until("every datanode is alive and every block is scanned", async || {
+        let output = cluster.ashlar_raw(&["admin", "status", "--json"]);
+        let status: Value = serde_json::from_slice(&output.stdout)?;
+        let is_scanned = status["redundancy"]["scanned_blocks"] == status["blocks"];
+        Ok(status["datanodes"]["alive"] == DATANODES.len() && is_scanned)
+    })
+    .await
+}
