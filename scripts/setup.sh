@@ -1,32 +1,22 @@
 #!/usr/bin/env bash
-# Installs the Debian packages that building and testing need, where they are missing. Rust itself must be there.
+# Installs what a build needs on Debian 12: packages, Rust and, where available, a prebuilt RocksDB.
 set -euo pipefail
+cd "$(dirname "$0")/.."
+. scripts/env.sh
 
-command -v cargo >/dev/null || {
-    echo "cargo is not on the PATH: install Rust with rustup first (the version is in rust-toolchain.toml)" >&2
-    exit 1
-}
+# libclang generates the bindings of RocksDB, and ccache shares its compiled C++ between profiles.
+scripts/packages.sh binutils ca-certificates ccache curl g++ git libclang-dev make pkg-config protobuf-compiler
 
-# What each is for: libclang to generate the bindings of RocksDB, protoc for the RPC messages, g++ for RocksDB itself,
-# ccache so that its C++ is compiled once for all profiles; acl for the tests of the mount; strace and e2fsprogs for disks that fail;
-# curl for the commands of the manual; zstd for the data of releases; shellcheck for the scripts; iproute2, nftables and openssl for
-# clusters on test networks.
-packages=(libclang-dev protobuf-compiler g++ make pkg-config ccache ca-certificates acl strace e2fsprogs curl zstd shellcheck
-    iproute2 nftables openssl)
-missing=()
-for package in "${packages[@]}"; do
-    dpkg-query -W -f='${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || missing+=("$package")
-done
-[ ${#missing[@]} -eq 0 ] && exit 0
-
-echo "installing: ${missing[*]}"
-as_root=()
-if [ "$(id -u)" -ne 0 ]; then
-    command -v sudo >/dev/null || {
-        echo "these packages are missing and only root can install them: ${missing[*]}" >&2
-        exit 1
-    }
-    as_root=(sudo)
+if ! command -v cargo >/dev/null; then
+    echo "installing rustup in ${CARGO_HOME:-$HOME/.cargo}"
+    work=$(mktemp -d)
+    trap 'rm -rf "$work"' EXIT
+    curl --fail --silent --show-error --location --output "$work/rustup-init" \
+        "${RUSTUP_UPDATE_ROOT:-https://static.rust-lang.org/rustup}/dist/$(uname -m)-unknown-linux-gnu/rustup-init"
+    chmod +x "$work/rustup-init"
+    "$work/rustup-init" --quiet -y --no-modify-path --profile minimal --default-toolchain none >/dev/null
 fi
-"${as_root[@]}" apt-get update -qq
-"${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+# The version in rust-toolchain.toml.
+cargo --version >/dev/null 2>&1 || rustup toolchain install --no-self-update
+
+scripts/rocksdb.sh
