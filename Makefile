@@ -1,63 +1,82 @@
-# Ashlar: what there is to do with this checkout. `make` lists it.
+# Ashlar: builds and tests. `make` lists the targets, and CONTRIBUTING.md explains them.
 
-# One target directory for every checkout of this user: RocksDB's C++ takes long to compile, once.
+SHELL := bash
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/ashlar/target
 
-# The same compiler command in every call, so that cargo does not rebuild C++ when a target is called another way.
-ifneq ($(shell command -v ccache),)
-export CC := ccache cc
-export CXX := ccache c++
-endif
+cargo := . scripts/env.sh && cargo
+# One dependency, s3s, declares a newer Rust than ours and compiles with it.
+flags := --locked --ignore-rust-version
+debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
+optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
+tiers := test-cli test-cluster test-library test-mount test-s3 test-upgrade test-web
 
-.PHONY: help setup build deb demo test check docs bench
+.PHONY: help setup run debug build release deb demo bench docs quick test check $(tiers) test-long thrash fuzz
 .DEFAULT_GOAL := help
+.NOTPARALLEL:
 
 help: ## list the targets
-	@grep -E '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## /  make \1\t/' | expand -t 18
+	@sed -nE 's/^([a-z0-9-]+):.*## /  make \1\t/p' $(MAKEFILE_LIST) | expand -t 22
 
-setup: ## install the Debian packages that a build needs, where they are missing
+setup: ## install what a build needs; every other target does this too
 	@scripts/setup.sh
-
-# `setup` may just have installed ccache, which this make looked for when it started: hence the second make.
-build: setup ## build the release binary
-	@$(MAKE) --no-print-directory release
-
-.PHONY: claim
-claim:
 	@scripts/claim-target.sh
 
-.PHONY: release
-release: claim
-	cargo build --release --locked --ignore-rust-version -p cli
-	@packaging/strip.sh $(CARGO_TARGET_DIR)/release/ashlar
-	@echo "built $(CARGO_TARGET_DIR)/release/ashlar"
+run: debug ## build, and start a cluster with S3 in /tmp/ashlar
+	@echo 'This build is not optimized. To use the cluster from another terminal, first run there:'
+	@echo '  export PATH=$(dir $(debug_binary)):$$PATH'
+	@exec "$(debug_binary)" quickstart --dir /tmp/ashlar --s3 127.0.0.1:9000
 
-deb: build ## make a Debian package in dist/, and one with its debug information
-	@packaging/deb.sh $(CARGO_TARGET_DIR)/release/ashlar
+# `--workspace --examples` selects the features of the tests, so that both use the same compiled dependencies.
+debug: setup ## build an unoptimized binary
+	@$(cargo) build $(flags) --workspace --bin ashlar --examples
+
+build: setup ## build an optimized binary, with the prebuilt RocksDB if there is one
+	@$(cargo) build $(flags) --release -p cli
+	@packaging/strip.sh "$(optimized_binary)"
+	@echo "built $(optimized_binary)"
+
+release: export ROCKSDB_COMPILE := 1
+release: ## build an optimized binary for distribution, with the bundled RocksDB
+	@$(MAKE) --no-print-directory build
+
+deb: release ## build a Debian package in dist/, and one with its debug information
+	@packaging/deb.sh "$(optimized_binary)"
 
 demo: build ## start a cluster, store a real tree, kill a leader and a datanode, compare every byte
-	@ASHLAR=$(CARGO_TARGET_DIR)/release/ashlar scripts/demo.sh
-
-test: setup ## everything that CI runs
-	@$(MAKE) --no-print-directory check
-
-.PHONY: check
-check: claim
-	@scripts/test.sh
-
-.PHONY: thrash
-thrash: setup claim ## files under faults for three minutes, or ASHLAR_THRASHER_SECONDS
-	cargo test --locked --ignore-rust-version -p integration-tests --test thrasher -- --nocapture
-
-.PHONY: fuzz
-fuzz: setup claim ## search for inputs that break a parser, for an hour or FUZZ_SECONDS
-	@fuzz/run.sh $(TARGETS)
-
-docs: setup claim ## build the API documentation
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --ignore-rust-version
+	@ASHLAR="$(optimized_binary)" scripts/demo.sh
 
 bench: build ## measure this machine and the store on it
-	$(CARGO_TARGET_DIR)/release/ashlar bench limits
-	$(CARGO_TARGET_DIR)/release/ashlar bench write
-	$(CARGO_TARGET_DIR)/release/ashlar bench read
-	$(CARGO_TARGET_DIR)/release/ashlar bench meta
+	"$(optimized_binary)" bench limits
+	"$(optimized_binary)" bench write
+	"$(optimized_binary)" bench read
+	"$(optimized_binary)" bench meta
+
+docs: setup ## build the API documentation
+	@export RUSTDOCFLAGS="-D warnings"; $(cargo) doc $(flags) --workspace --no-deps
+
+quick: setup ## format, lint and unit tests
+	@scripts/test.sh quick
+
+test: setup ## everything that decides whether a change lands; CI runs this
+	@scripts/test.sh all
+
+check: test
+
+test-cli: ## the command line and the manual
+test-cluster: ## clusters of real processes under faults
+test-library: ## the client library and its API
+test-mount: ## the mount, with fsx, pjdfstest and real programs
+test-s3: ## the S3 gateway, with real clients
+test-upgrade: ## data, programs and interfaces of all releases
+test-web: ## the web page, in a browser
+$(tiers): test-%: setup
+	@scripts/test.sh $*
+
+test-long: setup ## hours of thrashing, fuzzing and heavy programs
+	@scripts/test-long.sh
+
+thrash: setup ## files under faults for three minutes, or ASHLAR_THRASHER_SECONDS
+	@$(cargo) test $(flags) --workspace --test thrasher -- --nocapture
+
+fuzz: setup ## search for inputs that break a parser, for an hour or FUZZ_SECONDS
+	@. scripts/env.sh && fuzz/run.sh $(TARGETS)

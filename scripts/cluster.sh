@@ -1,8 +1,9 @@
 # shellcheck shell=bash
-# Sourced by scripts that try a cluster with other programs. ASHLAR names the binary. Sets $ashlar and $dir, a temporary
-# directory. What is started ends with the script, the last one first.
+# Sourced by scripts that try a cluster with other programs. ASHLAR names the binary. Sets $ashlar, $tools (see tools.sh)
+# and $dir, a temporary directory. What is started ends with the script, the last one first.
 
 ashlar=${ASHLAR:?the path of the ashlar binary}
+tools=$HOME/.cache/ashlar/tools
 dir=$(mktemp -d)
 started=()
 end_all() {
@@ -13,6 +14,15 @@ end_all() {
     rm -rf "$dir"
 }
 trap end_all EXIT
+
+# skip WHAT REASON: ends the script successfully, and reports that it tested nothing.
+skip() {
+    echo "SKIPPED: $1: $2" >&2
+    exit 0
+}
+
+# need_tool FILE GROUP WHAT: skips WHAT unless the file, which `tools.sh GROUP` installs below $tools, exists.
+need_tool() { [ -e "$tools/$1" ] || skip "$3" "$1 is missing; run scripts/tools.sh $2"; }
 
 # until_line TEXT FILE PID: waits until the process has printed it.
 until_line() {

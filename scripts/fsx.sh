@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 . scripts/mounted.sh
 
 may_mount "THE MOUNT WAS NOT HELD AGAINST FSX"
-tool fsx 0.3.2
+need_tool bin/fsx mount "THE MOUNT WAS NOT HELD AGAINST FSX"
 start_mounted --namenodes 1 --datanodes 2
 
 # Short files live with their inode, longer ones in blocks: both, with the operations that this kernel has for us.

@@ -2,7 +2,7 @@
 # Runs a mount through the programs that people use, and compares what they leave. ASHLAR names the binary; ASHLAR_PROGRAMS
 # those of the programs that are wanted. ASHLAR_LONG=1 has each do more, and adds those that take minutes.
 #
-# What is not installed is installed from Debian or PyPI where that works, and told of loudly where it does not.
+# `scripts/tools.sh mount` installs the programs. One that is missing is reported as skipped.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/mounted.sh
@@ -15,12 +15,10 @@ short_or_long() { if [ -n "$long" ]; then echo "$2"; else echo "$1"; fi; }
 
 may_mount "THE MOUNT WAS NOT TRIED WITH PROGRAMS"
 
-# Installs the package $2 for the program $1. Fails where it cannot be had.
+# need PROGRAM: fails, and reports the test as skipped, unless the program is installed.
 need() {
     command -v "$1" >/dev/null && return
-    { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$2"; } >/dev/null 2>&1 || true
-    command -v "$1" >/dev/null && return
-    echo "SKIPPED: $1 WAS NOT TRIED ON THE MOUNT: the Debian package $2 cannot be installed" >&2
+    echo "SKIPPED: $1 WAS NOT TRIED ON THE MOUNT: run scripts/tools.sh mount" >&2
     return 1
 }
 
@@ -63,7 +61,7 @@ archive() {
     same "$dir/tree" "$dir/back"
     cp -a "$dir/tree" "$point/cp"
     same "$dir/tree" "$point/cp"
-    if need rsync rsync; then
+    if need rsync; then
         rsync -aH "$dir/tree/" "$point/rsync/"
         same "$dir/tree" "$point/rsync"
         [ -z "$(rsync -aHn --itemize-changes "$dir/tree/" "$point/rsync/")" ]
@@ -76,7 +74,7 @@ archive() {
 
 # A history of some hundred commits, cloned both ways, packed, and checked.
 git_() {
-    need git git || return 0
+    need git || return 0
     export GIT_AUTHOR_NAME=a GIT_AUTHOR_EMAIL=a@b GIT_COMMITTER_NAME=a GIT_COMMITTER_EMAIL=a@b GIT_CONFIG_NOSYSTEM=1
     git init -q -b main "$dir/origin"
     for number in $(seq 60); do
@@ -103,7 +101,7 @@ git_() {
 
 # The history of this project.
 repository() {
-    need git git || return 0
+    need git || return 0
     git clone -q --no-local . "$point/ashlar"
     git -C "$point/ashlar" fsck --full --strict 2>/dev/null
     git -C "$point/ashlar" gc -q --prune=now
@@ -170,7 +168,7 @@ END
 
 # A server whose data directory is on the mount. No money is lost, not by kill -9 either.
 postgres() {
-    need pg_ctlcluster postgresql || return 0
+    need pg_ctlcluster || return 0
     local bin data=$point/postgres bench run server killed
     bin=$(find /usr/lib/postgresql -maxdepth 2 -name bin | sort -V | tail -n 1)
     as_postgres() { (cd / && runuser -u postgres -- "$@"); }
@@ -250,7 +248,7 @@ END
 }
 
 vim_() {
-    need vim vim || return 0
+    need vim || return 0
     seq 2000 >"$point/text"
     # With a swap file and a backup beside it, as it does by itself.
     vim -es -u NONE -c 'set backup swapfile backupskip=' -c '%s/7/seven/g' -c '1d' -c 'wq' "$point/text"

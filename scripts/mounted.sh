@@ -12,26 +12,10 @@ take_away() {
 }
 trap take_away EXIT
 
-# Tools that are built from crates.io lie here, each with a target directory of its own: their dependencies must not push
-# ours out of their cache.
-tools=$HOME/.cache/ashlar/tools
-
-# Says loudly that nothing is tried, and why.
-skip() {
-    printf '\n!!! SKIPPED: %s: %s\n\n' "$1" "$2" >&2
-    exit 0
-}
-
 # may_mount WHAT: skips it where it cannot be done.
 may_mount() {
     [ -e /dev/fuse ] || skip "$1" "there is no /dev/fuse"
     [ "$(id -u)" -eq 0 ] || skip "$1" "only root may mount without fusermount3, and become other users"
-}
-
-# tool NAME VERSION: builds a tool from crates.io, unless it is there.
-tool() {
-    "$tools/bin/$1" --version 2>/dev/null | grep -qx "$1 $2" && return
-    CARGO_TARGET_DIR=$tools/$1 cargo install --locked --quiet --root "$tools" "$1@$2"
 }
 
 # until_gone PID..: waits until the processes, which were killed, are no more.

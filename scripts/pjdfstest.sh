@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 . scripts/mounted.sh
 
 may_mount "THE MOUNT WAS NOT HELD AGAINST PJDFSTEST"
-tool pjdfstest 0.2.2
+need_tool bin/pjdfstest mount "THE MOUNT WAS NOT HELD AGAINST PJDFSTEST"
 start_mounted --namenodes 1 --datanodes 1
 
 # Three users that every Debian has. What is left out of the features is not of Linux.

@@ -1,21 +1,12 @@
 #!/usr/bin/env bash
 # Holds the S3 gateway against real clients: boto3 claim by claim, and the AWS CLI with files that are compared. The clients
-# come from PyPI into an environment of their own. ASHLAR names the binary.
+# are installed by `scripts/tools.sh cluster`. ASHLAR names the binary.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-venv=${S3_CLIENTS:-$HOME/.cache/ashlar/s3-clients}
-stamp=$venv/.installed-2
-
-if [ ! -e "$stamp" ]; then
-    if ! { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet boto3==1.44.5 awscli==1.46.3 trustme==1.2.1; }; then
-        echo "SKIPPED: S3 CLIENTS WERE NOT TRIED: boto3, awscli and trustme could not be installed from PyPI" >&2
-        exit 0
-    fi
-    touch "$stamp"
-fi
-
 . scripts/cluster.sh
+need_tool s3-clients/bin/aws cluster "S3 CLIENTS WERE NOT TRIED"
+venv=$tools/s3-clients
 start_s3_cluster
 export AWS_CONFIG_FILE=$dir/aws-config
 

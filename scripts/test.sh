@@ -1,94 +1,117 @@
 #!/usr/bin/env bash
-# Everything that CI runs, in the order in which it is likely to fail. Called by `make test`, which sets the environment.
+# test.sh TIER: runs the checks and tests of `make quick`, `make test` (all) or `make test-TIER`, and ends with a table of step times.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+. scripts/env.sh
+. scripts/steps.sh
 
-step() { printf '\n== %s (%ss)\n' "$1" "$SECONDS"; }
+# Cargo unifies features over the selected packages, so another selection would compile many dependencies again. One dependency,
+# s3s, declares a newer Rust than ours and compiles with it.
+workspace=(--workspace --locked --ignore-rust-version)
 
-# Most of what follows the unit tests waits more than it works: two at a time, on ports of their own.
-other=
-trap '[ -z "$other" ] || kill "$other" 2>/dev/null || true' EXIT
-# beside COMMAND...: begins it, and keeps what it says for `meet`.
-beside() {
-    said=$(mktemp)
-    "$@" >"$said" 2>&1 &
-    other=$!
+check_format() {
+    cargo fmt --all --check
+    # Cargo does not find modules that a macro declares.
+    rustfmt --check namespace/src/commands/*.rs namenode/src/queries/*.rs
 }
-# Waits for the other one, whatever became of this one; fails if it did.
-meet() {
-    local status=0
-    wait "$other" || status=$?
-    other=
-    cat "$said"
-    rm -f "$said"
+
+check_dependencies() {
+    # Advisories need a database that is not a registry package; run `cargo deny check advisories` where it can be fetched.
+    cargo deny --locked --log-level error check bans licenses sources
+    local pure
+    pure=$(cargo tree --locked --prefix none -p types -p namespace -p consensus -p transfer)
+    if grep rocksdb <<<"$pure"; then
+        echo "the pure crates must build without RocksDB"
+        return 1
+    fi
+}
+
+lint() {
+    step "format" check_format
+    step "shell, Python, JavaScript" scripts/lint.sh
+    step "clippy" cargo clippy "${workspace[@]}" --all-targets --quiet -- -D warnings
+}
+
+# `--examples` selects the features of the tests. There are no examples.
+check_documentation() {
+    RUSTDOCFLAGS="-D warnings" cargo doc "${workspace[@]}" --no-deps --lib --bins --examples --quiet
+    # Most crates have no examples in their documentation.
+    cargo test "${workspace[@]}" --doc --quiet | grep -vE '^(running 0 tests|test result: ok\. 0 passed.*|)$'
+}
+
+build_tests() { cargo test "${workspace[@]}" --tests --no-run --quiet; }
+
+build_binary() { scripts/binary.sh; }
+
+build_releases() {
+    local release
+    for release in integration-tests/released/*/; do scripts/released.sh "$(basename "$release")"; done
+}
+
+# run_tests PROFILE: a profile of .config/nextest.toml.
+run_tests() {
+    local status=0 report=target/nextest/$1/junit.xml
+    rm -f "$report"
+    # Many tests wait half of the time. The tests of the manual find `aws` at the end of the PATH.
+    ASHLAR=$CARGO_TARGET_DIR/tested/ashlar PATH=$PATH:$ashlar_cache/tools/s3-clients/bin \
+        cargo nextest run "${workspace[@]}" --tests --cargo-quiet --profile "$1" \
+        --test-threads "${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}" || status=$?
+    grep -o 'SKIPPED[^<]*' "$report" | sort -u || true
     return "$status"
 }
 
-step "formatting"
-cargo fmt --all --check
-# Cargo does not find modules that a macro declares.
-rustfmt --check namespace/src/commands/*.rs namenode/src/queries/*.rs
+# build_and_test PROFILE [PROGRAMS...]: builds the tests and the programs that they run (`binary`, `releases`), and runs the tests.
+build_and_test() {
+    local name
+    for name in tests "${@:2}"; do
+        step "build $name" "build_$name"
+        # Tests can still run without the releases.
+        [ "$step_status" -eq 0 ] || [ "$name" = releases ] || return 0
+    done
+    step "tests" run_tests "$1"
+}
 
-step "shell, Python and JavaScript"
-scripts/lint.sh
-
-step "licences, sources and banned crates"
-deny_version=0.20.2
-if ! cargo deny --version 2>/dev/null | grep -q "$deny_version"; then
-    # Its own target directory: its dependencies must not push ours out of their cache.
-    CARGO_TARGET_DIR="$HOME/.cache/ashlar/tools" cargo install --locked --quiet "cargo-deny@$deny_version"
-fi
-# Advisories need a database that is not a registry package; run `cargo deny check advisories` where it can be fetched.
-cargo deny --locked --log-level error check bans licenses sources
-
-# One dependency, s3s, declares a newer Rust than ours and compiles with it.
-newer=--ignore-rust-version
-
-step "clippy"
-cargo clippy --workspace --all-targets --locked $newer --quiet -- -D warnings
-# Not among all targets, because `cargo test` leaves it to its own step below.
-cargo clippy -p integration-tests --test thrasher --locked $newer --quiet -- -D warnings
-
-step "documentation"
-RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked $newer --quiet
-
-step "the API of the library, held against the release"
-scripts/library-api.sh
-
-step "the pure crates alone, without the C++"
-# Shows that a change to them can be tested in seconds.
-cargo test --locked --quiet -p types -p namespace -p consensus -p transfer
-
-step "the program of the release, for tests of clusters with two versions"
-# They are skipped without it.
-scripts/released.sh 978d528
-
-step "unit, property and integration tests"
-cargo test $newer --workspace --exclude types --exclude namespace --exclude consensus --exclude transfer --locked
-
-cargo build --locked $newer --quiet -p cli
-cargo test $newer --locked --quiet --no-run -p integration-tests --test thrasher
-export ASHLAR=$CARGO_TARGET_DIR/debug/ashlar
-
-step "the thrasher, three minutes of it, and beside it the mount, held against fsx"
-beside scripts/fsx.sh
-cargo test $newer --locked -p integration-tests --test thrasher -- --nocapture
-meet
-
-step "the S3 gateway, with the clients that people use, and beside it the mount, with the programs that people use"
-beside scripts/mount-programs.sh
-scripts/s3-clients.sh
-scripts/s3-networks.sh
-scripts/s3-matrix.sh
-meet
-
-step "the web page, in a browser, and beside it the same programs on a mount that defers changes"
-beside env ASHLAR_MOUNT_DURABILITY=fsync scripts/mount-programs.sh
-SCREENSHOTS=$CARGO_TARGET_DIR/web-page scripts/web-page.sh
-meet
-
-step "the mount, held against pjdfstest"
-scripts/pjdfstest.sh
-ASHLAR_MOUNT_DURABILITY=fsync scripts/pjdfstest.sh
-
-step "done"
+case ${1:-} in
+quick)
+    step "tools" scripts/tools.sh lint nextest
+    lint
+    build_and_test quick
+    ;;
+all)
+    step "tools" scripts/tools.sh lint deny semver nextest cluster mount s3 web
+    lint
+    step "licences, sources, banned crates" check_dependencies
+    # Tests enable features of dependencies that a release lacks.
+    step "features of a release" cargo check -p cli --locked --ignore-rust-version --quiet
+    step "API of the library" scripts/library-api.sh
+    build_and_test default binary releases
+    step "documentation" check_documentation
+    ;;
+cli | cluster)
+    step "tools" scripts/tools.sh nextest cluster
+    build_and_test "$1" binary
+    ;;
+s3 | web)
+    step "tools" scripts/tools.sh nextest cluster "$1"
+    build_and_test "$1" binary
+    ;;
+mount)
+    step "tools" scripts/tools.sh nextest cluster mount
+    build_and_test mount binary releases
+    ;;
+library)
+    step "tools" scripts/tools.sh nextest semver
+    step "API of the library" scripts/library-api.sh
+    build_and_test library binary
+    ;;
+upgrade)
+    step "tools" scripts/tools.sh nextest cluster semver
+    step "API of the library" scripts/library-api.sh
+    build_and_test upgrade binary releases
+    ;;
+*)
+    echo "usage: $0 quick|all|cli|cluster|library|mount|s3|upgrade|web" >&2
+    exit 2
+    ;;
+esac
+finish_steps

@@ -7,15 +7,9 @@ cd "$(dirname "$0")/.."
 ashlar=${ASHLAR:?the path of the ashlar binary}
 export SCREENSHOTS=${SCREENSHOTS:-$PWD/target/web-page}
 
-missing=()
-for package in chromium chromium-driver fonts-dejavu-core python3; do
-    dpkg-query -W -f='${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || missing+=("$package")
-done
-if [ ${#missing[@]} -ne 0 ]; then
-    { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"; } >/dev/null || {
-        echo "SKIPPED: THE WEB PAGE WAS NOT TRIED IN A BROWSER: ${missing[*]} could not be installed" >&2
-        exit 0
-    }
+if ! command -v chromedriver >/dev/null; then
+    echo "SKIPPED: THE WEB PAGE WAS NOT TRIED IN A BROWSER: run scripts/tools.sh web" >&2
+    exit 0
 fi
 
 dir=$(mktemp -d)

@@ -41,9 +41,10 @@ fn the_readme_leads_to_files_by_every_way() -> Result<()> {
     let (mut first, mut second) = (machine.terminal()?, machine.terminal()?);
     let has_aws = second.try_run("aws --version")?.0 == 0;
     let blocks = section("README.md", "Quick start", "sh")?;
-    let [build, start, steps @ ..] = &blocks[..] else { anyhow::bail!("it builds, starts and uses a cluster") };
-    ensure!(build.lines[0].starts_with("make build"), "{build:?}");
-    let [start] = &start.lines[..] else { anyhow::bail!("one command starts a cluster") };
+    let [commands, steps @ ..] = &blocks[..] else { anyhow::bail!("it starts and uses a cluster") };
+    ensure!(commands.lines[0].starts_with("make run "), "{commands:?}");
+    // The program is built, and is on the PATH.
+    let start = "make --old-file=debug run debug_binary=/usr/sbin/ashlar";
     first.start(start, READY)?;
     let mut last = String::new();
     for block in steps {
@@ -51,7 +52,7 @@ fn the_readme_leads_to_files_by_every_way() -> Result<()> {
             skipped("the S3 commands of the README", &[Some("there is no aws")]);
             continue;
         }
-        for line in &block.lines {
+        for line in block.lines.iter().filter(|line| !line.starts_with("export PATH=")) {
             last = second.run(line)?;
         }
     }

@@ -1,0 +1,32 @@
+#!/usr/bin/env bash
+# Searches for faults for hours: `make test-long`. LONG_SECONDS scales the searches; the default of 3600 gives about four hours.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+. scripts/env.sh
+. scripts/steps.sh
+
+seconds=${LONG_SECONDS:-3600}
+workspace=(--workspace --locked --ignore-rust-version --quiet)
+sim=(--locked --ignore-rust-version --quiet -p sim --config .cargo/tested.toml --config profile.dev.package.sim.opt-level=1)
+export ASHLAR=$CARGO_TARGET_DIR/tested/ashlar
+
+# search VARIABLE=VALUE BINARY FILTER: runs the tests of an integration test binary with a setting that extends them.
+search() { env "$1" cargo test "${workspace[@]}" --test "$2" -- --nocapture "$3"; }
+
+step "tools" scripts/tools.sh cluster mount
+step "build" scripts/binary.sh
+[ "$step_status" -eq 0 ] || finish_steps
+
+# Another range of seeds in each run. A failure prints its seed.
+first_seed=$((RANDOM * 100000))
+step "thrasher" search "ASHLAR_THRASHER_SECONDS=$seconds" thrasher ""
+step "simulation" cargo run "${sim[@]}" -- --seeds "$first_seed..$((first_seed + 3 * seconds))"
+step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" cluster what_clients_see
+step "deferred changes" search "ASHLAR_DEFERRED_HISTORIES=$seconds" cluster deferred_changes_have_the_results
+step "mount against a local disk" search "ASHLAR_DIFFERENTIAL_SECONDS=$((seconds / 6))" mount differential::
+for mode in close fsync; do
+    step "fsx, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode "ASHLAR_FSX_SECONDS=$((seconds / 6))" scripts/fsx.sh
+    step "programs, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode ASHLAR_LONG=1 scripts/mount-programs.sh
+done
+step "fuzzing" env "FUZZ_SECONDS=$seconds" fuzz/run.sh
+finish_steps
