@@ -9,6 +9,10 @@ root=$(dirname "$here")
 binary=${1:-${CARGO_TARGET_DIR:-$root/target}/release/ashlar}
 out=${2:-$root/dist}
 [ -x "$binary" ] || { echo "packaging/deb.sh: $binary is not there; build it: make release" >&2; exit 1; }
+if [[ $(readelf --string-dump=.comment "$binary") = *"conda-forge gcc"* ]]; then
+  echo "packaging/deb.sh: $binary contains the prebuilt RocksDB, which is for development; build it with: make release" >&2
+  exit 1
+fi
 command -v dpkg-deb >/dev/null || { echo "packaging/deb.sh: dpkg-deb is missing; apt-get install dpkg" >&2; exit 1; }
 
 version=$("$binary" --version | awk '{print $2}')
