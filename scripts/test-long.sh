@@ -7,13 +7,13 @@ cd "$(dirname "$0")/.."
 
 seconds=${LONG_SECONDS:-3600}
 workspace=(--workspace --locked --ignore-rust-version --quiet)
-sim=(--locked --ignore-rust-version --quiet -p sim --config .cargo/tested.toml --config profile.dev.package.sim.opt-level=1)
+sim=(--locked --ignore-rust-version --quiet -p sim --config .cargo/tested.toml)
 export ASHLAR=$CARGO_TARGET_DIR/tested/ashlar
 
 # search VARIABLE=VALUE BINARY FILTER: runs the tests of an integration test binary with a setting that extends them.
 search() { env "$1" cargo test "${workspace[@]}" --test "$2" -- --nocapture "$3"; }
 
-step "tools" scripts/tools.sh cluster mount
+step "tools" scripts/tools.sh nextest cluster mount
 step "build" scripts/binary.sh
 [ "$step_status" -eq 0 ] || finish_steps
 

@@ -75,11 +75,15 @@ install_semver() {
     once from_crates cargo-semver-checks 0.51.0
 }
 
-install_nextest() { once from_conda cargo-nextest 0.9.132; }
+install_nextest() {
+    # For scripts/isolate.sh.
+    scripts/packages.sh iproute2
+    once from_conda cargo-nextest 0.9.132
+}
 
 # Disks that fail, networks, the commands of the manual and the data of releases.
 install_cluster() {
-    scripts/packages.sh acl e2fsprogs iproute2 mount nftables openssl procps python3-venv strace zstd
+    scripts/packages.sh acl e2fsprogs mount nftables openssl procps python3-venv strace zstd
     optional once from_pypi s3-clients boto3==1.44.5 awscli==1.46.3 trustme==1.2.1
 }
 
