@@ -55,7 +55,10 @@ async fn who_lost_a_lock_cannot_write_beside_its_new_holder() -> Result<()> {
     flock(&locked, FlockOperation::LockExclusive)?;
     locked.write_all_at(b"55", 0)?;
     drop(locked);
-    ensure!(fs::read(other.join("file"))? == b"5530000000");
+    // Without the lock, the other mount may serve its cache until it is notified of the change.
+    let next_holder = open(&other.join("file"))?;
+    flock(&next_holder, FlockOperation::LockExclusive)?;
+    ensure!(std::io::read_to_string(next_holder)? == "5530000000");
     drop(free);
     for mut mount in mounts {
         mount.stop().await?;
