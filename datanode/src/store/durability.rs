@@ -23,13 +23,13 @@ use super::StoreError;
 use super::directories::SyncFailed;
 use super::error::during;
 use super::volume::Volume;
-use crate::replica::{Header, WRITING, final_directory, final_path, writing_path};
+use crate::replica::{Header, SyncMarks, WRITING, final_directory, final_path, writing_path};
 
 impl Volume {
     /// Makes a written replica a complete one. `header` says the final length.
     pub(super) fn finish_file(&self, file: &File, header: &Header, level: Level) -> Result<(), StoreError> {
         let (block, generation) = (header.block, header.generation);
-        file.write_all_at(&header.encode(), 0).map_err(|error| self.write_failed("writing the header", error))?;
+        self.rewrite_header(file, header)?;
         if level != Level::Memory {
             self.sync(file, "syncing the replica")?;
         }
@@ -43,9 +43,24 @@ impl Volume {
         Ok(())
     }
 
+    /// Replaces the first sector of the header, and keeps the sync marks in the second.
+    pub(super) fn rewrite_header(&self, file: &File, header: &Header) -> Result<(), StoreError> {
+        file.write_all_at(&header.encode()[..Header::READ], 0)
+            .map_err(|error| self.write_failed("writing the header", error))
+    }
+
+    /// Writes the marks for the sync that follows. Syncs of whole chunks do not dirty the header.
+    pub(super) fn write_sync_marks(&self, file: &File, marks: SyncMarks) -> Result<(), StoreError> {
+        if marks.short_chunks().next().is_none() {
+            return Ok(());
+        }
+        file.write_all_at(&marks.encode(), SyncMarks::OFFSET)
+            .map_err(|error| self.write_failed("writing the sync marks", error))
+    }
+
     /// See the caller: what comes next must not reach the disk before this.
     pub(super) fn sync_before_cut(&self, file: &File) -> Result<(), StoreError> {
-        self.sync(file, "syncing a checksum")
+        self.sync(file, "syncing a replica before it is cut")
     }
 
     /// Makes what was written so far outlive a power cut. `named`: whether the file's name already does.

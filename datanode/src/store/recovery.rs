@@ -1,5 +1,6 @@
 //! What is left of a replica that was being written when the process ended.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 
@@ -11,7 +12,7 @@ use super::StoreError;
 use super::error::during;
 use super::volume::Volume;
 use super::write::{Acked, Writing};
-use crate::replica::{Header, Layout, writing_path};
+use crate::replica::{Header, Layout, SyncMarks, writing_path};
 
 impl Volume {
     /// Looks into a file of `writing/` that this process has not written.
@@ -31,7 +32,7 @@ impl Volume {
         let layout = Layout::new(header.max_length);
         let size = file.metadata().map_err(during("asking for the size"))?.len();
         let length = layout.length(size).min(header.max_length.get());
-        let extent = usable(&file, layout, block, length)?;
+        let extent = usable(&file, layout, block, length, read_sync_marks(&file)?)?;
         Ok(Writing {
             generation: header.generation,
             max_length: header.max_length,
@@ -40,6 +41,7 @@ impl Volume {
             file: None,
             is_deferred: false,
             written: extent,
+            synced: Extent::default(),
             acked: Acked::new(extent),
             behind: extent.length,
             named: false,
@@ -63,22 +65,42 @@ impl Volume {
     }
 }
 
-/// How much of a file can be vouched for. The last chunk and its word may have reached the disk at different times: when
-/// they differ, the longest beginning of the chunk that matches the word counts, or nothing of the chunk.
-fn usable(file: &File, layout: Layout, block: BlockId, length: u64) -> Result<Extent, StoreError> {
-    let start = length - length % CHUNK as u64;
-    if start == length {
-        return Ok(Extent { length, partial: None });
+fn read_sync_marks(file: &File) -> Result<SyncMarks, StoreError> {
+    let mut bytes = [0; SyncMarks::SIZE];
+    match file.read_exact_at(&mut bytes, SyncMarks::OFFSET) {
+        Ok(()) => Ok(SyncMarks::decode(&bytes).unwrap_or_default()),
+        Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(SyncMarks::default()),
+        Err(error) => Err(during("reading the sync marks")(error)),
     }
-    let mut chunk = vec![0; (length - start) as usize];
-    file.read_exact_at(&mut chunk, layout.data(start)).map_err(during("reading the last chunk"))?;
-    let stored = read_word(file, layout, start)?;
+}
+
+/// Returns the extent of a file with `length` bytes of data that survived a crash.
+///
+/// A chunk that was short at a sync, or is short now, may have reached the disk at another time than its checksum. The replica
+/// ends in the first of these that is incomplete.
+fn usable(file: &File, layout: Layout, block: BlockId, length: u64, marks: SyncMarks) -> Result<Extent, StoreError> {
+    let ends = marks.short_chunks().map(|mark| mark.length).chain([length]);
+    let starts: BTreeSet<u64> = ends.map(|end| end - end % CHUNK as u64).filter(|start| *start < length).collect();
+    for start in starts {
+        let mut chunk = vec![0; (length - start).min(CHUNK as u64) as usize];
+        file.read_exact_at(&mut chunk, layout.data(start)).map_err(during("reading a chunk"))?;
+        let prefix = longest_valid_prefix(block, start, &chunk, read_word(file, layout, start)?, marks);
+        if prefix.length < start + CHUNK as u64 {
+            return Ok(prefix);
+        }
+    }
+    Ok(Extent { length, partial: None })
+}
+
+/// Returns the longest extent into the chunk at `start` that matches the stored checksum or a sync mark.
+fn longest_valid_prefix(block: BlockId, start: u64, chunk: &[u8], stored: u32, marks: SyncMarks) -> Extent {
     let number = start / CHUNK as u64;
-    let good = (1..=chunk.len()).rev().find(|end| word(block, number, &chunk[..*end]) == stored);
-    Ok(match good {
-        Some(end) => Extent { length: start + end as u64, partial: Some(stored) },
-        None => Extent { length: start, partial: None },
-    })
+    let mut prefixes = (1..=chunk.len())
+        .rev()
+        .map(|end| Extent { length: start + end as u64, partial: Some(word(block, number, &chunk[..end])) });
+    prefixes
+        .find(|prefix| prefix.partial == Some(stored) || marks.short_chunks().any(|mark| mark == *prefix))
+        .unwrap_or(Extent { length: start, partial: None })
 }
 
 /// The stored word of the chunk that holds the byte at `offset`.

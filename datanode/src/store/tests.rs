@@ -17,6 +17,7 @@ mod containers;
 mod directories;
 mod inventory;
 mod scrub;
+mod torn_syncs;
 
 const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 const MAX: ByteSize = ByteSize::mib(1);

@@ -16,7 +16,7 @@ use super::error::{during, is_full};
 use super::recovery::read_word;
 use super::volume::Volume;
 use crate::replica::container::MAX_REPLICA;
-use crate::replica::{Header, Layout, State, final_path, writing_path};
+use crate::replica::{Header, Layout, State, SyncMarks, final_path, writing_path};
 use crate::write_behind;
 
 /// How much is written before the kernel is asked to begin with it: closing then waits for the tail only.
@@ -35,6 +35,8 @@ pub(super) struct Writing {
     pub(super) is_deferred: bool,
     /// What is in the file.
     pub(super) written: Extent,
+    /// The part of it that this process has synced.
+    pub(super) synced: Extent,
     pub(super) acked: Acked,
     /// Up to here, the kernel was asked to write.
     pub(super) behind: u64,
@@ -117,6 +119,7 @@ impl Volume {
             file: None,
             is_deferred: true,
             written: Extent::default(),
+            synced: Extent::default(),
             acked: Acked::new(Extent::default()),
             behind: 0,
             named: false,
@@ -193,7 +196,8 @@ impl Volume {
         change.deleted(block, generation, stored.as_ref(), size);
         drop(change);
         let reopened = self.recover(block, generation)?;
-        *writing = Some(Writing { intact: true, ..reopened });
+        let intact = stored.is_some_and(|stored| stored.length.get() == reopened.written.length);
+        *writing = Some(Writing { intact, ..reopened });
         Ok(())
     }
 
@@ -206,8 +210,12 @@ impl Volume {
         let file = File::options().read(true).write(true).open(&old).map_err(during("opening a replica"))?;
         let partial = cut_chunk(&file, found.layout, begin.block, found.written, offset)?;
         let failed = |error| self.write_failed("cutting a replica", error);
+        let extent = Extent { length: offset, partial };
+        // The bytes that stay must be durable before their mark replaces the older ones.
+        self.sync_before_cut(&file)?;
         if let Some(word) = partial {
             file.write_all_at(&word.to_le_bytes(), found.layout.word(offset)).map_err(failed)?;
+            self.write_sync_marks(&file, SyncMarks { previous: extent, latest: extent })?;
             // A power cut between the two must not leave a shorter chunk under the word of the longer one: that could not be
             // told from damage. The other way round, the word says how much of the chunk counts.
             self.sync_before_cut(&file)?;
@@ -215,13 +223,13 @@ impl Volume {
         file.set_len(found.layout.data(offset)).map_err(failed)?;
         // The header first: after a crash in between, it tells the generation, and the name is mended.
         let header = self.header(begin.block, begin.generation, found.max_length, State::Writing);
-        file.write_all_at(&header.encode(), 0).map_err(failed)?;
+        self.rewrite_header(&file, &header)?;
         fs::rename(&old, writing_path(&self.root, begin.block, begin.generation)).map_err(failed)?;
-        let extent = Extent { length: offset, partial };
         found.generation = begin.generation;
         found.level = begin.level;
         found.file = Some(file);
         found.written = extent;
+        found.synced = extent;
         // A new cell: a writer that was overtaken keeps noting in the old one.
         found.acked = Acked::new(extent);
         found.behind = found.behind.min(offset);
@@ -249,7 +257,7 @@ impl Volume {
             };
             self.check_fence(block, generation)?;
             let file = writing.file.take().ok_or(StoreError::NoSuchReplica { reason: "its writer was stopped" })?;
-            let before = writing.written;
+            let mut before = writing.written;
             for packet in packets {
                 if let Err(error) = self.store(&file, writing, packet) {
                     self.give_room_back(&file, block, writing, before, &error);
@@ -259,8 +267,12 @@ impl Volume {
                     return self.finish(&file, block, slot);
                 }
                 if packet.flags.has(Flags::SYNC) {
+                    self.write_sync_marks(&file, SyncMarks { previous: writing.synced, latest: writing.written })?;
                     self.sync_writing(&file, writing.named)?;
                     writing.named = true;
+                    writing.synced = writing.written;
+                    // A full disk must not cut the replica below its marks.
+                    before = writing.written;
                 }
             }
             writing.file = Some(file);
