@@ -25,6 +25,23 @@ use crate::signals;
 /// The kernel identifies an inode by number and generation; our numbers are never reused.
 pub(crate) const GENERATION: Generation = Generation(0);
 
+/// The requests that change nothing. Any other takes effect even if its caller stops waiting, so `EINTR` would be untrue: only
+/// `SIGKILL` ends its wait. A wait for a lock handles signals itself.
+const INTERRUPTIBLE: [&str; 12] = [
+    "getattr",
+    "getlk",
+    "getxattr",
+    "listxattr",
+    "lookup",
+    "lseek",
+    "open",
+    "read",
+    "readdir",
+    "readdirplus",
+    "readlink",
+    "statfs",
+];
+
 pub(crate) type Found = Result<Attributes, Failure>;
 pub(crate) type Done = Result<(), Failure>;
 
@@ -131,9 +148,7 @@ impl Mounted {
                 biased;
                 done = &mut operation => return finish(&outage, reply, done),
                 () = outage.declared() => Errno::EIO,
-                // Programs repeat an interrupted write, and this one is still done. Who is told that a lock was interrupted must not have it:
-                // a wait for one is given up where that is known.
-                () = signals::ending(thread, matches!(name, "write" | "setlk")) => Errno::EINTR,
+                () = signals::ending(thread, !INTERRUPTIBLE.contains(&name)) => Errno::EINTR,
             };
             debug!(name, ?given_up, "given up");
             reply.refuse(given_up);

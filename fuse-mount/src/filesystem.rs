@@ -363,7 +363,8 @@ impl fuser::Filesystem for Mounted {
             let handle = opened.map_err(Failure::of_inode)?;
             Ok(Opening::new(files, handle))
         };
-        self.answer(("open", request), reply, opened, move |reply, opening| {
+        let name = if flags.truncate() { "open with O_TRUNC" } else { "open" };
+        self.answer((name, request), reply, opened, move |reply, opening| {
             let handle = opening.told();
             coherence.tell_opened(inode, ticket, |kept| reply.opened(handle, page_cache(flags, kept)));
         });

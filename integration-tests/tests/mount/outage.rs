@@ -160,13 +160,17 @@ libc = ctypes.CDLL(None, use_errno=True)
 file = os.open(sys.argv[2], os.O_RDWR)
 print('ready', flush=True)
 sys.stdin.readline()
-result = libc.flock(file, 2 | 4) if sys.argv[1] == 'lock' else libc.open(os.fsencode(sys.argv[2]), 0)
+result = {
+    'lock': lambda: libc.flock(file, 2 | 4),
+    'open': lambda: libc.open(os.fsencode(sys.argv[2]), 0),
+    'truncate': lambda: libc.ftruncate(file, ctypes.c_long(1)),
+}[sys.argv[1]]()
 print(result if result == 0 else os.strerror(ctypes.get_errno()), flush=True)
 sys.stdin.readline()";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_that_is_reported_as_interrupted_is_not_granted() -> Result<()> {
-    if crate::skipped("a_lock_that_is_reported_as_interrupted_is_not_granted") {
+async fn handled_signal_interrupts_queries_but_not_changes() -> Result<()> {
+    if crate::skipped("handled_signal_interrupts_queries_but_not_changes") {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
@@ -181,7 +185,7 @@ async fn a_lock_that_is_reported_as_interrupted_is_not_granted() -> Result<()> {
         ensure!(output.next().context("it ended")?? == "ready");
         Ok((caller, output))
     };
-    let mut callers = [start("lock")?, start("open")?];
+    let mut callers = [start("lock")?, start("truncate")?, start("open")?];
     cluster.kill("nn1")?;
     for (caller, _) in &mut callers {
         caller.stdin.as_mut().context("it is piped")?.write_all(b"go\n")?;
@@ -190,14 +194,16 @@ async fn a_lock_that_is_reported_as_interrupted_is_not_granted() -> Result<()> {
         let pid = Pid::from_child(caller);
         kill_process(pid, Signal::TERM)?;
     }
-    let [(mut locker, mut locked), (mut opener, mut opened)] = callers;
-    // By now the lock would have been interrupted too.
+    let [(mut locker, mut locked), (mut truncator, mut truncated), (mut opener, mut opened)] = callers;
+    // By now the other calls would have been interrupted too.
     ensure!(opened.next().context("it ended")?? == "Interrupted system call");
     cluster.spawn("nn1")?;
     ensure!(locked.next().context("it ended")?? == "0");
+    let result = truncated.next().context("it ended")??;
+    ensure!(result == "0" && fs::read(&path)? == b"t", "ftruncate returned {result}");
     let attempt = Command::new("flock").arg("--nonblock").arg(&path).arg("true").status()?;
     ensure!(!attempt.success(), "the lock that was granted is not held");
-    for caller in [&mut locker, &mut opener] {
+    for caller in [&mut locker, &mut truncator, &mut opener] {
         drop(caller.stdin.take());
         caller.wait()?;
     }
