@@ -303,13 +303,20 @@ impl Files {
         if owner.is_some_and(|owner| self.locks.has(inode, owner.0)) {
             open.file.stored().await;
         }
+        let dirty = open.file.dirty_since().map(|_| open.file.clone());
         drop(open);
         if let Some(owner) = owner {
             self.locks.closed(inode, owner.0).await;
         }
         self.locks.handle_closed(inode, handle.0).await;
         self.close(handle);
-        self.holds.close(inode);
+        let Some(file) = dirty else { return self.holds.close(inode) };
+        // No flush follows writes through a mapping. The hold keeps the file until they are stored, even if its name is removed.
+        let holds = self.holds.clone();
+        tokio::spawn(async move {
+            file.stored().await;
+            holds.close(inode);
+        });
     }
 
     /// How many bytes fallocate(2) would add to the storage of a file.

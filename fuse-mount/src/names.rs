@@ -272,6 +272,10 @@ impl Names {
         name: &[u8],
     ) -> Result<Attributes, Failure> {
         let place = self.in_directory(parent, name)?;
+        if let Some(file) = self.files.of_inode(self.numbers.of_kernel(inode)) {
+            // As before a rename. A failure is reported to the writer.
+            drop(file.flush().await);
+        }
         let _changing = self.files.coherence.changing(self.numbers.of_kernel(inode));
         let attributes = self.of(user).link(self.numbers.of_kernel(inode), place).await?;
         Ok(self.files.seen(attributes))
@@ -349,11 +353,9 @@ impl Names {
     ) -> Result<(), Failure> {
         let client = self.of(user);
         let (from, to) = (self.in_directory(from.0, from.1)?, self.in_directory(to.0, to.1)?);
-        if from.0 != to.0 {
-            self.store_before_move(&client, from.clone()).await;
-            if flags == RenameFlags::RENAME_EXCHANGE {
-                self.store_before_move(&client, to.clone()).await;
-            }
+        self.store_before_move(&client, from.clone()).await;
+        if flags == RenameFlags::RENAME_EXCHANGE {
+            self.store_before_move(&client, to.clone()).await;
         }
         // Whoever has open what is replaced keeps it.
         self.settle_holds().await?;
@@ -381,8 +383,8 @@ impl Names {
         Ok(())
     }
 
-    /// Stores dirty data before a file moves to another directory: dirty data counts for no quota, so the move would succeed, and the data
-    /// would be lost if the quota of the new directory has no room for it.
+    /// Stores dirty data before a file or a directory is renamed. Other clients take the new name as proof that the content is complete.
+    /// Dirty data also counts for no quota, so it would be lost if the quota of the new directory has no room for it.
     async fn store_before_move(&self, client: &Client, place: (InodeId, Name)) {
         if !self.files.write_back.is_dirty() {
             return;

@@ -5,6 +5,7 @@ mod delegations;
 mod differential;
 mod life;
 mod locks;
+mod mappings;
 mod outage;
 mod personal;
 mod posix;
