@@ -104,9 +104,11 @@ impl Mount {
     /// Waits until somebody has unmounted it. Tells of how many files something was lost that had been written, since it was
     /// mounted; the log names them.
     pub async fn ended(&mut self) -> io::Result<usize> {
-        (&mut self.ended).await.map_err(io::Error::other)??;
+        let served = (&mut self.ended).await.map_err(io::Error::other).flatten();
+        // Written data is stored even if serving the kernel failed.
         self.accesses.tell().await;
-        Ok(self.write_back.drain().await)
+        let lost = self.write_back.drain().await;
+        served.map(|()| lost)
     }
 
     /// Writes what is left, and unmounts. The name is gone at once; programs that still use files here are served until they
