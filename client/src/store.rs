@@ -252,8 +252,29 @@ impl Client {
 
     /// Removes an object. A directory must be empty unless `recursive`.
     pub async fn delete(&self, at: impl Into<Place>, recursive: bool) -> Result<(), Error> {
-        let at = &at.into();
-        let op = Op::Delete(v1::Delete { place: Some(wire::place(at)), recursive });
+        self.delete_if(&at.into(), recursive, None).await
+    }
+
+    /// Removes anything but a directory, as unlink(2) does.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::IsDirectory`](types::Code::IsDirectory) for a directory. A cluster below level 3 does not check the kind.
+    pub async fn remove_file(&self, at: impl Into<Place>) -> Result<(), Error> {
+        self.delete_if(&at.into(), false, Some(false)).await
+    }
+
+    /// Removes an empty directory, as rmdir(2) does.
+    ///
+    /// # Errors
+    ///
+    /// [`Code::NotDirectory`](types::Code::NotDirectory) for anything else. A cluster below level 3 does not check the kind.
+    pub async fn remove_directory(&self, at: impl Into<Place>) -> Result<(), Error> {
+        self.delete_if(&at.into(), false, Some(true)).await
+    }
+
+    async fn delete_if(&self, at: &Place, recursive: bool, is_directory: Option<bool>) -> Result<(), Error> {
+        let op = Op::Delete(v1::Delete { place: Some(wire::place(at)), recursive, is_directory });
         let answer = self.0.metadata.call(op, Scope::Update).await;
         answer.map(|_| ()).map_err(|fault| Error::new("delete", at, fault))
     }

@@ -317,8 +317,9 @@ impl Names {
         let place = self.in_directory(parent, name)?;
         if !directory && self.files.coherence.is_file(&Slot { directory: place.0, name: name.to_vec() }) {
             self.settle_holds().await?;
-            return Ok(client.delete(place, false).await?);
+            return Ok(client.remove_file(place).await?);
         }
+        // Below level 3, the cluster does not check the kind itself.
         let found = client.lstat(place.clone()).await?;
         match (directory, found.is_directory()) {
             (false, true) => Err(Errno::EISDIR.into()),
@@ -326,10 +327,11 @@ impl Names {
             _ => {
                 // Whoever has it open keeps it.
                 self.settle_holds().await?;
-                client.delete(place, false).await?;
-                if directory {
-                    self.note_removed(found);
+                if !directory {
+                    return Ok(client.remove_file(place).await?);
                 }
+                client.remove_directory(place).await?;
+                self.note_removed(found);
                 Ok(())
             }
         }

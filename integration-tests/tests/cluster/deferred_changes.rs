@@ -174,3 +174,28 @@ async fn deferred_changes_have_the_results_of_committed_ones() -> Result<()> {
     cluster.ashlar(&["admin", "fsck", "/"])?;
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removal_of_one_kind_spares_the_other() -> Result<()> {
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    for defers in [false, true] {
+        let client = cluster.client().await?;
+        if defers {
+            client.defer_changes();
+        }
+        let top = (InodeId::ROOT, Name::new(defers.to_string().as_bytes())?);
+        let top = client.mkdir(top, MkdirOptions::default()).await?.inode;
+        let (directory, link) = ((top, Name::new(b"directory")?), (top, Name::new(b"link")?));
+        client.mkdir(directory.clone(), MkdirOptions::default()).await?;
+        client.symlink(b"directory", link.clone()).await?;
+        let code = |removed: Result<(), client::Error>| removed.err().map(|error| error.code());
+        ensure!(code(client.remove_file(directory.clone()).await) == Some(Code::IsDirectory));
+        ensure!(code(client.remove_directory(link.clone()).await) == Some(Code::NotDirectory));
+        client.remove_file(link).await?;
+        client.remove_directory(directory).await?;
+        client.sync_changes(top).await?;
+        ensure!(client.lstat(top).await?.usage.is_some_and(|usage| usage.entries == 0));
+        client.close().await?;
+    }
+    cluster.finish(&[]).await
+}

@@ -56,7 +56,8 @@ async fn data_is_stored_before_a_file_gets_another_name() -> Result<()> {
                 fs::hard_link(from, to)?
             }
             // A child process would close its copy of the descriptor, which stores the data.
-            let stored = cluster.client().await?.stat(&types::Path::parse(format!("/{name}/named").as_bytes())?).await?;
+            let stored =
+                cluster.client().await?.stat(&types::Path::parse(format!("/{name}/named").as_bytes())?).await?;
             ensure!(stored.length.get() == 7, "{mode}: after write and {call}, the file has {}", stored.length);
         }
         mount.finish().await?;

@@ -223,7 +223,7 @@ pub(crate) fn open(path: &str) -> Kind {
 }
 
 pub(crate) fn delete(path: &str) -> Kind {
-    Kind::Delete(v1::Delete { place: place(path), recursive: false })
+    Kind::Delete(v1::Delete { place: place(path), recursive: false, is_directory: None })
 }
 
 /// What a datanode says.

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use namespace::audit::AuditedOperation;
-use namespace::command::{Command, CommitDeferred, DeferredChange, DeferredCommand, Delegate, Principal, Where};
+use namespace::command::{
+    Command, CommitDeferred, DeferredChange, DeferredCommand, Delegate, Principal, SoftDelete, Where,
+};
 use namespace::delegation::{Grant, InodeRange, Reservation};
 use proto::{WireError, v1};
 use types::deferred::BATCH_CHANGES;
@@ -61,7 +63,10 @@ fn deferred(request: ClientRequest) -> Option<DeferredCommand> {
         Command::WriteExtents(command) => DeferredCommand::WriteExtents(command),
         Command::Truncate(command) => DeferredCommand::Truncate(command),
         Command::OpenHandle(command) => DeferredCommand::OpenHandle(command),
-        Command::SoftDelete(command) if !command.recursive => DeferredCommand::SoftDelete(command),
+        // The holder of the delegation has checked the kind, and no other client can change it.
+        Command::SoftDelete(command) if !command.recursive => {
+            DeferredCommand::SoftDelete(SoftDelete { is_directory: None, ..command })
+        }
         _ => return None,
     })
 }
@@ -105,7 +110,9 @@ mod tests {
 
     #[test]
     fn a_batch_holds_few_small_changes_of_permitted_principals() {
-        let delete = |recursive| Some(Kind::Delete(v1::Delete { place: Some(v1::Where::default()), recursive }));
+        let delete = |recursive| {
+            Some(Kind::Delete(v1::Delete { place: Some(v1::Where::default()), recursive, is_directory: None }))
+        };
         assert_eq!(read(delete(false), 7, BATCH_CHANGES), Ok(BATCH_CHANGES));
         assert_eq!(read(delete(false), 7, BATCH_CHANGES + 1), Err(Code::InvalidArgument));
         assert_eq!(read(delete(false), 0, 1), Err(Code::NotPermitted));

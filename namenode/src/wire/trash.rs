@@ -22,6 +22,7 @@ pub(super) fn soft_delete(wire: v1::Delete, settings: &Settings) -> Result<Comma
         place: place(wire.place, "Delete.place")?,
         recursive: wire.recursive,
         keep_nanos,
+        is_directory: wire.is_directory,
     }))
 }
 

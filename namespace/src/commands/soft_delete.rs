@@ -1,10 +1,11 @@
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
+use types::ClusterLevel;
 
 use crate::commands::delete;
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, Body, Error, Outcome, Reply, View, Where, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
 
@@ -18,15 +19,27 @@ pub struct SoftDelete {
     pub recursive: bool,
     #[n(2)]
     pub keep_nanos: u64,
+    /// If set, the command fails unless the object is a directory (`true`) or is not one (`false`).
+    #[n(3)]
+    pub is_directory: Option<bool>,
 }
 
 impl Operation for SoftDelete {
+    fn since_fields(&self) -> ClusterLevel {
+        if self.is_directory.is_some() { ClusterLevel::new(3) } else { ClusterLevel::FIRST }
+    }
+
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::change("Delete").on(&self.place)
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let (slot, row) = delete::removable(txn, &self.place, self.recursive)?;
+        match (self.is_directory, row.body == Body::Directory) {
+            (Some(true), false) => return Err(Error::NotDirectory { place: path::show(&self.place) }.into()),
+            (Some(false), true) => return Err(Error::IsDirectory { place: path::show(&self.place) }.into()),
+            _ => {}
+        }
         trash::soft_delete(txn, &self.place, &slot, row, self.recursive, Duration::from_nanos(self.keep_nanos))?;
         Ok(Reply::Done)
     }

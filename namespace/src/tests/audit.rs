@@ -138,7 +138,7 @@ fn changes() -> Vec<(Command, &'static str)> {
         (Rename { from: at("/f"), to: at("/g"), overwrite: false }.into(), "Rename /f, /g"),
         (Exchange { first: at("/f"), second: at("/g") }.into(), "Exchange /f, /g"),
         (Delete { place: at("/f"), recursive: false }.into(), "Delete /f"),
-        (SoftDelete { place: at("/f"), recursive: false, keep_nanos: 1 }.into(), "Delete /f"),
+        (SoftDelete { place: at("/f"), recursive: false, keep_nanos: 1, is_directory: None }.into(), "Delete /f"),
         (Trash { place: at("/f"), recursive: false, keep_nanos: 1 }.into(), "Trash /f"),
         (RestoreTrash { uid: 1, item: ITEM, to: None, parents: false }.into(), "RestoreTrash \"trash_7\""),
         (

@@ -140,6 +140,7 @@ impl LocalChange<'_> {
     fn delete(&mut self, op: &v1::Delete) -> Result<InodeId, Miss> {
         let entry = self.entry(op.place.as_ref()).or_else(|miss| self.entry_of_root(op.place.as_ref()).ok_or(miss))?;
         let inode = entry.inode.ok_or(Miss::Unsupported)?;
+        require(op.is_directory.is_none_or(|expected| expected == self.cache.directory(inode).is_some()))?;
         require(self.cache.directory(inode).is_none_or(Directory::is_empty))?;
         self.cache
             .evictions

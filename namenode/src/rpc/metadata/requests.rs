@@ -220,7 +220,11 @@ impl Client {
                 }
                 // Here and not with the proposal, which the other operations of the batch are in, too.
                 if command.since() > self.service.replica.progress.level.get() {
-                    return Err(refused(Code::NotSupported, NOT_FINALIZED));
+                    // Older leaders ignore this field, too. Removal must keep working during an upgrade.
+                    let Command::SoftDelete(removal) = &mut command else {
+                        return Err(refused(Code::NotSupported, NOT_FINALIZED));
+                    };
+                    removal.is_directory = None;
                 }
                 let origin = Origin { session, sequence: Sequence::new(sequence) };
                 if let Command::Delegate(Delegate { directory, .. }) = command {
