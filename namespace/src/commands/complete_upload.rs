@@ -54,7 +54,7 @@ impl Operation for CompleteUpload {
         let Completion { etag, properties, attributes, part_list, .. } = completion;
         bucket::describe(txn, &mut row, Some(etag), properties, attributes, || key.show())?;
         upload::put_part_list(txn, &mut row, part_list, &key)?;
-        let slot = bucket::slot_of(txn, &bucket, &key, (row.uid, row.gid))?;
+        let slot = bucket::slot_for_file(txn, &bucket, &key, (row.uid, row.gid))?;
         tree::place_in_slot(txn, &key.place(&bucket), true, &slot, &mut row)?;
         Ok(Reply::Object { attributes: row.attributes(None), etag: etag.clone() })
     }

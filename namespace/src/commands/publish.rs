@@ -59,7 +59,7 @@ impl Operation for Publish {
             return Err(Error::IsDirectory { place: key.show() }.into());
         }
         bucket::describe(txn, &mut row, etag.as_deref(), properties, attributes, || key.show())?;
-        let slot = bucket::slot_of(txn, &bucket, &key, (row.uid, row.gid))?;
+        let slot = bucket::slot_for_file(txn, &bucket, &key, (row.uid, row.gid))?;
         tree::place_in_slot(txn, &key.place(&bucket), true, &slot, &mut row)?;
         object(row)
     }

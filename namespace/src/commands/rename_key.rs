@@ -39,7 +39,7 @@ impl Operation for RenameKey {
         if from.path == to.path {
             return Ok(Reply::Done);
         }
-        let target = bucket::slot_of(txn, &bucket, &to, (row.uid, row.gid))?;
+        let target = bucket::slot_for_file(txn, &bucket, &to, (row.uid, row.gid))?;
         let is_directory = |row: InodeRow| row.body == Body::Directory;
         if txn.rows.entry(target.directory, &target.name)?.is_some_and(is_directory) {
             return Err(Error::IsDirectory { place: to.show() }.into());

@@ -63,8 +63,8 @@ pub fn open_key(
     caller.check(&row, Right::Read, || key.show())?;
     let attributes = files::attributes(view, &row)?;
     let (content, changes) = match &row.body {
-        Body::Directory => (Content::Inline(Vec::new()), 0),
-        Body::Symlink(_) | Body::Special(_) => return Err(Error::NotAFile { place: key.show() }.into()),
+        Body::Directory | Body::Special(_) => (Content::Inline(Vec::new()), 0),
+        Body::Symlink(link) => (Content::Inline(link.target.clone()), 0),
         Body::File(file) => (files::content(view, row.inode, file, (offset, length))?, file.changes),
     };
     let opened = OpenedFile { attributes, content, changes };

@@ -6,9 +6,10 @@
 //! 3. A directory that was made only because a key needed it is *implicit*: it is no object itself, and goes with the last
 //!    object in it that is removed by its key.
 //! 4. An etag given by a writer holds as long as the content is the one that it was given for.
+//! 5. From level 3 on, whatever is listed is an object: a symbolic link holds its target, and a special file is empty.
 
 use minicbor::{Decode, Encode};
-use types::{InodeId, Path, PathError};
+use types::{ClusterLevel, InodeId, Path, PathError};
 
 use crate::model::limits::MAX_XATTR_VALUE;
 use crate::model::{
@@ -24,6 +25,11 @@ pub(crate) const MAX_KEY: usize = 1024;
 /// Of a bucket's name.
 pub(crate) const MAX_BUCKET: usize = 63;
 pub(crate) const MIN_BUCKET: usize = 3;
+
+/// The level from which keys refer to exactly what listings show.
+const KEYS_AS_LISTED: ClusterLevel = ClusterLevel::new(3);
+/// The most empty directories that one object can replace.
+const MAX_UNLISTED: usize = 128;
 
 /// The attribute of a file that holds an [`EtagRow`].
 const ETAG: &[u8] = b"trusted.s3.etag";
@@ -128,16 +134,23 @@ pub(crate) fn lookup(
     let Some(row) = view.entry(directory, last.as_bytes())? else { return Ok(None) };
     let is_object = match row.body {
         Body::File(_) => !key.is_directory,
-        // Names for other things than bytes are no objects.
-        Body::Symlink(_) | Body::Special(_) => false,
+        Body::Symlink(_) | Body::Special(_) => !key.is_directory && has_keys_as_listed(view)?,
         Body::Directory => key.is_directory && !view.need::<DirectoryRow>(&key::directory(row.inode))?.implicit,
     };
     Ok(is_object.then(|| (EntryRef { directory, name: last.as_bytes().to_vec() }, row)))
 }
 
+fn has_keys_as_listed(view: &impl View) -> Result<bool, ViewError> {
+    Ok(view.system()?.is_some_and(|system| system.level >= KEYS_AS_LISTED))
+}
+
 /// The etag of what an inode holds now.
 pub(crate) fn etag(row: &InodeRow) -> Result<String, ViewError> {
-    let Body::File(file) = &row.body else { return Ok(EMPTY_ETAG.to_owned()) };
+    let file = match &row.body {
+        Body::File(file) => file,
+        Body::Symlink(_) => return Ok(format!("{}-0", row.inode.get())),
+        Body::Directory | Body::Special(_) => return Ok(EMPTY_ETAG.to_owned()),
+    };
     if let Some(given) = given_etag(row)?.filter(|given| given.changes == file.changes) {
         return Ok(given.etag);
     }
@@ -238,6 +251,62 @@ pub(crate) fn slot_of<V: View>(
     Ok(EntryRef { directory, name: last.as_bytes().to_vec() })
 }
 
+/// As [`slot_of`], for a file. Removes a directory in the slot that no listing shows.
+pub(crate) fn slot_for_file<V: View>(
+    txn: &mut Transaction<'_, V>,
+    bucket: &BucketRow,
+    key: &Key,
+    owner: (u32, u32),
+) -> Outcome<EntryRef> {
+    let slot = slot_of(txn, bucket, key, owner)?;
+    if let Some(row) = txn.rows.entry(slot.directory, &slot.name)? {
+        for directory in unlisted_tree(&txn.rows, &row)?.into_iter().flatten().rev() {
+            remove_directory(txn, directory)?;
+        }
+    }
+    Ok(slot)
+}
+
+/// Returns the directories of a tree, parents first, if all are implicit and there is nothing else in it.
+///
+/// Another interface leaves such a tree when it removes the last file below a prefix.
+pub(crate) fn unlisted_tree(view: &impl View, top: &InodeRow) -> Result<Option<Vec<InodeId>>, ViewError> {
+    if top.body != Body::Directory || !has_keys_as_listed(view)? {
+        return Ok(None);
+    }
+    let (mut tree, mut next) = (vec![top.inode], 0);
+    while let Some(&directory) = tree.get(next) {
+        if !view.need::<DirectoryRow>(&key::directory(directory))?.is_disposable() {
+            return Ok(None);
+        }
+        for (key, value) in view.page(&key::entries(directory), MAX_UNLISTED)? {
+            let row = view.entry_of(&key, &value)?;
+            if row.body != Body::Directory || tree.len() == MAX_UNLISTED {
+                return Ok(None);
+            }
+            tree.push(row.inode);
+        }
+        next += 1;
+    }
+    Ok(Some(tree))
+}
+
+impl DirectoryRow {
+    /// Whether it exists only for the keys in it. One that has a policy was made for more than these.
+    const fn is_disposable(&self) -> bool {
+        self.implicit && self.policy.is_none()
+    }
+}
+
+fn remove_directory<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Outcome<()> {
+    let row: DirectoryRow = txn.rows.need(&key::directory(directory))?;
+    let (entry, _) = access::directory_entry(&txn.rows, directory)?;
+    let (place, slot) =
+        (Where { base: directory, path: Vec::new() }, EntryRef { directory: row.parent, name: row.name });
+    tree::check_remove(txn, &place, &slot, &entry)?;
+    tree::detach(txn, &place, &slot, &entry, false)
+}
+
 pub(crate) fn set_implicit<V: View>(
     txn: &mut Transaction<'_, V>,
     directory: InodeId,
@@ -256,8 +325,7 @@ pub(crate) fn prune<V: View>(txn: &mut Transaction<'_, V>, top: InodeId, directo
     let mut at = directory;
     while at != top {
         let row: DirectoryRow = txn.rows.need(&key::directory(at))?;
-        // One that has a policy was made for more than the keys by now.
-        if !row.implicit || row.usage.entries > 0 || row.policy.is_some() {
+        if !row.is_disposable() || row.usage.entries > 0 {
             break;
         }
         let slot = EntryRef { directory: row.parent, name: row.name };

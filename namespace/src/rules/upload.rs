@@ -52,7 +52,9 @@ pub(crate) fn check_put(view: &impl View, caller: Caller<'_>, bucket: &BucketRow
     let parent = || key.show_names(names.len() - 1);
     match view.entry(directory, last.as_bytes())? {
         None => caller.check_add(view, directory, parent),
-        Some(row) if row.body == Body::Directory => Err(Error::IsDirectory { place: key.show() }.into()),
+        Some(row) if row.body == Body::Directory && bucket::unlisted_tree(view, &row)?.is_none() => {
+            Err(Error::IsDirectory { place: key.show() }.into())
+        }
         Some(row) => caller.check_remove(view, directory, &row, parent, || key.show()),
     }
 }
