@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tls::{ConnectError, Connector, KeyPair};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 /// Long enough for a server on the same network, and shorter than the first attempt to connect.
 const PATIENCE: Duration = Duration::from_millis(250);
@@ -48,7 +47,7 @@ pub(crate) async fn recognize(address: &str, has_key: bool) -> Option<OtherServe
     let request = format!("GET /livez HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
     let mut response = Vec::new();
     let received = async {
-        let mut stream = TcpStream::connect(address).await?;
+        let mut stream = tls::tcp::connect(address).await?;
         stream.write_all(request.as_bytes()).await?;
         stream.take(RESPONSE).read_to_end(&mut response).await
     };
@@ -64,7 +63,7 @@ pub(crate) async fn recognize(address: &str, has_key: bool) -> Option<OtherServe
 async fn requires_key(address: &str) -> bool {
     let nobody = KeyPair::generate().public();
     let connected = async {
-        let stream = TcpStream::connect(address).await?;
+        let stream = tls::tcp::connect(address).await?;
         Connector::anonymous().connect(stream, nobody).await
     };
     let connected = tokio::time::timeout(PATIENCE, connected).await;

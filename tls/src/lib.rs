@@ -4,7 +4,7 @@
 //! of a client may connect. Addresses and host names prove nothing.
 //!
 //! - [`KeyPair`], [`PublicKey`]: identities; [`key_file`]: how secret halves are kept.
-//! - [`NodeAddress`]: where a node is.
+//! - [`NodeAddress`]: where a node is; [`tcp`], [`resolver`]: connections to it.
 //! - [`Connector`]: the client's side; [`RpcConnector`]: the same for tonic.
 //! - [`PeerWatch`], [`reachability`]: notices that the machine of a peer is gone.
 //! - [`Acceptor`]: the server's side; [`incoming`]: the same for a server that takes a stream of connections.
@@ -28,7 +28,9 @@ mod key_pair;
 mod provider;
 mod public_key;
 pub mod reachability;
+pub mod resolver;
 mod rpc;
+pub mod tcp;
 
 pub use accepted::Accepted;
 pub use acceptor::{AcceptError, Acceptor, Refusal};

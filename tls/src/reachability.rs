@@ -5,23 +5,28 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::{TcpStream, ToSocketAddrs};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
+
+use crate::{resolver, tcp};
 
 /// A machine that accepts no connection for so long is gone. Its kernel does that, however busy its programs are, and one lost
 /// packet is sent again within this time.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(1500);
 
-async fn open(address: impl ToSocketAddrs) -> io::Result<TcpStream> {
+async fn open(address: &str) -> io::Result<TcpStream> {
+    // A slow name server is no evidence against the machine.
+    let unresolved = |_| io::Error::other(format!("{address} is not resolved yet"));
+    let addresses = timeout(ANSWERS_WITHIN, resolver::resolve(address)).await.map_err(unresolved)??;
     let silent = |_| io::Error::new(ErrorKind::TimedOut, format!("no answer within {ANSWERS_WITHIN:?}"));
-    timeout(ANSWERS_WITHIN, TcpStream::connect(address)).await.map_err(silent)?
+    timeout(ANSWERS_WITHIN, tcp::connect_to_any(addresses)).await.map_err(silent)?
 }
 
 /// Whether a machine accepts connections; the reason if it seems not to be there, or behind a firewall.
-pub async fn check(address: impl ToSocketAddrs) -> io::Result<()> {
+pub async fn check(address: impl ToString) -> io::Result<()> {
     use ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
-    match open(address).await {
+    match open(&address.to_string()).await {
         Err(error) if matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable) => Err(error),
         // Its kernel has said that nobody listens, or this machine lacks something, which says nothing about the other.
         Ok(_) | Err(_) => Ok(()),
@@ -109,7 +114,7 @@ mod tests {
     async fn a_machine_that_takes_no_connection_is_gone_unless_it_owes_nothing() {
         let (_listener, address) = listener(0);
         let mut held = Vec::new();
-        while let Ok(stream) = open(address).await {
+        while let Ok(stream) = open(&address.to_string()).await {
             held.push(stream);
         }
         let mut watch = PeerWatch::new(address, PATIENCE);

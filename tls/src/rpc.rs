@@ -56,7 +56,7 @@ impl RpcConnector {
 }
 
 async fn open(address: &str) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await?;
+    let stream = crate::tcp::connect(address).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }

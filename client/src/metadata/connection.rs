@@ -95,6 +95,7 @@ impl Connection {
     ) -> Self {
         let now = Instant::now();
         let addresses = config.namenodes.clone();
+        addresses.iter().for_each(|address| tls::resolver::prefetch(address));
         Self {
             search: if lead.is_some() { Search::new(addresses) } else { Search::beginning_anywhere(addresses) },
             config,

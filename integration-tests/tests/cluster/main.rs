@@ -29,6 +29,7 @@ mod local_users;
 mod lost_writer;
 mod membership;
 mod memory;
+mod name_resolution;
 mod network;
 mod object_store;
 mod permissions;
