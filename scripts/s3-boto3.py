@@ -600,6 +600,32 @@ def urls_and_forms_are_signed_in_both_ways():
         assert s3.get_object(Bucket=BUCKET, Key="by-a-form")["Body"].read() == b"posted"
 
 
+def presigned_query_carries_headers() -> None:
+    """The SDK for JavaScript signs URLs in this way."""
+    from botocore.auth import S3SigV4QueryAuth
+    from botocore.awsrequest import AWSRequest
+
+    def put(query: str, body: bytes, unsigned: str = "") -> int:
+        request = AWSRequest("PUT", f"{ENDPOINT}/{BUCKET}/hoisted?{query}")
+        S3SigV4QueryAuth(boto3.Session().get_credentials(), "s3", s3.meta.region_name).add_auth(request)
+        try:
+            return int(urllib.request.urlopen(urllib.request.Request(request.url + unsigned, method="PUT", data=body)).status)
+        except urllib.error.HTTPError as error:
+            return error.code
+
+    body = random.Random(3).randbytes(3 << 20)
+    assert put("x-amz-meta-owner=ann&x-amz-checksum-crc32=AAAAAA%3D%3D&x-amz-sdk-checksum-algorithm=CRC32", body) == 200
+    got = s3.get_object(Bucket=BUCKET, Key="hoisted")
+    assert got["Metadata"] == {"owner": "ann"} and got["Body"].read() == body
+    assert put("x-amz-meta-owner=ann", b"1", unsigned="&x-amz-meta-more=1") == 403
+    assert put("x-amz-acl=public-read", b"1") == 400, "the bucket has no access control lists"
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{BUCKET}/*",
+            "Condition": {"Null": {"s3:x-amz-acl": "true"}}}
+    s3.put_bucket_policy(Bucket=BUCKET, Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+    assert [put("x-amz-meta-owner=ann", b"1"), put("x-amz-acl=bucket-owner-full-control", b"1")] == [403, 200]
+    s3.delete_bucket_policy(Bucket=BUCKET)
+
+
 def an_empty_object_disturbs_no_other():
     """Over one connection, and as a stream: then boto3 waits for a 100 before it sends the body."""
     one = client(config={"max_pool_connections": 1})
@@ -792,7 +818,7 @@ CLAIMS = [buckets_are_made_and_found, objects_come_back_as_they_were_put, ranges
           checksums_of_parts_make_that_of_the_object, copies_are_as_their_source, tags_are_kept_and_have_limits,
           lists_of_rights_say_what_holds, what_is_wrong_is_told_as_amazon_tells_it,
           a_wrong_secret_opens_nothing, urls_and_forms_are_signed_in_both_ways, an_empty_object_disturbs_no_other,
-          policies_decide_before_mode_bits,
+          presigned_query_carries_headers, policies_decide_before_mode_bits,
           pages_of_other_origins_are_let_in_by_rules, what_is_not_there_says_so, a_bucket_goes_when_it_is_empty]
 
 if __name__ == "__main__":

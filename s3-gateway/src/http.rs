@@ -147,6 +147,8 @@ fn service(context: OperationContext, access: Access, settings: &Settings) -> Re
     let mut config = S3Config::default();
     config.xml_max_body_size = MAX_XML;
     config.aws_chunked_stream_max_chunk_size = MAX_CHUNK;
+    // `Lenient` passes bodies on without reading them, and the limits of their operations apply then.
+    config.custom_route_max_body_size = None;
     // Whether a length was said is looked at here.
     config.normalize_content_length = false;
     // In URLs and forms; `authorization` refuses it in headers.

@@ -1,6 +1,8 @@
 //! Reads with a header that makes no sense, where HTTP says that a server goes on as if it was not there: a range that is
 //! none or more than one, and a date that is none. The S3 library refuses them, after it has verified the signature, which
 //! is over the header too. So these requests pass through the library twice: once to be verified, and once to be done.
+//!
+//! So do URLs with [headers in their query](crate::query_headers): the library refuses these as unsigned headers.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,9 +13,9 @@ use s3s::route::S3Route;
 use s3s::service::S3Service;
 use s3s::{Body, S3Error, S3Request, S3Response, S3Result};
 
-use crate::authorization;
 use crate::exchange::unsigned;
 use crate::policy::Signature;
+use crate::{authorization, query_headers};
 
 /// Does what it is given, and verifies no signature but those that a request still has.
 pub(crate) struct Lenient(pub(crate) S3Service);
@@ -27,8 +29,9 @@ pub(crate) struct Verified {
 
 #[async_trait::async_trait]
 impl S3Route for Lenient {
-    fn is_match(&self, method: &Method, _: &Uri, headers: &HeaderMap, _: &mut Extensions) -> bool {
+    fn is_match(&self, method: &Method, uri: &Uri, headers: &HeaderMap, _: &mut Extensions) -> bool {
         matches!(*method, Method::GET | Method::HEAD) && !ignored(headers).is_empty()
+            || query_headers::are_present(method, uri, headers)
     }
 
     /// The second pass decides, as for any request.
@@ -41,8 +44,13 @@ impl S3Route for Lenient {
         let access_key = credentials.map(|credentials| credentials.access_key);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
         let signature = access_key.is_some().then(|| authorization::signature(&headers, &uri, now));
-        for name in ignored(&headers) {
-            headers.remove(name);
+        if matches!(method, Method::GET | Method::HEAD) {
+            for name in ignored(&headers) {
+                headers.remove(name);
+            }
+        }
+        if query_headers::are_present(&method, &uri, &headers) {
+            query_headers::apply(&uri, &mut headers)?;
         }
         headers.remove(AUTHORIZATION);
         extensions.insert(Verified { access_key, signature });

@@ -39,6 +39,7 @@ mod preflight;
 mod presign;
 mod properties;
 mod public_access;
+mod query_headers;
 mod server;
 mod settings;
 mod signature_v2;

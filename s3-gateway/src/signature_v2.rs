@@ -4,12 +4,12 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::HeaderMap;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use s3s_sigv2::Mode;
 
-use crate::failure;
 use crate::presign::MAX_LIFETIME;
+use crate::query_headers;
 
 /// What the names of such headers begin with.
 const HEADER: &str = "x-amz-";
@@ -53,9 +53,7 @@ pub(crate) fn check(query: Option<&str>, headers: &mut HeaderMap, now: SystemTim
     // What is there twice is not signed either.
     let is_covered = |name: &str| is_signed(name) && names.iter().filter(|other| *other == name).count() == 1;
     for (name, value) in names.iter().zip(&values).filter(|(name, _)| name.starts_with(HEADER)) {
-        let header = HeaderName::from_bytes(name.as_bytes()).ok().zip(HeaderValue::from_str(value).ok());
-        let (name, value) = header.ok_or_else(|| failure::invalid("a parameter cannot be a header"))?;
-        headers.entry(name).or_insert(value);
+        query_headers::insert(headers, name, value)?;
     }
     let is_known = |name: &str| UNSIGNED.contains(&name) || name.starts_with(HEADER) || is_covered(name);
     match names.iter().find(|name| !is_known(name)) {
@@ -73,6 +71,8 @@ fn is_signed(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use http::{HeaderName, HeaderValue};
+
     use super::*;
 
     fn check(query: Option<&str>) -> S3Result<()> {
