@@ -600,6 +600,13 @@ def urls_and_forms_are_signed_in_both_ways():
         assert s3.get_object(Bucket=BUCKET, Key="by-a-form")["Body"].read() == b"posted"
 
 
+def status_of(request: urllib.request.Request) -> int:
+    try:
+        return int(urllib.request.urlopen(request).status)
+    except urllib.error.HTTPError as error:
+        return error.code
+
+
 def presigned_query_carries_headers() -> None:
     """The SDK for JavaScript signs URLs in this way."""
     from botocore.auth import S3SigV4QueryAuth
@@ -608,10 +615,7 @@ def presigned_query_carries_headers() -> None:
     def put(query: str, body: bytes, unsigned: str = "") -> int:
         request = AWSRequest("PUT", f"{ENDPOINT}/{BUCKET}/hoisted?{query}")
         S3SigV4QueryAuth(boto3.Session().get_credentials(), "s3", s3.meta.region_name).add_auth(request)
-        try:
-            return int(urllib.request.urlopen(urllib.request.Request(request.url + unsigned, method="PUT", data=body)).status)
-        except urllib.error.HTTPError as error:
-            return error.code
+        return status_of(urllib.request.Request(request.url + unsigned, method="PUT", data=body))
 
     body = random.Random(3).randbytes(3 << 20)
     assert put("x-amz-meta-owner=ann&x-amz-checksum-crc32=AAAAAA%3D%3D&x-amz-sdk-checksum-algorithm=CRC32", body) == 200
@@ -619,10 +623,33 @@ def presigned_query_carries_headers() -> None:
     assert got["Metadata"] == {"owner": "ann"} and got["Body"].read() == body
     assert put("x-amz-meta-owner=ann", b"1", unsigned="&x-amz-meta-more=1") == 403
     assert put("x-amz-acl=public-read", b"1") == 400, "the bucket has no access control lists"
-    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{BUCKET}/*",
-            "Condition": {"Null": {"s3:x-amz-acl": "true"}}}
-    s3.put_bucket_policy(Bucket=BUCKET, Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+    deny_puts({"Null": {"s3:x-amz-acl": "true"}})
     assert [put("x-amz-meta-owner=ann", b"1"), put("x-amz-acl=bucket-owner-full-control", b"1")] == [403, 200]
+    s3.delete_bucket_policy(Bucket=BUCKET)
+
+
+def deny_puts(condition: dict[str, dict[str, str]]) -> None:
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{BUCKET}/*", "Condition": condition}
+    s3.put_bucket_policy(Bucket=BUCKET, Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+
+
+def policy_can_require_conditional_writes() -> None:
+    deny_puts({"Null": {"s3:if-none-match": "true"}, "Bool": {"s3:ObjectCreationOperation": "true"}})
+    refused(403, "AccessDenied", s3.put_object, Bucket=BUCKET, Key="once", Body=b"1")
+    upload = {"Bucket": BUCKET, "Key": "once", "UploadId": s3.create_multipart_upload(Bucket=BUCKET, Key="once")["UploadId"]}
+    parts = {"Parts": [{"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"1")["ETag"]}]}
+    refused(403, "AccessDenied", s3.complete_multipart_upload, **upload, MultipartUpload=parts)
+    s3.complete_multipart_upload(**upload, MultipartUpload=parts, IfNoneMatch="*")
+    s3.delete_bucket_policy(Bucket=BUCKET)
+
+
+def forms_have_a_signature_age() -> None:
+    form = client(config={"signature_version": "s3v4"}).generate_presigned_post(BUCKET, "aged")
+    fields = "".join(f'--line\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n{value}\r\n' for name, value in form["fields"].items())
+    body = fields + '--line\r\nContent-Disposition: form-data; name="file"; filename="f"\r\n\r\n1\r\n--line--\r\n'
+    for operator, expected in [("NumericLessThan", 403), ("NumericGreaterThan", 204)]:
+        deny_puts({operator: {"s3:signatureAge": "600000"}})
+        assert status_of(urllib.request.Request(form["url"], body.encode(), {"Content-Type": "multipart/form-data; boundary=line"})) == expected
     s3.delete_bucket_policy(Bucket=BUCKET)
 
 
@@ -818,7 +845,8 @@ CLAIMS = [buckets_are_made_and_found, objects_come_back_as_they_were_put, ranges
           checksums_of_parts_make_that_of_the_object, copies_are_as_their_source, tags_are_kept_and_have_limits,
           lists_of_rights_say_what_holds, what_is_wrong_is_told_as_amazon_tells_it,
           a_wrong_secret_opens_nothing, urls_and_forms_are_signed_in_both_ways, an_empty_object_disturbs_no_other,
-          presigned_query_carries_headers, policies_decide_before_mode_bits,
+          presigned_query_carries_headers, policy_can_require_conditional_writes, forms_have_a_signature_age,
+          policies_decide_before_mode_bits,
           pages_of_other_origins_are_let_in_by_rules, what_is_not_there_says_so, a_bucket_goes_when_it_is_empty]
 
 if __name__ == "__main__":

@@ -268,8 +268,10 @@ impl S3Access for Access {
             facts.new_tags = tags;
             facts.headers.retain(|(name, _)| name != "x-amz-acl");
             facts.headers.extend(acl.as_ref().map(|acl| ("x-amz-acl".to_owned(), acl.as_str().to_owned())));
-            if let Some(signature) = facts.signature.as_mut().filter(|_| fields.has_old_signature) {
-                signature.version = "AWS";
+            match &mut facts.signature {
+                Some(signature) if fields.has_old_signature => signature.version = "AWS",
+                Some(signature) => signature.age = authorization::age(fields.date.as_deref(), facts.now),
+                None => {}
             }
         });
         let caller = caller.to_do(&actions("PutObject", extras), bucket, key).await?;
@@ -409,6 +411,11 @@ fn facts(context: &S3AccessContext<'_>, peer: Peer) -> Facts {
         query,
         new_tags: tags.map(|(_, tags)| tagging::pairs(tags)).unwrap_or_default(),
         headers,
+        creates_object: match context.s3_op().name() {
+            "PutObject" | "PostObject" | "CopyObject" | "CompleteMultipartUpload" | "RenameObject" => Some(true),
+            "CreateMultipartUpload" | "UploadPart" | "UploadPartCopy" => Some(false),
+            _ => None,
+        },
         now: now.as_secs_f64(),
         ..Facts::default()
     }

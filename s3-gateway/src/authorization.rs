@@ -63,10 +63,7 @@ pub(crate) fn check(headers: &mut HeaderMap) -> S3Result<()> {
 pub(crate) fn signature(headers: &HeaderMap, uri: &Uri, now: f64) -> Signature {
     let query: Vec<_> = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).collect();
     let parameter = |wanted: &str| query.iter().find(|(name, _)| name == wanted).map(|(_, value)| &**value);
-    let age = |date: Option<&str>| {
-        let at = AmzDate::parse(date?).ok()?.to_time()?;
-        Some((now - at.as_second() as f64) * 1000.0)
-    };
+    let age = |date| age(date, now);
     if parameter("X-Amz-Signature").is_some() {
         return Signature { place: "REST-QUERY-STRING", version: ALGORITHM, age: age(parameter("X-Amz-Date")) };
     }
@@ -79,6 +76,12 @@ pub(crate) fn signature(headers: &HeaderMap, uri: &Uri, now: f64) -> Signature {
     }
     // Of a form, in whose fields it stands.
     Signature { place: "POST", version: ALGORITHM, age: None }
+}
+
+/// Returns the age in milliseconds of a signature with this `x-amz-date`.
+pub(crate) fn age(date: Option<&str>, now: f64) -> Option<f64> {
+    let at = AmzDate::parse(date?).ok()?.to_time()?;
+    Some((now - at.as_second() as f64) * 1000.0)
 }
 
 /// The time of a `Date` header in the form in which it is signed. The library looks for it in one place only.

@@ -25,6 +25,8 @@ pub(crate) struct FormFields {
     pub(crate) tags: Option<String>,
     /// The name of a canned list.
     pub(crate) acl: Option<String>,
+    /// The time of a signature of version 4.
+    pub(crate) date: Option<String>,
     /// Whether the form is signed with version 2.
     pub(crate) has_old_signature: bool,
 }
@@ -108,6 +110,7 @@ async fn read_fields(boundary: &str, beginning: Bytes) -> FormFields {
         match name.as_deref() {
             Some("tagging") => fields.tags = text(),
             Some("acl") => fields.acl = text(),
+            Some("x-amz-date") => fields.date = text(),
             Some("signature") => fields.has_old_signature = true,
             Some(_) | None => {}
         }

@@ -18,6 +18,8 @@ pub(crate) struct Facts {
     /// The name of the user who signed, if it has one.
     pub(crate) user: Option<String>,
     pub(crate) signature: Option<Signature>,
+    /// Whether a write creates an object, or only prepares one. `None` for other operations.
+    pub(crate) creates_object: Option<bool>,
     /// In seconds since 1970.
     pub(crate) now: f64,
     /// The tags that the object is to get.
@@ -53,6 +55,7 @@ pub(super) enum Key {
     AuthType,
     SignatureVersion,
     SignatureAge,
+    ObjectCreationOperation,
     /// By the lower-case name of the tag.
     ExistingTag(String),
     NewTag(String),
@@ -126,6 +129,7 @@ impl Key {
             "s3:authtype" => Self::AuthType,
             "s3:signatureversion" => Self::SignatureVersion,
             "s3:signatureage" => Self::SignatureAge,
+            "s3:objectcreationoperation" => Self::ObjectCreationOperation,
             "s3:requestobjecttagkeys" => Self::NewTagKeys,
             "s3:prefix" => Self::Query("prefix"),
             "s3:delimiter" => Self::Query("delimiter"),
@@ -138,7 +142,7 @@ impl Key {
     pub(super) fn kind(&self) -> Kind {
         match self {
             Self::SourceIp => Kind::Address,
-            Self::SecureTransport => Kind::Flag,
+            Self::SecureTransport | Self::ObjectCreationOperation => Kind::Flag,
             Self::TlsVersion | Self::MaxKeys | Self::SignatureAge => Kind::Number,
             Self::CurrentTime | Self::EpochTime => Kind::Date,
             Self::PrincipalArn => Kind::Arn,
@@ -197,6 +201,7 @@ impl Facts {
             Key::AuthType => signature.map(|signature| Value::Text(signature.place.to_owned())),
             Key::SignatureVersion => signature.map(|signature| Value::Text(signature.version.to_owned())),
             Key::SignatureAge => signature.and_then(|signature| signature.age).map(Value::Number),
+            Key::ObjectCreationOperation => self.creates_object.map(Value::Flag),
             Key::ExistingTag(name) => tag(&self.tags, name),
             Key::NewTag(name) => tag(&self.new_tags, name),
             Key::NewTagKeys => return self.new_tags.iter().map(|(name, _)| Value::Text(name.clone())).collect(),

@@ -117,6 +117,7 @@ fn a_version_takes_a_right_of_its_own_and_no_way_round_a_deny() {
 #[test]
 fn conditions_hold_as_their_operators_say() {
     let facts = Facts {
+        creates_object: None,
         source: Some("::ffff:192.0.2.7".parse().expect("an address")),
         query: vec![("prefix".to_owned(), "home/ann/".to_owned()), ("max-keys".to_owned(), "10".to_owned())],
         headers: vec![
