@@ -530,6 +530,7 @@ def what_is_wrong_is_told_as_amazon_tells_it():
     s3.put_object(Bucket=BUCKET, Key="wrong/a", Body=b"12345")
     refused(400, "InvalidArgument", s3.list_objects_v2, Bucket=BUCKET, MaxKeys=-1)
     refused(400, "InvalidArgument", s3.list_objects_v2, Bucket=BUCKET, ContinuationToken="!")
+    assert s3.list_objects_v2(Bucket=BUCKET, Prefix="wrong/", ContinuationToken="")["KeyCount"] == 1
     for listed in [s3.list_objects_v2(Bucket=BUCKET, MaxKeys=0), s3.list_objects(Bucket=BUCKET, MaxKeys=0)]:
         assert not listed["IsTruncated"] and not listed.get("Contents") and listed["MaxKeys"] == 0
     status, headers, body = raw("GET", f"/{BUCKET}/wrong/a", headers={"Range": "bytes=5-"})

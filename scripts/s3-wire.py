@@ -370,7 +370,7 @@ def an_error_says_where_it_comes_from():
     expect(ask("GET", f"/{BUCKET}?list-type=2&max-keys=many"), 400, "InvalidArgument")
     expect(ask("GET", f"/{BUCKET}?list-type=2&max-keys=-1"), 400, "InvalidArgument")
     expect(ask("GET", f"/{BUCKET}?list-type=2&max-keys=99999999999"), 400, "InvalidArgument")
-    expect(ask("GET", f"/{BUCKET}?list-type=2&continuation-token="), 400, "InvalidArgument")
+    expect(ask("GET", f"/{BUCKET}?list-type=2&continuation-token=!"), 400, "InvalidArgument")
     expect(ask("GET", f"/{BUCKET}?list-type=2&encoding-type=rot13"), 400, "InvalidArgument")
     expect(ask("GET", f"/{BUCKET}?versions=&version-id-marker=null"), 400, "InvalidArgument")
     expect(ask("GET", at("ranged?versionId=made-up")), 404, "NoSuchVersion")

@@ -107,7 +107,7 @@ pub(crate) async fn v2(caller: &Caller, input: ListObjectsV2Input) -> S3Result<L
         fetch_owner,
         ..
     } = input;
-    let after = match continuation_token.as_deref() {
+    let after = match continuation_token.as_deref().filter(|token| !token.is_empty()) {
         Some(token) => from_token(token)?,
         None => start_after.clone().unwrap_or_default().into_bytes(),
     };
