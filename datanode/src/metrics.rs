@@ -37,7 +37,7 @@ struct Task {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Place {
     /// The directory.
-    volume: String,
+    volume: telemetry::LabelText,
     storage: String,
 }
 
@@ -115,7 +115,7 @@ impl Metrics {
     fn show(&self, volume: String, report: &Report) {
         let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
         let &Report { storage, capacity, used, free, replicas, failed, ref scrub } = report;
-        let place = Place { volume, storage: storage.to_string() };
+        let place = Place { volume: telemetry::LabelText(volume), storage: storage.to_string() };
         self.capacity.get_or_create(&place).set(gauge(capacity));
         self.used.get_or_create(&place).set(gauge(used));
         self.free.get_or_create(&place).set(gauge(free));

@@ -3,6 +3,7 @@
 //!
 //! Names are `ashlar_PART_WHAT_UNIT`; times are in seconds, sizes in bytes, counters end in `_total`.
 
+mod label;
 mod queue;
 
 use std::collections::BTreeSet;
@@ -10,6 +11,7 @@ use std::collections::BTreeSet;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
+pub use label::LabelText;
 pub use queue::{Queue, Queues, Waiting};
 
 /// Upper bounds of latencies of requests, in seconds.

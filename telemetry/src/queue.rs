@@ -10,6 +10,8 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
+use crate::LabelText;
+
 /// Counts those who wait. Cheap enough for each message of a busy queue.
 #[derive(Debug, Default)]
 pub struct Queue {
@@ -68,11 +70,11 @@ impl Drop for Waiting {
 
 /// Queues by their names, shown as `queue_depth` and `queue_oldest_seconds`.
 #[derive(Debug, Default)]
-pub struct Queues(Vec<(String, Arc<Queue>)>);
+pub struct Queues(Vec<(LabelText, Arc<Queue>)>);
 
 impl Queues {
     pub fn add(&mut self, name: impl Into<String>, queue: &Arc<Queue>) {
-        self.0.push((name.into(), Arc::clone(queue)));
+        self.0.push((LabelText(name.into()), Arc::clone(queue)));
     }
 }
 
@@ -82,12 +84,12 @@ impl Collector for Queues {
         let mut depth = encoder.encode_descriptor("queue_depth", help, None, MetricType::Gauge)?;
         for (name, queue) in &self.0 {
             let value = ConstGauge::new(i64::try_from(queue.depth()).unwrap_or(i64::MAX));
-            value.encode(depth.encode_family(&[("queue", name.as_str())])?)?;
+            value.encode(depth.encode_family(&[("queue", name.clone())])?)?;
         }
         let help = "How long the oldest message that waits has waited at most.";
         let mut oldest = encoder.encode_descriptor("queue_oldest_seconds", help, None, MetricType::Gauge)?;
         for (name, queue) in &self.0 {
-            ConstGauge::new(queue.age().as_secs_f64()).encode(oldest.encode_family(&[("queue", name.as_str())])?)?;
+            ConstGauge::new(queue.age().as_secs_f64()).encode(oldest.encode_family(&[("queue", name.clone())])?)?;
         }
         Ok(())
     }
