@@ -210,7 +210,7 @@ def claims(browser, directory):
     browser.open("/files/names")
     listing = browser.text()
     claim("names are shown as they are", "<script>window.obeyed=1<?script>" in listing and "onerror=window.obeyed" in listing)
-    claim("bytes that are no text are written out", "no \\xff\\xfe text" in listing and "two\\u{a}lines" in listing)
+    claim("bytes that are no text are written out", "no \\xff\\xfe text" in listing and "two\\nlines" in listing)
     links = browser.script("return [...document.querySelectorAll('td.name a')].map(a => a.getAttribute('href'))")
     claim("all of them are listed", len(links) == 5)
     for link in links:

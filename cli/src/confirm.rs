@@ -9,16 +9,11 @@ pub(crate) fn confirm(what: &str, otherwise: &str) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::Failed(format!("{what}; add --yes to do it")));
     }
-    ask(&format!("ashlar: {what}. Go on? [y/N] "));
+    crate::output::to_stderr(&format!("ashlar: {what}. Go on? [y/N] "));
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
     match (read, answer.trim().to_lowercase().as_str()) {
         (Ok(_), "y" | "yes") => Ok(()),
         _ => Err(Failure::Failed(otherwise.to_owned())),
     }
-}
-
-#[expect(clippy::print_stderr, reason = "a question to a person")]
-fn ask(question: &str) {
-    eprint!("{question}");
 }

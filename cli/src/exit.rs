@@ -105,9 +105,8 @@ impl From<anyhow::Error> for Failure {
 }
 
 /// Prints one line of trouble.
-#[expect(clippy::print_stderr, reason = "this is where the command complains")]
 pub(crate) fn complain(line: &str) {
-    eprintln!("ashlar: {line}");
+    crate::output::to_stderr(&format!("ashlar: {line}\n"));
 }
 
 /// The reason of a local error in the words of the operating system, without its number.

@@ -5,9 +5,10 @@ use std::io::{self, IsTerminal as _};
 use std::sync::Mutex;
 
 use tracing_subscriber::filter::EnvFilter;
-use tracing_subscriber::fmt::format::FmtSpan;
+use tracing_subscriber::fmt::format::{FmtSpan, FormatFields, debug_fn};
 use tracing_subscriber::layer::{Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
+use types::{Printable, printable_json};
 
 use crate::config::LogFormat;
 use crate::exit::Failure;
@@ -32,7 +33,7 @@ where
 {
     let terminal = io::stderr().is_terminal();
     // Where a terminal is gone, complaining about that to the terminal would end the process.
-    let layer = tracing_subscriber::fmt::layer().with_writer(io::stderr).log_internal_errors(false);
+    let layer = tracing_subscriber::fmt::layer().log_internal_errors(false);
     let layer = layer.with_span_events(FmtSpan::NONE);
     let human = match format {
         LogFormat::Auto => terminal,
@@ -40,8 +41,35 @@ where
         LogFormat::Json => false,
     };
     match human {
-        true => layer.with_ansi(terminal).boxed(),
-        false => layer.json().flatten_event(true).boxed(),
+        true => layer.with_writer(io::stderr).with_ansi(terminal).fmt_fields(printable_fields()).boxed(),
+        false => layer.with_writer(|| PrintableJson(io::stderr())).json().flatten_event(true).boxed(),
+    }
+}
+
+/// Formats the fields of an event as `message key=value`, escaped.
+fn printable_fields() -> impl for<'a> FormatFields<'a> + Send + Sync + 'static {
+    debug_fn(|out, field, value| {
+        let value = format!("{value:?}");
+        match field.name() {
+            "message" => write!(out, "{} ", Printable::new(&value)),
+            // The origin of an event from the `log` crate.
+            name if name.starts_with("log.") => Ok(()),
+            name => write!(out, "{name}={} ", Printable::new(&value)),
+        }
+    })
+}
+
+/// Escapes the JSON that is written to it. Each write is a whole line.
+struct PrintableJson<W>(W);
+
+impl<W: io::Write> io::Write for PrintableJson<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.0.write_all(printable_json(&String::from_utf8_lossy(line)).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
     }
 }
 
@@ -52,7 +80,7 @@ pub(crate) fn to_stderr(filter: EnvFilter, format: LogFormat) {
 
 /// Logs of all roles to a file as JSON; what a person must see also to stderr.
 pub(crate) fn to_file(file: File, filter: EnvFilter) {
-    let json = tracing_subscriber::fmt::layer().json().flatten_event(true).with_writer(Mutex::new(file));
+    let json = tracing_subscriber::fmt::layer().json().flatten_event(true).with_writer(Mutex::new(PrintableJson(file)));
     tracing_subscriber::registry()
         .with(json.with_filter(filter))
         .with(stderr_layer(LogFormat::Human).with_filter(EnvFilter::new("error,s3s=off")))

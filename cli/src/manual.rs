@@ -25,7 +25,7 @@ pub(crate) fn completions(args: &CompletionsArgs) -> Result<(), Failure> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Arguments::command(), "ashlar", &mut script);
     let mut out = Output::stdout();
-    out.bytes(script)?;
+    out.raw(script)?;
     out.flush()
 }
 

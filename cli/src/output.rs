@@ -4,12 +4,12 @@ use std::io::{self, BufWriter, IsTerminal as _, Write};
 
 use jiff::tz::TimeZone;
 use serde::Serialize;
-use types::{ByteSize, Timestamp};
+use types::{ByteSize, Printable, Timestamp, printable_json};
 pub(crate) use types::{count, thousands};
 
 use crate::exit::Failure;
 
-/// The standard output. A reader that goes away ends the command without a word.
+/// The standard output. Text for a terminal is escaped. A reader that goes away ends the command without a word.
 pub(crate) struct Output {
     to: BufWriter<Box<dyn Write + Send>>,
     terminal: bool,
@@ -33,24 +33,35 @@ impl Output {
     }
 
     pub(crate) fn line(&mut self, line: impl AsRef<[u8]>) -> Result<(), Failure> {
-        self.bytes(line)?;
-        self.bytes(b"\n")
+        self.text(line)?;
+        self.raw(b"\n")
     }
 
-    pub(crate) fn bytes(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), Failure> {
+    pub(crate) fn text(&mut self, text: impl AsRef<[u8]>) -> Result<(), Failure> {
+        if self.terminal { self.raw(Printable::message(&text).to_string()) } else { self.raw(text) }
+    }
+
+    /// Writes bytes unchanged even to a terminal: the content of a file, or the command's own escape sequences.
+    pub(crate) fn raw(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), Failure> {
         self.to.write_all(bytes.as_ref()).map_err(|error| stdout_failed(&error))
     }
 
     /// One JSON value, and the end of the line.
     pub(crate) fn json(&mut self, value: &impl Serialize) -> Result<(), Failure> {
-        let text = if self.terminal { serde_json::to_vec_pretty(value) } else { serde_json::to_vec(value) };
-        self.line(text.expect("what is printed has text keys and no floats that JSON lacks"))
+        let text = if self.terminal { serde_json::to_string_pretty(value) } else { serde_json::to_string(value) };
+        self.line(&*printable_json(&text.expect("what is printed has text keys and no floats that JSON lacks")))
     }
 
     /// Must be called at the end: what is left in a dropped buffer is lost without a word.
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
         self.to.flush().map_err(|error| stdout_failed(&error))
     }
+}
+
+/// Writes a message for the user to the standard error, escaped.
+#[expect(clippy::print_stderr, reason = "the one place that writes messages there")]
+pub(crate) fn to_stderr(text: &str) {
+    eprint!("{}", Printable::message(text).to_string().as_str());
 }
 
 pub(crate) fn stdout_failed(error: &io::Error) -> Failure {
@@ -68,9 +79,10 @@ pub(crate) struct JsonArray {
 
 impl JsonArray {
     pub(crate) fn push(&mut self, out: &mut Output, value: &impl Serialize) -> Result<(), Failure> {
-        out.bytes(if self.begun { ",\n" } else { "[\n" })?;
+        out.text(if self.begun { ",\n" } else { "[\n" })?;
         self.begun = true;
-        out.bytes(serde_json::to_vec(value).expect("what is printed has text keys and no floats that JSON lacks"))
+        let text = serde_json::to_string(value).expect("what is printed has text keys and no floats that JSON lacks");
+        out.text(&*printable_json(&text))
     }
 
     pub(crate) fn end(self, out: &mut Output) -> Result<(), Failure> {
@@ -145,7 +157,11 @@ impl Table {
     }
 
     pub(crate) fn print(&self, out: &mut Output) -> Result<(), Failure> {
-        self.lines().into_iter().try_for_each(|line| out.line(line))
+        // Before the widths are measured, and with line feeds, which would forge rows.
+        let escape = |cell: &String| if out.is_terminal() { Printable::new(cell).to_string() } else { cell.clone() };
+        let rows = self.rows.iter().map(|row| row.iter().map(escape).collect()).collect();
+        let table = Self { rows, columns: self.columns.clone(), indent: self.indent };
+        table.lines().into_iter().try_for_each(|line| out.line(line))
     }
 
     /// The rows as they are printed, without the ends of the lines.
@@ -175,19 +191,7 @@ impl Table {
 /// Bytes of a path or a name as they are shown: exact where a program reads them, without control characters where a
 /// terminal would obey them.
 pub(crate) fn shown(bytes: &[u8], terminal: bool) -> Vec<u8> {
-    if !terminal {
-        return bytes.to_vec();
-    }
-    let mut text = String::new();
-    for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            if letter.is_control() { text.extend(letter.escape_default()) } else { text.push(letter) }
-        }
-        for byte in chunk.invalid() {
-            text.push_str(&format!("\\x{byte:02x}"));
-        }
-    }
-    text.into_bytes()
+    if terminal { Printable::new(bytes).to_string().into_bytes() } else { bytes.to_vec() }
 }
 
 fn moment(time: Timestamp) -> jiff::Timestamp {

@@ -134,9 +134,8 @@ impl Progress {
     }
 }
 
-#[expect(clippy::print_stderr, reason = "what a person reads while a command works")]
 fn note(line: &str) {
-    eprintln!("{line}");
+    crate::output::to_stderr(&format!("{line}\n"));
 }
 
 /// `stored 3 files, 1.50MiB in 0.5 s (3.00MiB/s)`

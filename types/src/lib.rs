@@ -18,6 +18,7 @@ pub mod inventory;
 mod level;
 mod number;
 mod path;
+mod printable;
 pub mod text;
 pub mod token;
 mod units;
@@ -37,4 +38,5 @@ pub use ids::{
 pub use level::ClusterLevel;
 pub use number::{count, thousands};
 pub use path::{MAX_NAME, MAX_PATH, Name, Path, PathError};
+pub use printable::{Printable, printable_json};
 pub use units::{BlockOffset, ByteSize, FileOffset, ParseUnitError, Timestamp};

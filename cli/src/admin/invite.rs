@@ -49,7 +49,6 @@ pub(crate) async fn run(config: Config, file: Option<PathBuf>, args: InviteArgs)
 }
 
 /// The standard output has the invitation alone, for a pipe to the new node.
-#[expect(clippy::print_stderr, reason = "what a person reads besides")]
 fn explain(text: &str) {
-    eprintln!("{text}");
+    crate::output::to_stderr(&format!("{text}\n"));
 }

@@ -310,7 +310,7 @@ fn task_table(tasks: &[BackgroundTask]) -> Table {
     for task in tasks {
         let state = task.pause.as_ref().map_or_else(
             || "running".to_owned(),
-            |pause| format!("paused since {} by {}", local_minutes(pause.since), printable(&pause.by)),
+            |pause| format!("paused since {} by {}", local_minutes(pause.since), types::Printable::new(&pause.by)),
         );
         let [done, failed, left] = [task.done, task.failed, task.left].map(thousands);
         table.row([task.name.clone(), done, failed, left, task.unit.clone(), state]);
@@ -353,14 +353,7 @@ fn held_back(job: &Job) -> Vec<String> {
 
 /// `  /a/b (blk_17.0): to be copied`
 pub(super) fn held_line(held: &HeldBlock) -> String {
-    format!("  {}: {}", printable(&held.name()), held.why())
-}
-
-/// Names are chosen by users: what would move the cursor is escaped.
-fn printable(name: &str) -> String {
-    name.chars()
-        .flat_map(|letter| if letter.is_control() { letter.escape_default().collect() } else { vec![letter] })
-        .collect()
+    format!("  {}: {}", types::Printable::new(&held.name()), held.why())
 }
 
 #[cfg(test)]

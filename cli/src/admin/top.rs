@@ -151,7 +151,7 @@ impl Screen {
     fn print(&self, out: &mut Output) -> Result<(), Failure> {
         use Align::{Left, Right};
         if out.is_terminal() {
-            out.bytes(CLEAR)?;
+            out.raw(CLEAR)?;
         }
         let leader = self.leader.map_or_else(|| "nobody leads".to_owned(), |leader| format!("namenode {leader} leads"));
         let (sessions, files) = (thousands(self.sessions), thousands(self.files));

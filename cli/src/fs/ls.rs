@@ -177,12 +177,12 @@ impl Lister<'_> {
             table.row(long_cells(row.attributes, sizes));
         }
         for (line, Row { name, attributes, .. }) in table.lines().into_iter().zip(rows) {
-            self.out.bytes(line)?;
-            self.out.bytes("  ")?;
+            self.out.text(line)?;
+            self.out.text("  ")?;
             match &attributes.target {
                 Some(target) => {
-                    self.out.bytes(shown(name, terminal))?;
-                    self.out.bytes(" -> ")?;
+                    self.out.text(shown(name, terminal))?;
+                    self.out.text(" -> ")?;
                     self.out.line(shown(target, terminal))?;
                 }
                 None => self.out.line(shown(name, terminal))?,

@@ -57,7 +57,7 @@ pub(crate) async fn get(client: &Client, args: GetArgs) -> Result<(), Failure> {
 }
 
 async fn one(client: &Client, found: &Found, name: &[u8], out: &mut Output) -> Result<(), Failure> {
-    out.bytes(client.xattr(found.place(), name).await?)
+    out.raw(client.xattr(found.place(), name).await?)
 }
 
 /// In the form of getfattr(1), less its quoting of names.

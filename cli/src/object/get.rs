@@ -82,7 +82,7 @@ pub(super) async fn run(client: &Client, args: GetArgs) -> Result<(), Failure> {
         let mut out = Output::stdout();
         reader.seek(start, end);
         while let Some(chunk) = reader.next_chunk().await? {
-            out.bytes(&chunk)?;
+            out.raw(&chunk)?;
         }
         return out.flush();
     }

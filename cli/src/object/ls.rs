@@ -109,11 +109,11 @@ fn print(item: &KeyItem, sizes: Sizes, out: &mut Output) -> Result<(), Failure> 
     let terminal = out.is_terminal();
     match item {
         KeyItem::Prefix(prefix) => {
-            out.bytes(format!("{:>16}  {:>10}  ", "", "-"))?;
+            out.text(format!("{:>16}  {:>10}  ", "", "-"))?;
             out.line(shown(prefix, terminal))
         }
         KeyItem::Object { key, attributes, .. } => {
-            out.bytes(format!("{}  {:>10}  ", local_minutes(attributes.mtime), sizes.show(attributes.length.get())))?;
+            out.text(format!("{}  {:>10}  ", local_minutes(attributes.mtime), sizes.show(attributes.length.get())))?;
             out.line(shown(key, terminal))
         }
     }

@@ -8,6 +8,7 @@ mod bit_rot;
 mod command_line;
 mod compaction;
 mod containers;
+mod control_characters;
 mod copies;
 mod damaged_wire;
 mod datanode_loss;

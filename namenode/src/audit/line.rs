@@ -130,7 +130,8 @@ pub(super) fn write(entry: &v1::AuditEntry, text: &mut Vec<u8>) {
         to,
         to_hex: as_hex(&entry.other),
     };
-    serde_json::to_writer(&mut *text, &line).expect("a line is plain data");
+    let json = serde_json::to_string(&line).expect("a line is plain data");
+    text.extend_from_slice(types::printable_json(&json).as_bytes());
     text.push(b'\n');
 }
 

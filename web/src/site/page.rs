@@ -115,25 +115,7 @@ pub(super) fn mode(mode: u32) -> String {
 /// A name for people: bytes that are no text, and letters that would be obeyed rather than shown, are written out. That it
 /// is no markup is the templates' business.
 pub(super) fn shown(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            if letter.is_control() || is_invisible(letter) {
-                text.extend(letter.escape_unicode());
-            } else {
-                text.push(letter);
-            }
-        }
-        for byte in chunk.invalid() {
-            text.push_str(&format!("\\x{byte:02x}"));
-        }
-    }
-    text
-}
-
-/// Letters that turn the direction of a line, or take no room: a name must not look like another.
-const fn is_invisible(letter: char) -> bool {
-    matches!(letter, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+    types::Printable::new(bytes).to_string()
 }
 
 #[cfg(test)]
@@ -152,7 +134,7 @@ mod tests {
 
     #[test]
     fn a_name_is_shown_whole_and_obeyed_by_nobody() {
-        assert_eq!(shown(b"a\xff<b>\n"), "a\\xff<b>\\u{a}");
+        assert_eq!(shown(b"a\xff<b>\n"), "a\\xff<b>\\n");
         assert_eq!(shown("gpj\u{202e}exe".as_bytes()), "gpj\\u{202e}exe");
         assert_eq!(shown("n\u{e9}".as_bytes()), "n\u{e9}");
     }
