@@ -82,6 +82,11 @@ impl ClusterArgs {
         self.cluster.get_or_insert_with(|| addresses.to_owned());
     }
 
+    /// Replaces the configuration file.
+    pub(crate) fn use_file(&mut self, path: PathBuf) {
+        self.config = Some(path);
+    }
+
     /// What the library needs to know.
     pub(crate) fn client_config(&self) -> Result<client::Config, Failure> {
         let (mut settings, addresses) = match &self.config {

@@ -39,6 +39,8 @@ pub enum Durability {
 pub struct Options {
     /// The name of the cluster in mount(8) and df(1), which show `SOURCE:DIRECTORY`.
     pub source: String,
+    /// What they show instead. `mount -a` recognizes a line of fstab as mounted only by its exact device.
+    pub device: Option<String>,
     /// The directory of the namespace that is mounted.
     pub subdir: Path,
     pub read_only: bool,
@@ -68,6 +70,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             source: "ashlar".to_owned(),
+            device: None,
             subdir: Path::root(),
             read_only: false,
             access_times: AccessTimes::Relative,

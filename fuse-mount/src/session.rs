@@ -157,7 +157,7 @@ fn config(options: &Options) -> fuser::Config {
     let mut config = fuser::Config::default();
     let unless = |what, allowed, refused| if options.refused.contains(&what) { refused } else { allowed };
     config.mount_options = vec![
-        MountOption::FSName(format!("{}:{}", options.source, options.subdir)),
+        MountOption::FSName(options.device.clone().unwrap_or_else(|| format!("{}:{}", options.source, options.subdir))),
         // Not `Subtype`: that is kept from the kernel where no helper mounts.
         MountOption::CUSTOM("subtype=ashlar".to_owned()),
         // The kernel checks too: what it can refuse by itself never comes here.

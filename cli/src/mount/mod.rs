@@ -33,7 +33,7 @@ pub(crate) struct MountArgs {
     subdir: Option<String>,
     /// durability=fsync (fast changes that are durable after fsync, as on a local disk), ro, sync, allow_other,
     /// root_squash, timeout=60s, attr_timeout=60s, write_memory=256MiB, threads=4, subdir=/path,
-    /// cluster=host:port; several with commas
+    /// cluster=host:port, config=FILE, log_file=FILE; several with commas
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<MountOption>,
     /// Stay in the foreground, until Ctrl-C or an unmount
@@ -48,6 +48,9 @@ pub(crate) struct MountArgs {
     /// Look at the command line and do nothing more, as `mount -f` asks for
     #[arg(long, hide = true)]
     fake: bool,
+    /// The device as mount(8) was given it, for the mount table
+    #[arg(long, hide = true)]
+    device: Option<String>,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
 }
@@ -56,7 +59,10 @@ pub(crate) struct MountArgs {
 /// mount(8)), as one of ours; any other as it is.
 pub(crate) fn helper_arguments(given: Vec<OsString>) -> Vec<OsString> {
     let program = given.first().map(Path::new).and_then(Path::file_name);
-    if program != Some("mount.ashlar".as_ref()) {
+    // For the type `fuse.ashlar`, which the mount table shows, the helper of fuse3 runs `ashlar DEVICE MOUNTPOINT -o OPTIONS`.
+    let is_from_fuse = matches!(&given[..], [_, device, _, flag, _]
+        if flag == "-o" && device.to_str().is_some_and(|device| device.contains(':') && !device.starts_with('-')));
+    if program != Some("mount.ashlar".as_ref()) && !is_from_fuse {
         return given;
     }
     let mut arguments = vec!["ashlar".into(), "mount".into()];
@@ -74,6 +80,9 @@ pub(crate) fn helper_arguments(given: Vec<OsString>) -> Vec<OsString> {
                 }
             }
             _ => {
+                if places == 0 {
+                    arguments.extend(["--device".into(), word.clone()]);
+                }
                 match word.to_str().and_then(|word| word.split_once(":/")) {
                     // As the mount is called in /proc/mounts.
                     Some((cluster, directory)) if places == 0 => {
@@ -95,10 +104,14 @@ pub(crate) fn helper_arguments(given: Vec<OsString>) -> Vec<OsString> {
 }
 
 pub(crate) async fn run(mut args: MountArgs) -> Result<(), Failure> {
-    let mut options = Options::default();
+    let mut options = Options { device: args.device.clone(), ..Options::default() };
     let mut cluster = Vec::new();
     for option in &args.options {
-        option.apply(&mut options, &mut cluster);
+        match option {
+            MountOption::Config(path) => args.cluster.use_file(path.clone()),
+            MountOption::LogFile(path) => args.log_file = Some(path.clone()),
+            option => option.apply(&mut options, &mut cluster),
+        }
     }
     if let Some(subdir) = &args.subdir {
         options.subdir = options::path(subdir).map_err(Failure::Usage)?;
@@ -220,13 +233,21 @@ mod tests {
     fn a_line_of_fstab_becomes_a_command() {
         let words = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
         let helper = words("/sbin/mount.ashlar h:1,h:2 /mnt/a -n -o rw,_netdev");
-        assert_eq!(helper_arguments(helper), words("ashlar mount --cluster h:1,h:2 /mnt/a -o rw,_netdev"));
+        assert_eq!(
+            helper_arguments(helper),
+            words("ashlar mount --device h:1,h:2 --cluster h:1,h:2 /mnt/a -o rw,_netdev")
+        );
         // As mount(8) of util-linux 2.39 and later calls it, for `mount -f -t fuse.ashlar`.
         let helper = words("/sbin/mount.ashlar h:1 /mnt/a -sfv -N /proc/1/ns/mnt -o rw -t fuse.ashlar");
-        assert_eq!(helper_arguments(helper), words("ashlar mount --cluster h:1 /mnt/a --fake -o rw"));
+        assert_eq!(helper_arguments(helper), words("ashlar mount --device h:1 --cluster h:1 /mnt/a --fake -o rw"));
         let helper = words("/sbin/mount.ashlar h:1,h:2:/data /mnt/a -o rw");
-        assert_eq!(helper_arguments(helper), words("ashlar mount --cluster h:1,h:2 --subdir=/data /mnt/a -o rw"));
-        let ours = words("ashlar mount /mnt/a");
+        assert_eq!(
+            helper_arguments(helper),
+            words("ashlar mount --device h:1,h:2:/data --cluster h:1,h:2 --subdir=/data /mnt/a -o rw")
+        );
+        let helper = words("ashlar h:1 /mnt/a -o remount,ro");
+        assert_eq!(helper_arguments(helper), words("ashlar mount --device h:1 --cluster h:1 /mnt/a -o remount,ro"));
+        let ours = words("ashlar mount /mnt/a -o ro");
         assert_eq!(helper_arguments(ours.clone()), ours);
     }
 }

@@ -1,5 +1,6 @@
 //! The words behind `-o`, as mount(8) and fstab(5) have them.
 
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -27,12 +28,14 @@ pub(super) enum MountOption {
     Threads(usize),
     Subdir(Path),
     Cluster(String),
+    Config(PathBuf),
+    LogFile(PathBuf),
     /// For mount(8), or what we do anyway.
     Nothing,
 }
 
 /// Words that mean nothing to us: of mount(8), or what is always so.
-const IGNORED: [&str; 14] = [
+const IGNORED: [&str; 16] = [
     "defaults",
     "default_permissions",
     "auto",
@@ -47,8 +50,11 @@ const IGNORED: [&str; 14] = [
     "exec",
     "suid",
     "dev",
+    // A remount repeats these from the mount table.
+    "user_id",
+    "group_id",
 ];
-const KNOWN: [&str; 21] = [
+const KNOWN: [&str; 23] = [
     "durability",
     "dirsync",
     "remount",
@@ -70,6 +76,8 @@ const KNOWN: [&str; 21] = [
     "threads",
     "subdir",
     "cluster",
+    "config",
+    "log_file",
 ];
 
 impl FromStr for MountOption {
@@ -111,6 +119,10 @@ impl FromStr for MountOption {
             // Several addresses: commas separate options, so they come as options of their own.
             "cluster" if !value.is_empty() => Self::Cluster(value.to_owned()),
             "cluster" => return Err(wants("127.0.0.1:8020")),
+            "config" if value.is_empty() => return Err(wants("/etc/ashlar/client.toml")),
+            "config" => Self::Config(value.into()),
+            "log_file" if value.is_empty() => return Err(wants("/var/log/ashlar-mount.log")),
+            "log_file" => Self::LogFile(value.into()),
             _ if IGNORED.contains(&word) || word.starts_with("x-") || word.starts_with("comment") => Self::Nothing,
             _ => return Err(unknown(word)),
         })
@@ -143,7 +155,7 @@ impl MountOption {
             Self::Threads(threads) => options.threads = *threads,
             Self::Subdir(path) => options.subdir = path.clone(),
             Self::Cluster(address) => cluster.push(address.clone()),
-            Self::Remount | Self::Nothing => {}
+            Self::Config(_) | Self::LogFile(_) | Self::Remount | Self::Nothing => {}
         }
     }
 }

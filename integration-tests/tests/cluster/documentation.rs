@@ -93,10 +93,15 @@ fn a_cluster_is_mounted_in_each_way_of_the_page() -> Result<()> {
         anyhow::bail!("it is one line");
     };
     terminal.run(&format!("umount /mnt/ashlar; echo '{fstab}' >>/etc/fstab"))?;
-    terminal.run("mount /mnt/ashlar")?;
+    terminal.run("mkdir -p /etc/ashlar && cp /tmp/cluster/client.toml /etc/ashlar/")?;
+    // As at a boot, without the environment. The second call must find the line mounted.
+    terminal.run("for time in 1 2; do env -u ASHLAR_CONFIG mount -a -t ashlar; done")?;
+    ensure!(terminal.run("grep -c ' /mnt/ashlar ' /proc/self/mounts")? == "1\n");
     ensure!(terminal.run("cat /mnt/ashlar/file")? == "text\n");
     let device = fstab.split(' ').next().unwrap_or_default();
     ensure!(terminal.run("df /mnt/ashlar")?.contains(&format!("\n{device} ")), "df shows the device of fstab");
+    terminal.run(": >/etc/fstab; mount -o remount,ro /mnt/ashlar")?;
+    ensure!(terminal.try_run("touch /mnt/ashlar/file")?.1.contains("Read-only file system"));
     terminal.run("umount /mnt/ashlar")?;
     server.interrupt()
 }

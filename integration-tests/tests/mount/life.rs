@@ -107,8 +107,10 @@ async fn mount_and_umount_find_their_helper() -> Result<()> {
     ensure!(fake.status.success() && fs::read_dir(&point)?.count() == 0, "{fake:?}");
     let wrong = run("rw,allow_others")?;
     ensure!(String::from_utf8_lossy(&wrong.stderr).contains("did you mean allow_other?"), "{wrong:?}");
-    let mounted = run("rw,nosuid,nodev,noatime,_netdev,allow_other")?;
-    ensure!(mounted.status.success(), "{mounted:?}");
+    let wrong = run("config=absent.toml")?;
+    ensure!(String::from_utf8_lossy(&wrong.stderr).contains("absent.toml"), "{wrong:?}");
+    let mounted = run("rw,nosuid,nodev,noatime,_netdev,allow_other,log_file=mount.log")?;
+    ensure!(mounted.status.success() && base.path().join("mount.log").exists(), "{mounted:?}");
     fs::write(point.join("file"), b"text")?;
     let table = fs::read_to_string("/proc/self/mounts")?;
     let line = table.lines().find(|line| line.contains(point.to_str().unwrap_or_default())).context("it is listed")?;
