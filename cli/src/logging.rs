@@ -1,9 +1,11 @@
-//! Where the log goes: to stderr, for people on a terminal and as JSON otherwise; in `quickstart` also to a file.
+//! Where the log goes: to stderr, for people on a terminal and as JSON otherwise; in `quickstart` also to a file; of a
+//! mount in the background to the system log.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
 use std::sync::Mutex;
 
+use syslog_tracing::{Facility, Syslog};
 use tracing_subscriber::filter::EnvFilter;
 use tracing_subscriber::fmt::format::{FmtSpan, FormatFields, debug_fn};
 use tracing_subscriber::layer::{Layer, SubscriberExt as _};
@@ -85,4 +87,12 @@ pub(crate) fn to_file(file: File, filter: EnvFilter) {
         .with(json.with_filter(filter))
         .with(stderr_layer(LogFormat::Human).with_filter(EnvFilter::new("error,s3s=off")))
         .init();
+}
+
+/// Logs to the system log, and to stderr for as long as the process has one.
+pub(crate) fn to_system_log(filter: EnvFilter) {
+    let writer = Syslog::new(c"ashlar", syslog_tracing::Options::LOG_PID, Facility::Daemon);
+    let layer = tracing_subscriber::fmt::layer().without_time().with_ansi(false).fmt_fields(printable_fields());
+    let system_log = layer.with_writer(writer.expect("a process opens the system log once"));
+    tracing_subscriber::registry().with(filter).with(system_log).with(stderr_layer(LogFormat::Auto)).init();
 }

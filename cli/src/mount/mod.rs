@@ -39,7 +39,7 @@ pub(crate) struct MountArgs {
     /// Stay in the foreground, until Ctrl-C or an unmount
     #[arg(short, long)]
     foreground: bool,
-    /// Where the background process writes its log; without it, nowhere
+    /// Where the background process writes its log; without it, to the system log
     #[arg(long, value_name = "FILE")]
     log_file: Option<PathBuf>,
     /// This is the process in the background
@@ -151,6 +151,7 @@ pub(crate) async fn run(mut args: MountArgs) -> Result<(), Failure> {
             let file = file.map_err(|error| Failure::local(path, &error))?;
             logging::to_file(file, logging::filter(None, None, LOG_DEFAULT)?);
         }
+        None if args.detached => logging::to_system_log(logging::filter(None, None, LOG_DEFAULT)?),
         None => logging::to_stderr(logging::filter(None, None, LOG_DEFAULT)?, crate::config::LogFormat::Auto),
     }
     serve(&args, options).await

@@ -128,6 +128,32 @@ async fn mount_and_umount_find_their_helper() -> Result<()> {
     cluster.finish(&[]).await
 }
 
+/// Mounts on `$2` with the program `$1` and unmounts, while the directory `$3` stands for `/dev`.
+const WITH_OWN_DEVICES: &str = r#"
+for device in fuse null urandom; do touch "$3/$device"; mount --bind "/dev/$device" "$3/$device"; done
+mount --rbind "$3" /dev
+"$1" mount "$2"
+umount "$2""#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn background_mount_writes_to_the_system_log() -> Result<()> {
+    if crate::skipped("background_mount_writes_to_the_system_log") {
+        return Ok(());
+    }
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let (point, devices) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let log = tokio::net::UnixDatagram::bind(devices.path().join("log"))?;
+    let mut command = cluster.command_of(Path::new("unshare"));
+    command.args(["--mount", "sh", "-ec", WITH_OWN_DEVICES, "sh"]).args([binary(), point.path(), devices.path()]);
+    let output = command.env("RUST_LOG", "client=info").output()?;
+    ensure!(output.status.success(), "{output:?}");
+    let mut message = [0; 1024];
+    let length = tokio::time::timeout(DEADLINE, log.recv(&mut message)).await??;
+    let message = String::from_utf8_lossy(&message[..length]);
+    ensure!(message.contains("ashlar[") && message.contains("connected to the leader"), "{message}");
+    cluster.finish(&[]).await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mount_that_is_given_up_leaves_no_process() -> Result<()> {
     if crate::skipped("a_mount_that_is_given_up_leaves_no_process") {
