@@ -10,6 +10,7 @@
 
 mod cache;
 mod changes;
+mod clock;
 mod committer;
 mod directory;
 mod footprint;
@@ -26,7 +27,6 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
 use tracing::debug;
 use types::InodeId;
 
@@ -87,7 +87,7 @@ impl Deferral {
         let principal = metadata.principal.as_ref().unwrap_or(&self.principal);
         let mut tried = None;
         for _ in 0..PREPARATIONS {
-            let now = (Instant::now(), SystemTime::now().into());
+            let now = (clock::now(), SystemTime::now().into());
             let miss = match self.update(|state| state.answer(&op, scope, principal, now)) {
                 Ok(answer) => return answer,
                 Err(miss) if scope == Scope::Read || tried.as_ref() == Some(&miss) => break,
@@ -155,9 +155,9 @@ impl Deferral {
         directory: InodeId,
         principal: &Arc<v1::Principal>,
     ) -> Result<(), Fault> {
-        let Some((barrier, ticket)) = self.state().begin_acquire(directory, Instant::now()) else { return Ok(()) };
+        let Some((barrier, ticket)) = self.state().begin_acquire(directory, clock::now()) else { return Ok(()) };
         self.flush(metadata, barrier).await?;
-        let sent = Instant::now();
+        let sent = clock::now();
         let delegate = Op::Delegate(v1::Delegate { directory: directory.get() });
         let (grant, session) = match metadata.send(delegate, Scope::Update).await {
             Ok((Reply::Grant(grant), session)) => (*grant, session),
@@ -170,7 +170,7 @@ impl Deferral {
         };
         let entries =
             grant.attributes.as_ref().and_then(|attributes| attributes.usage).map_or(0, |usage| usage.entries);
-        self.state().granted(ticket, directory, grant, (session, principal.clone()), sent..Instant::now());
+        self.state().granted(ticket, directory, grant, (session, principal.clone()), sent..clock::now());
         self.wake.notify_one();
         if (1..=LISTED.into()).contains(&entries) {
             self.fetch(metadata, page(directory, Vec::new())).await?;

@@ -7,11 +7,11 @@ use futures::future::join_all;
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
-use tokio::time::Instant;
 use tracing::error;
 use types::{Code, InodeId};
 
 use super::Deferral;
+use super::clock;
 use super::footprint::Touch;
 use super::queue::{Batch, Item};
 use crate::error::Fault;
@@ -43,7 +43,7 @@ impl Deferral {
 
     async fn commit_all(&self, metadata: &Metadata) {
         loop {
-            let now = Instant::now();
+            let now = clock::now();
             let (batch, next) = {
                 let mut state = self.state();
                 let (expiry, due) = (state.expire(now), state.queue.due());
@@ -52,14 +52,14 @@ impl Deferral {
             };
             match (batch, next) {
                 (Some(batch), _) => self.commit(metadata, batch).await,
-                (None, Some(next)) => drop(tokio::time::timeout_at(next, self.wake.notified()).await),
+                (None, Some(next)) => drop(tokio::time::timeout(next - now, self.wake.notified()).await),
                 (None, None) => self.wake.notified().await,
             }
         }
     }
 
     async fn commit(&self, metadata: &Metadata, Batch { session, commit, items }: Batch) {
-        let (sent, changes) = (Instant::now(), commit.changes.len());
+        let (sent, changes) = (clock::now(), commit.changes.len());
         let answer = if changes == 0 && commit.returned.is_empty() {
             Ok((Reply::Committed(v1::Committed::default()), session))
         } else {
@@ -73,7 +73,7 @@ impl Deferral {
         let mut watches = Vec::new();
         let (loss, done) = {
             let mut state = self.state();
-            state.reservation.update(reply.reservation, sent..Instant::now());
+            state.reservation.update(reply.reservation, sent..clock::now());
             for item in state.queue.pop(items, reply.applied as usize) {
                 match item {
                     Item::Change(change) => state.confirm(InodeId::new(change.0.directory), sent),

@@ -67,7 +67,7 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) fn push(&mut self, session: SessionId, item: Item) {
         self.last += 1;
-        let queued = QueuedItem { number: self.last, since: Instant::now(), session, item };
+        let queued = QueuedItem { number: self.last, since: super::clock::now(), session, item };
         if let Some((_, effects)) = queued.change() {
             self.last_change = self.last;
             self.raw_bytes += effects.raw_bytes;
