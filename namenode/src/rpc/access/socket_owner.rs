@@ -16,7 +16,7 @@ use netlink_sys::protocols::NETLINK_SOCK_DIAG;
 use procfs::net::TcpState;
 use tokio::net::TcpStream;
 
-/// Stands for every user of another user namespace.
+/// The uid of `nobody`, which also stands for every user that the user namespace of this process does not map.
 const OVERFLOW_UID: u32 = 65_534;
 
 /// Why a connection has no owner.
@@ -42,9 +42,19 @@ pub(super) fn find(stream: &TcpStream) -> Result<u32, OwnerError> {
     match client {
         _ if !is_connected => Err(OwnerError::Closed),
         None => Err(OwnerError::Unlisted),
-        Some(Entry { uid: OVERFLOW_UID, .. }) => Err(OwnerError::OtherUserNamespace),
+        Some(Entry { uid: OVERFLOW_UID, .. }) if !maps_all_users() => Err(OwnerError::OtherUserNamespace),
         Some(client) => Ok(client.uid),
     }
+}
+
+/// Returns whether every uid is mapped in the user namespace of this process; see user_namespaces(7).
+fn maps_all_users() -> bool {
+    std::fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| is_full_range(&map))
+}
+
+fn is_full_range(uid_map: &str) -> bool {
+    let lengths = uid_map.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse::<u64>().ok());
+    lengths.sum::<u64>() == u64::from(u32::MAX)
 }
 
 /// A connected socket in the tables of the kernel.
@@ -179,8 +189,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn users_of_other_namespaces_are_refused() {
+    async fn nobody_is_refused_only_if_users_are_unmapped() {
         let (_client, server) = connection("127.0.0.1:0", OVERFLOW_UID).await;
-        assert!(matches!(find(&server), Err(OwnerError::OtherUserNamespace)));
+        match find(&server) {
+            Ok(uid) => assert!(uid == OVERFLOW_UID && maps_all_users()),
+            Err(error) => assert!(matches!(error, OwnerError::OtherUserNamespace) && !maps_all_users(), "{error}"),
+        }
+    }
+
+    #[test]
+    fn only_the_full_range_maps_all_users() {
+        assert!(is_full_range("         0          0 4294967295\n"));
+        assert!(!is_full_range("0 1000 1\n1 100000 65536\n") && !is_full_range(""));
     }
 }
