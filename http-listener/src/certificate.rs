@@ -9,7 +9,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 use serde::{Deserialize, Serialize};
 use x509_cert::Certificate;
-use x509_cert::der::Decode as _;
+use x509_cert::der::{Decode as _, Encode as _};
+
+const SUPPORTED_KEYS: &str = "supported are RSA of 2048, 3072 or 4096 bits with an exponent of at least 65537, ECDSA on P-256 or P-384 \
+                              with its public key, and Ed25519";
 
 /// A certificate chain and its private key, as PEM files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,7 +93,7 @@ impl TlsSettings {
                     continue;
                 }
             };
-            let Some(at) = find_own(&chain, &key) else { continue };
+            let Some(at) = find_own(&parsed, &*key) else { continue };
             let own = parsed[at].tbs_certificate();
             let validity = own.validity();
             return Ok(Identity {
@@ -102,7 +105,7 @@ impl TlsSettings {
         }
         let cause = unusable.map_or_else(
             || format!("is not the key of a certificate in {}", self.certificate.display()),
-            |error| format!("has a key that cannot be used: {error}"),
+            |error| format!("has a key that cannot be used: {error}; {SUPPORTED_KEYS}"),
         );
         Err(wrong(&self.key, cause))
     }
@@ -124,10 +127,11 @@ impl Identity {
     }
 }
 
-/// Finds the certificate of a private key.
-fn find_own(chain: &[CertificateDer<'static>], key: &Arc<dyn SigningKey>) -> Option<usize> {
-    let belongs = |certificate: &CertificateDer<'static>| {
-        CertifiedKey::new(vec![certificate.clone()], Arc::clone(key)).keys_match().is_ok()
+/// Finds the certificate of a private key. `CertifiedKey::keys_match` would also refuse version 1 and unknown critical extensions.
+fn find_own(chain: &[Certificate], key: &dyn SigningKey) -> Option<usize> {
+    let public_key = key.public_key()?;
+    let belongs = |certificate: &Certificate| {
+        certificate.tbs_certificate().subject_public_key_info().to_der().is_ok_and(|found| found == *public_key)
     };
     chain.iter().position(belongs)
 }

@@ -128,3 +128,13 @@ fn a_certificate_that_clients_refuse_is_used_with_a_warning() {
     assert!(warnings(&CertificateParams::default()).contains("no subjectAltName"));
     assert_eq!(warnings(&parameters("a.example")), "");
 }
+
+#[test]
+fn key_matches_a_certificate_with_an_unknown_critical_extension() {
+    let mut extension = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 32], vec![0x30, 0]);
+    extension.set_criticality(true);
+    let mut parameters = parameters("a.example");
+    parameters.custom_extensions.push(extension);
+    let (certificate, key) = self_signed(&parameters);
+    Files::of(certificate, key).load().expect("the key is its own");
+}
