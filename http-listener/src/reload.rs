@@ -17,7 +17,7 @@ use crate::certificate::{Identity, TlsError, TlsSettings};
 /// How often the files are looked at. They are used once two looks in a row have found the same: whoever writes two files
 /// may be between them.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// How long before its expiry a certificate is a reason to warn.
+/// How long before its expiry a certificate is a reason to warn, unless a quarter of its lifetime is shorter.
 const NOTICE: Duration = Duration::from_secs(21 * 24 * 60 * 60);
 
 /// The certificate that a server presents. Clones are the same one.
@@ -44,6 +44,7 @@ struct State {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateStatus {
     pub file: PathBuf,
+    pub valid_from: SystemTime,
     pub expires: SystemTime,
     /// Why the files cannot be used as they are, if so: the server presents what they held before.
     pub problem: Option<String>,
@@ -55,7 +56,9 @@ impl CertificateStatus {
         let verb = if self.expires <= now { "expired" } else { "expires" };
         let expiry =
             || format!("{} {verb} at {}", self.file.display(), humantime::format_rfc3339_seconds(self.expires));
-        self.problem.clone().or_else(|| (self.expires < now + NOTICE).then(expiry))
+        // Certificates that live for days are renewed when a third of that is left.
+        let notice = NOTICE.min(self.expires.duration_since(self.valid_from).unwrap_or_default() / 4);
+        self.problem.clone().or_else(|| (self.expires < now + notice).then(expiry))
     }
 }
 
@@ -73,8 +76,13 @@ impl ServerCertificate {
 
     pub fn status(&self) -> CertificateStatus {
         let state = self.0.read();
-        let (expires, problem) = (state.identity.expires, state.problem.clone());
-        CertificateStatus { file: self.0.settings.certificate.clone(), expires, problem }
+        let Identity { valid_from, expires, .. } = state.identity;
+        CertificateStatus {
+            file: self.0.settings.certificate.clone(),
+            valid_from,
+            expires,
+            problem: state.problem.clone(),
+        }
     }
 
     /// Reads the files again and again, and shows `observe` what came of it.

@@ -51,3 +51,15 @@ fn a_new_certificate_is_used_once_its_files_are_still() {
     certificate.refresh();
     assert!(presented(&certificate) != second && certificate.status().problem.is_none());
 }
+
+#[test]
+fn notice_is_three_weeks_or_a_quarter_of_the_lifetime() {
+    let day = |number: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(number * 24 * 3600);
+    let warns = |lifetime, today| {
+        let status =
+            CertificateStatus { file: PathBuf::new(), valid_from: day(0), expires: day(lifetime), problem: None };
+        status.warning(day(today)).is_some()
+    };
+    assert_eq!([warns(6, 0), warns(6, 4), warns(6, 5)], [false, false, true]);
+    assert_eq!([warns(365, 343), warns(365, 345)], [false, true]);
+}

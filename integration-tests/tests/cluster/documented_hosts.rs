@@ -24,6 +24,11 @@ const HOSTS: [(&str, &str); 9] = [
 ];
 /// Precedes every command: the directory of a host is named by its address.
 const SCP: &str = r#"set -e; scp() { to=${3#root@}; cp -a "$2" "hosts/${to%%:*}"; }"#;
+/// Signs the certificate of nn1 again, as one that is years old and expires in 20 days.
+const NEAR_EXPIRY: &str = r"printf '[ca]\ndefault_ca=c\n[c]\ndatabase=index\nserial=serial\npolicy=p\ncopy_extensions=copy\n[p]\nCN=supplied\n' >ca.cnf
+: >index; openssl x509 -x509toreq -copy_extensions copy -in nn1.pem -key nn1.key -out nn1.csr
+openssl ca -batch -notext -config ca.cnf -cert ca.pem -keyfile ca.key -md sha256 -outdir . -rand_serial \
+  -startdate 20200101000000Z -days 20 -in nn1.csr -out nn1.pem";
 
 /// Hosts, and the operator's own machine, `client`, whose directory has those of the hosts.
 struct Hosts {
@@ -297,7 +302,7 @@ async fn a_cluster_leaves_its_machine_and_gets_a_certificate() -> Result<()> {
 
     let steps = hosts.lines("certificates.md", "A private network", "sh")?;
     let [authority, certificate] = &steps[..] else { bail!("{steps:?}") };
-    hosts.run(&format!("cd C; {authority}; {}", certificate.replace("-days 365", "-days 20")))?;
+    hosts.run(&format!("cd C; {authority}; {certificate}; {NEAR_EXPIRY}"))?;
     let file = hosts.directory.path().join("C/node-nn1.toml");
     let text = std::fs::read_to_string(&file)?;
     let section = text.split("\n\n").find(|section| section.starts_with("[http]")).context("it has an HTTP server")?;
