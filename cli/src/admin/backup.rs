@@ -18,7 +18,9 @@ use crate::output::Output;
 content of files larger than the inline limit: that is on the datanodes. Keep it secret. `ashlar restore` makes a namenode from it.
 
 Store it in S3:
-  ashlar admin backup - | aws s3 cp - s3://backups/ashlar"
+  file=ashlar-$(date +%F); ashlar admin backup $file && aws s3 cp $file s3://my-bucket/
+
+Do not pipe it into an upload: if the backup fails, the upload replaces the previous one with an empty object."
 )]
 pub(crate) struct BackupArgs {
     /// Take it from the namenode that has most, when the majority is lost for good; the latest changes may be missing

@@ -30,15 +30,17 @@ async fn check(cluster: &Cluster, name: &str, pattern: u64) -> Result<()> {
 async fn a_cluster_without_namenodes_is_restored_as_the_commands_say() -> Result<()> {
     let mut cluster = Cluster::start(Options { datanodes: 2, ..Options::default() }.fast_repair()).await?;
     put(&cluster, "old", 1).await?;
-    // As the page says, to a file and to a pipe.
+    // As the page says, to a file that is then uploaded.
     let (backups, backup) = (format!("{}/backup-", cluster.root().display()), cluster.root().join("metadata.backup"));
     let backup = backup.to_str().context("a plain name")?;
-    let upload = format!("cat >{backup}; :");
+    let upload = format!("sh -c 'cp $3 {backup}' sh");
     for command in
         manual::commands("namenodes.md", "Back up the metadata", &[("/backups/", &backups), ("aws", &upload)])?
     {
         cluster.shell(&command)?;
     }
+    ensure!(fs::metadata(backup)?.len() > 0);
+    cluster.shell(&format!("ashlar admin backup - | cat >{backup}"))?;
     put(&cluster, "newer", 2).await?;
 
     for namenode in ["nn1", "nn2", "nn3"] {
