@@ -13,8 +13,8 @@ use crate::output::{Output, Sizes, count};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ScrubArgs {
-    /// The datanode's number; without it, all of them
-    node: Option<u64>,
+    /// The number or the host name of a datanode; without it, all of them
+    node: Option<String>,
     /// Do not wait for the end
     #[arg(long)]
     no_wait: bool,
@@ -35,7 +35,13 @@ pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), Failure> 
     let admin = admin(&leader_first(&config, leader));
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let pass = u64::try_from(since.as_nanos()).unwrap_or(u64::MAX).max(1);
-    let node = args.node.map(NodeId::new);
+    let node = match &args.node {
+        Some(name) => Some(match name.parse() {
+            Ok(number) => NodeId::new(number),
+            Err(_) => super::service::find(&config, name).await?.node,
+        }),
+        None => None,
+    };
     let mut nodes = admin.scrub(node, pass).await?;
     let mut out = Output::stdout();
     let report = admin.report().await?;

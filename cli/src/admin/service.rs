@@ -173,7 +173,7 @@ fn name(datanode: &DatanodeReport) -> String {
 }
 
 /// The datanode of this number, or else the only one on this host.
-async fn find(config: &Config, wanted: &str) -> Result<DatanodeReport, Failure> {
+pub(super) async fn find(config: &Config, wanted: &str) -> Result<DatanodeReport, Failure> {
     let report = admin(&leading(config.clone()).await).report().await?;
     choose(report, wanted).map_err(Failure::Failed)
 }

@@ -107,6 +107,7 @@ async fn a_scrub_that_is_asked_for_tells_what_it_found() -> Result<()> {
     let node = found["datanodes"][0]["node"].to_string();
     let again = cluster.ashlar(&["admin", "scrub", &node])?;
     ensure!(again.contains("on 1 datanode, 0 damaged replicas found"), "{again}");
+    ensure!(cluster.ashlar(&["admin", "scrub", "dn2"])?.contains("on 1 datanode"));
     let refused = cluster.ashlar_raw(&["admin", "scrub", "999999"]);
     ensure!(String::from_utf8_lossy(&refused.stderr).contains("no datanode 999999 has registered"), "{refused:?}");
     cluster.finish(&[]).await
