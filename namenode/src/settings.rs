@@ -260,7 +260,7 @@ impl Settings {
 
 /// More members do not vote faster, nor live longer.
 const MEMBERS: usize = 9;
-/// The longest file that may live in the metadata: an entry of the log, and a message, must hold it.
+/// The highest `inline_max` that a configuration may have. The state machine stores less, see `effective_inline_max`.
 const INLINE_LIMIT: ByteSize = ByteSize::kib(256);
 
 impl Config {
@@ -381,6 +381,11 @@ impl Settings {
     pub(crate) fn audit_target(&self) -> Target {
         let path = self.audit.audit_log.clone().unwrap_or_else(|| self.member.dir.join("audit.log"));
         Target { path, size: self.audit.audit_size, keep: self.audit.audit_keep }
+    }
+
+    /// Returns the length up to which clients store files in the metadata.
+    pub(crate) fn effective_inline_max(&self) -> ByteSize {
+        self.files.inline_max.min(namespace::MAX_INLINE)
     }
 
     /// The replicas that a block must have to be committed when `replication` are wanted.

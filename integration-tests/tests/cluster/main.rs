@@ -22,6 +22,7 @@ mod first_cluster;
 mod fsck;
 mod full_disk;
 mod half_put;
+mod inline_limit;
 mod inventories;
 mod leader_loss;
 mod leader_pause;

@@ -238,7 +238,7 @@ impl Client {
         let defaults = v1::Defaults {
             replication: u32::from(settings.files.replication),
             block_size: settings.files.block_size.get(),
-            inline_max: settings.files.inline_max.get(),
+            inline_max: settings.effective_inline_max().get(),
             min_replicas: u32::from(settings.min_replicas_of(settings.files.replication)),
             session_timeout_ms: u64::try_from(settings.sessions.session_timeout.as_millis()).unwrap_or(u64::MAX),
             durability: settings.files.durability.name().to_owned(),

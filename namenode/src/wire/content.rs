@@ -15,8 +15,6 @@ use crate::settings::Settings;
 
 /// Blocks, edits or files that one message may name. What makes sense of them is decided with the rest.
 const MANY: usize = 10_000;
-/// No file is longer inline, whatever the settings are now.
-pub(super) const INLINE: usize = 64 << 10;
 
 pub(super) fn allocate(allocate: v1::AllocateBlocks, settings: &Settings) -> Result<ClientRequest, WireError> {
     let count = allocate.count as usize;
@@ -44,7 +42,7 @@ pub(super) fn release(release: v1::ReleaseBlocks) -> Result<Command, WireError> 
 pub(super) fn write(write: v1::WriteExtents, settings: &Settings) -> Result<Command, Refused> {
     check(write.blocks.len(), "WriteExtents.blocks")?;
     check(write.edits.len(), "WriteExtents.edits")?;
-    if write.inline.as_ref().is_some_and(|inline| inline.len() > INLINE) {
+    if write.inline.as_ref().is_some_and(|inline| inline.len() as u64 > namespace::MAX_INLINE.get()) {
         return Err(wrong("WriteExtents.inline", "is longer than any file is inline").into());
     }
     let bytes: u64 = write.edits.iter().map(|edit| edit.content.len() as u64).sum();

@@ -9,9 +9,9 @@ use namespace::command::{
 use namespace::delegation::{Grant, InodeRange, Reservation};
 use proto::{WireError, v1};
 use types::deferred::BATCH_CHANGES;
-use types::{ByteSize, InodeId, Timestamp};
+use types::{InodeId, Timestamp};
 
-use super::{Answer, ClientRequest, Refused, content, inode, layout, reply, request, wrong};
+use super::{Answer, ClientRequest, Refused, inode, layout, reply, request, wrong};
 use crate::settings::Settings;
 
 /// What the audit log records of a deferred change.
@@ -19,7 +19,7 @@ pub(crate) type AuditedChange = (AuditedOperation, Arc<Principal>);
 
 pub(super) fn delegate(wire: v1::Delegate, settings: &Settings) -> Result<Command, WireError> {
     let directory = inode(wire.directory, "Delegate.directory")?;
-    Ok(Delegate { directory, layout: layout(None, settings)?, inline_max: settings.files.inline_max }.into())
+    Ok(Delegate { directory, layout: layout(None, settings)?, inline_max: settings.effective_inline_max() }.into())
 }
 
 /// Reads deferred changes. `authorize` returns the principal of one that names this one, or none.
@@ -33,7 +33,7 @@ pub(crate) fn commit_deferred(
     }
     // The limit of the grant counts, which the state machine has.
     let mut settings = settings.clone();
-    settings.files.inline_max = ByteSize::new(content::INLINE as u64);
+    settings.files.inline_max = namespace::MAX_INLINE;
     let (mut changes, mut audited) = (Vec::new(), Vec::new());
     for change in wire.changes {
         let op = change.op.ok_or(wrong("DeferredChange.op", "is missing"))?;

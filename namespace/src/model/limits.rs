@@ -11,7 +11,7 @@ pub(crate) const MAX_BLOCK_SIZE: ByteSize = ByteSize::new(64 << 30);
 /// The least time to live of a directory: the leader does not look more often.
 pub(crate) const MIN_TTL: Duration = Duration::from_secs(1);
 /// Of a file in its inode row. The cluster's own `inline_max` is at most this.
-pub(crate) const MAX_INLINE: ByteSize = ByteSize::new(64 << 10);
+pub const MAX_INLINE: ByteSize = ByteSize::new(64 << 10);
 /// Permission bits, setuid, setgid and sticky.
 pub(crate) const MAX_MODE: u32 = 0o7777;
 /// Blocks that one change of attributes rewrites.
