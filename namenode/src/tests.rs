@@ -189,3 +189,13 @@ async fn the_lead_is_handed_over_on_request_and_before_a_stop() {
     assert!(others.iter().any(|leader| *leader != next && *leader != 0), "{others:?}");
     cluster.stop_all().await;
 }
+
+/// Reports that a test is skipped unless it runs as root, who alone can create sockets of other users.
+#[expect(clippy::print_stdout, reason = "a skipped test must not look like a passed one")]
+pub(crate) fn skipped_without_root(test: &str) -> bool {
+    let is_root = rustix::process::geteuid().is_root();
+    if !is_root {
+        println!("SKIPPED: {test}: only root can create sockets of other users");
+    }
+    !is_root
+}

@@ -8,12 +8,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, binary, until};
+use integration_tests::{Cluster, Options, binary, skipped, until};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 const ANN: u32 = 3001;
 const BOB: u32 = 3002;
+
+fn no_other_users_here() -> Option<&'static str> {
+    (!rustix::process::geteuid().is_root()).then_some("only root can run programs as other users")
+}
 
 /// The program and a directory that every user can reach.
 struct Public {
@@ -63,6 +67,9 @@ impl Public {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_users_of_a_machine_use_files_and_operate_nothing() -> Result<()> {
+    if skipped("other_users_of_a_machine_use_files_and_operate_nothing", &[no_other_users_here()]) {
+        return Ok(());
+    }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let (public, namenode) = (Public::new()?, cluster.address("nn1")?);
     cluster.ashlar(&["fs", "chmod", "1777", "/"])?;
@@ -90,6 +97,9 @@ async fn other_users_of_a_machine_use_files_and_operate_nothing() -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_ordinary_user_operates_a_cluster_that_others_use() -> Result<()> {
+    if skipped("an_ordinary_user_operates_a_cluster_that_others_use", &[no_other_users_here()]) {
+        return Ok(());
+    }
     let public = Public::new()?;
     let directory = public.directory_of(ANN)?.join("cluster");
     let mut quickstart = public.command(ANN);

@@ -67,6 +67,9 @@ async fn stream(uid: u32, principal: u32, session: u64, address: SocketAddr) -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_checked_user_is_nobody_else_and_no_node() {
+    if super::skipped_without_root("a_checked_user_is_nobody_else_and_no_node") {
+        return;
+    }
     let cluster = checked(&[]).await;
     let address = cluster.address(1);
 
@@ -102,6 +105,9 @@ async fn a_checked_user_is_nobody_else_and_no_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trusted_user_acts_for_others() {
+    if super::skipped_without_root("a_trusted_user_acts_for_others") {
+        return;
+    }
     let settings = Cluster::settings().but(|settings| {
         settings.access.local_access = LocalAccess::Checked;
         settings.access.trusted_users = vec![ANN.to_string()];
@@ -116,6 +122,9 @@ async fn a_trusted_user_acts_for_others() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_continues_the_session_of_another() {
+    if super::skipped_without_root("nobody_continues_the_session_of_another") {
+        return;
+    }
     let cluster = checked(&[]).await;
     let address = cluster.address(1);
     // What comes before the cluster has its level belongs to nobody.

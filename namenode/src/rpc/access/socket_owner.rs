@@ -157,6 +157,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_owner_of_a_connected_socket_is_found_in_both_ways() {
+        if crate::tests::skipped_without_root("the_owner_of_a_connected_socket_is_found_in_both_ways") {
+            return;
+        }
         for listen in ["127.0.0.1:0", "[::1]:0"] {
             let (client, server) = connection(listen, ANN).await;
             assert_eq!(find(&server).expect("known"), ANN);
@@ -170,6 +173,9 @@ mod tests {
     /// Invariant 1.
     #[tokio::test]
     async fn a_client_that_closes_at_once_is_nobody() {
+        if crate::tests::skipped_without_root("a_client_that_closes_at_once_is_nobody") {
+            return;
+        }
         let (client, server) = connection("127.0.0.1:0", ANN).await;
         let (own, peer) = (server.local_addr().expect("bound"), client.local_addr().expect("bound"));
         drop(client);
@@ -190,6 +196,9 @@ mod tests {
 
     #[tokio::test]
     async fn nobody_is_refused_only_if_users_are_unmapped() {
+        if crate::tests::skipped_without_root("nobody_is_refused_only_if_users_are_unmapped") {
+            return;
+        }
         let (_client, server) = connection("127.0.0.1:0", OVERFLOW_UID).await;
         match find(&server) {
             Ok(uid) => assert!(uid == OVERFLOW_UID && maps_all_users()),
