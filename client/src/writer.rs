@@ -259,7 +259,7 @@ impl FileWriter {
         running.send_tail().await?;
         let (done, waits) = oneshot::channel();
         running.send(Command::Flush { sync, done }).await?;
-        waits.await.map_err(|_| running.reason())
+        running.reply(waits).await
     }
 }
 
@@ -292,7 +292,16 @@ impl Running {
         self.send_tail().await?;
         let (done, waits) = oneshot::channel();
         self.send(Command::Close { finish, done }).await?;
-        waits.await.map_err(|_| self.reason())
+        self.reply(waits).await
+    }
+
+    async fn reply<T>(&self, reply: oneshot::Receiver<T>) -> Result<T, Fault> {
+        if let Ok(value) = reply.await {
+            return Ok(value);
+        }
+        // A failed task drops the sender of the reply first, and its receiver of commands once it has recorded the reason.
+        self.commands.closed().await;
+        Err(self.reason())
     }
 
     async fn abort(&mut self) -> Result<(), Fault> {

@@ -31,3 +31,16 @@ async fn a_full_directory_refuses_more_and_nothing_half_written_stays() -> Resul
     ensure!(cluster.ashlar(&["fs", "du", "-s", "--bytes", "/team"])?.starts_with("2097152"));
     cluster.finish(&[]).await
 }
+
+/// The writer's task fails while the caller waits for `close`, on another thread.
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_close_always_names_the_quota() -> Result<()> {
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    cluster.ashlar(&["fs", "mkdir", "/full"])?;
+    cluster.ashlar(&["fs", "quota", "--space", "1KiB", "/full"])?;
+    for _ in 0..30 {
+        let output = cluster.shell("head -c 3000000 /dev/zero | ashlar fs put - /full/file 2>&1; :")?;
+        ensure!(output.contains("quota exceeded"), "{output}");
+    }
+    cluster.finish(&[]).await
+}
