@@ -200,7 +200,8 @@ async fn upgrade_and_roll_back(release: Release, gateway_host: usize) -> Result<
     let mut cluster = Cluster::start(options.set("s3", gateway)).await?;
     cluster.spawn("s3")?;
     for command in commands("Before")? {
-        succeeds(&cluster, old, &command)?;
+        // `doctor` reports a blocked connection until the first heartbeat of each datanode has reached each namenode.
+        until(&command, async || Ok(shell(&cluster, old, &command)?.status.success())).await?;
     }
     let addresses = NAMENODES.iter().map(|name| Ok((*name, cluster.address(name)?))).collect::<Result<Vec<_>>>()?;
     let mut load = Load::start(&cluster, old, new).await?;
