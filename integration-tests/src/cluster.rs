@@ -11,7 +11,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, bail, ensure};
-use client::{Client, Config};
+use client::{Client, Config, User};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -60,6 +60,8 @@ pub struct Options {
     pub disks: Vec<(&'static str, u64)>,
     /// What makes the cluster and runs its nodes, until [`Cluster::install`] says otherwise; [`binary`] if absent.
     pub program: Option<PathBuf>,
+    /// Commands and clients act as uid 0, even if an ordinary user runs the test. The owner of a cluster may do that.
+    pub superuser: bool,
 }
 
 impl Default for Options {
@@ -74,6 +76,7 @@ impl Default for Options {
             settings: Vec::new(),
             disks: Vec::new(),
             program: None,
+            superuser: false,
         }
     }
 }
@@ -159,6 +162,10 @@ impl Cluster {
         cluster.until_healthy().await?;
         // Health is about datanodes that the namenodes have heard of.
         until("every datanode is known", async || Ok(cluster.known_datanodes()? == datanodes)).await?;
+        if cluster.options.superuser {
+            // It belongs to the user who runs the test, whose uid the test may give to another user.
+            cluster.ashlar(&["fs", "chown", "0:0", "/"])?;
+        }
         Ok(cluster)
     }
 
@@ -411,6 +418,9 @@ impl Cluster {
         command.env("ASHLAR_CONFIG", self.root().join("client.toml")).env_remove("ASHLAR_CLUSTER").stdin(Stdio::null());
         // Tests restart datanodes more often than operators do.
         command.env("ASHLAR_NAMENODE__HOLD_DOWN", "1s");
+        if self.options.superuser {
+            command.env("ASHLAR_CLIENT__USER__UID", "0").env("ASHLAR_CLIENT__USER__GID", "0");
+        }
         command.envs(self.options.environment.iter().map(|(name, value)| (name, value)));
         command
     }
@@ -426,7 +436,9 @@ impl Cluster {
         let json: Value = serde_json::from_slice(&self.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
         let members = json["members"].as_array().context("status lists the members")?;
         let namenodes = members.iter().filter_map(|member| member["address"].as_str()).map(str::to_owned).collect();
-        Ok(Config { namenodes, ..Config::default() })
+        let user =
+            if self.options.superuser { User { uid: 0, gid: 0, groups: Vec::new() } } else { User::of_process() };
+        Ok(Config { namenodes, user, ..Config::default() })
     }
 
     /// All complete replicas of one datanode: files, and [records](crate::containers).

@@ -13,7 +13,8 @@ fn repair(cluster: &Cluster) -> Result<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_repair_copies_nothing_until_it_is_resumed_whoever_leads() -> Result<()> {
     let mut cluster =
-        Cluster::start(Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair()).await?;
+        Cluster::start(Options { namenodes: 1, datanodes: 4, superuser: true, ..Options::default() }.fast_repair())
+            .await?;
     let local = tempfile::tempdir()?;
     let file = local.path().join("file");
     std::fs::write(&file, Pattern(1).bytes(0, 1 << 20))?;

@@ -109,7 +109,7 @@ async fn an_empty_datanode_in_a_full_cluster_gets_its_share() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_balance_that_is_cancelled_stops_and_one_that_makes_no_sense_is_refused() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }.fast_repair()).await?;
+    let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }.fast_repair()).await?;
     for nonsense in [["--threshold", "0%"], ["--threshold", "101%"], ["--bandwidth", "fast"]] {
         let output = cluster.ashlar_raw(&[&["admin", "balance"][..], &nonsense[..]].concat());
         ensure!(output.status.code() == Some(2), "{output:?}");

@@ -155,7 +155,7 @@ async fn run(cluster: &Cluster, plain: &Client, number: usize, steps: &[Step]) -
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deferred_changes_have_the_results_of_committed_ones() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
+    let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }).await?;
     let plain = cluster.client().await?;
     let count = std::env::var("ASHLAR_DEFERRED_HISTORIES").map_or(Ok(HISTORIES), |text| text.parse())?;
     let steps = prop::collection::vec((0..34_u8, prop::array::uniform4(0..840_usize)), 10..240);

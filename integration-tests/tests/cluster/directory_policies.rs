@@ -49,7 +49,7 @@ async fn files_get_the_copies_that_the_nearest_directory_wants_and_others_the_de
     let directory = tempfile::tempdir()?;
     let rack_map = directory.path().join("racks");
     fs::write(&rack_map, RACKS)?;
-    let settings = Options { namenodes: 1, datanodes: 6, ..Options::default() }
+    let settings = Options { namenodes: 1, datanodes: 6, superuser: true, ..Options::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__RACK_MAP", rack_map.to_str().context("a plain path")?);
     let mut cluster = Cluster::start(settings).await?;
@@ -113,7 +113,7 @@ async fn files_get_the_copies_that_the_nearest_directory_wants_and_others_the_de
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_shows_what_holds_and_where_it_comes_from() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
+    let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }).await?;
     cluster.ashlar(&["fs", "mkdir", "-p", "/d/in/deep", "/scratch", "/precious/2026"])?;
     for step in manual::dialogue("cli.md", "Policies")? {
         let said = cluster.shell(&step.command)?;

@@ -27,7 +27,7 @@ fn done(cluster: &Cluster) -> Result<Vec<String>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_on_seven_hosts_grows_shrinks_and_heals_by_the_book() -> Result<()> {
-    let options = Options { namenodes: 3, datanodes: 4, hosts: true, ..Options::default() };
+    let options = Options { namenodes: 3, datanodes: 4, hosts: true, superuser: true, ..Options::default() };
     let mut cluster = Cluster::start(options.fast_repair()).await?;
     let root = cluster.root();
     ensure!(root.join("dn4/client.toml").exists(), "each host has what a client needs");

@@ -5,7 +5,7 @@ use integration_tests::{Cluster, Options};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_directory_refuses_more_and_nothing_half_written_stays() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
     let file = cluster.root().join("local");
     std::fs::write(&file, vec![7; 1 << 20])?;
     let local = file.to_str().expect("a plain name");
@@ -35,7 +35,7 @@ async fn a_full_directory_refuses_more_and_nothing_half_written_stays() -> Resul
 /// The writer's task fails while the caller waits for `close`, on another thread.
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_close_always_names_the_quota() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
     cluster.ashlar(&["fs", "mkdir", "/full"])?;
     cluster.ashlar(&["fs", "quota", "--space", "1KiB", "/full"])?;
     for _ in 0..30 {

@@ -18,7 +18,8 @@ fn refused(cluster: &Cluster, arguments: &[&str], says: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_removed_is_had_back_byte_by_byte() -> Result<()> {
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let mut cluster =
+        Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
     let file = cluster.root().join("local");
     let content: Vec<u8> = (0..3_u32 << 20).map(|at| (at % 251) as u8).collect();
     std::fs::write(&file, &content)?;
@@ -104,7 +105,7 @@ async fn what_nobody_wants_back_goes_and_its_blocks_with_it() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_space_of_what_was_removed_just_now_is_counted() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
+    let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() };
     let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "0s")).await?;
     let file = cluster.root().join("local");
     std::fs::write(&file, vec![7; 3 << 20])?;

@@ -117,7 +117,7 @@ pub(crate) fn key(cluster: &Cluster, user: &str) -> Result<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_signs_in_sees_the_cluster_and_moves_files_with_the_own_rights() -> Result<()> {
-    let cluster = Cluster::start(Options::default()).await?;
+    let cluster = Cluster::start(Options { superuser: true, ..Options::default() }).await?;
     let (root, ann) = (key(&cluster, "0")?, key(&cluster, "1000")?);
     // Any namenode will do.
     let web = cluster.web_address("nn3")?;
@@ -204,7 +204,7 @@ async fn whoever_signs_in_sees_the_cluster_and_moves_files_with_the_own_rights()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_of_the_page_ends_with_its_key_and_its_user() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
     cluster.ashlar(&["admin", "user", "add", "alice", "--uid", "1001"])?;
     for revoke in ["ashlar admin key rm ID", "ashlar admin user disable alice"] {
         let key: Value = serde_json::from_str(&cluster.shell("ashlar admin key create --user alice --json")?)?;

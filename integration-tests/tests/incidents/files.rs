@@ -12,7 +12,7 @@ use crate::doctor::{diagnosis, well};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files() -> Result<()> {
-    let options = Options { namenodes: 1, ..Options::default() }
+    let options = Options { namenodes: 1, superuser: true, ..Options::default() }
         .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "30s")
         .with("ASHLAR_NAMENODE__SCAN_INTERVAL", "500ms");
     let mut cluster = Cluster::start(options).await?;
