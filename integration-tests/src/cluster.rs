@@ -272,7 +272,7 @@ impl Cluster {
 
     /// The RPC address of a namenode.
     pub fn address(&self, name: &str) -> Result<String> {
-        let status: Value = serde_json::from_str(&self.ashlar(&["admin", "status", "--json"])?)?;
+        let status: Value = serde_json::from_slice(&self.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
         let node = name.strip_prefix("nn").and_then(|node| node.parse::<u64>().ok());
         let members = status["members"].as_array().context("status lists the members")?;
         let member = members.iter().find(|member| member["node"].as_u64() == node);
