@@ -2,7 +2,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use integration_tests::{Cluster, Options, Pattern, no_disks_here, skipped, until};
 
 use crate::doctor::{diagnosis, well};
@@ -30,18 +30,25 @@ async fn disks() -> Result<()> {
     cluster.finish(&["the volume has failed", "the datanode failed", "starts without this volume"]).await
 }
 
-fn replica(cluster: &Cluster, datanode: &str) -> Result<PathBuf> {
-    cluster.replicas(datanode)?.into_iter().next().with_context(|| format!("{datanode} has none"))
+/// Returns the name of a datanode that has a replica, and the path of that replica. Placement is random, so any one may have none.
+fn any_replica(cluster: &Cluster) -> Result<(String, PathBuf)> {
+    for datanode in cluster.names().into_iter().filter(|name| name.starts_with("dn")) {
+        if let Some(replica) = cluster.replicas(&datanode)?.into_iter().next() {
+            return Ok((datanode, replica));
+        }
+    }
+    bail!("no datanode has a replica")
 }
 
 async fn damaged_replica(cluster: &Cluster) -> Result<()> {
-    let file = File::options().read(true).write(true).open(replica(cluster, "dn1")?)?;
+    let (datanode, replica) = any_replica(cluster)?;
+    let file = File::options().read(true).write(true).open(replica)?;
     let (place, mut byte) = (file.metadata()?.len() - 100, [0]);
     file.read_exact_at(&mut byte, place)?;
     file.write_all_at(&[byte[0] ^ 1], place)?;
     cluster.ashlar(&["admin", "scrub"])?;
     let finding = diagnosis(cluster, "damaged-replicas").await?;
-    ensure!(finding.what.contains("(dn1) found 1 damaged replica"), "{}", finding.what);
+    ensure!(finding.what.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.what);
     let node = finding.commands[0].rsplit(' ').next().context("a number")?.to_owned();
     until("a good replica is in its place", async || Ok(cluster.is_whole())).await?;
     for command in finding.by_the_book("Damaged replicas", &[("NODE", &node)])? {
@@ -52,7 +59,7 @@ async fn damaged_replica(cluster: &Cluster) -> Result<()> {
 
 /// Nobody has to do anything but look.
 async fn missing_replica(cluster: &Cluster) -> Result<()> {
-    let lost = replica(cluster, "dn3")?;
+    let (_, lost) = any_replica(cluster)?;
     fs::remove_file(&lost)?;
     cluster.ashlar(&["admin", "scrub"])?;
     until("it is made anew", async || Ok(cluster.is_redundant()? && cluster.is_whole())).await?;
