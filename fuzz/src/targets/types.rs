@@ -30,7 +30,9 @@ pub(crate) fn block_token(input: &[u8]) -> bool {
     let keys = DatanodeKeys::own(node, std::iter::once(own).collect());
     let accepted_by_one = keys.check(&token, &subject, &[Right::Write], Timestamp::EPOCH).is_ok();
     let cut = token.only_for(|other| other == node);
-    assert_eq!(accepted_by_one, cut.as_bytes().starts_with(good.as_bytes()));
+    // A malformed token is not cut, and is refused even if it starts with a good one.
+    let is_well_formed = token.only_for(|_| false) != token;
+    assert_eq!(accepted_by_one, is_well_formed && cut.as_bytes().starts_with(good.as_bytes()));
     accepted || accepted_by_one
 }
 
