@@ -8,6 +8,7 @@
 //! 3. No move takes a volume below its share, or another one above. So each makes the volumes more even by twice its
 //!    length: planning comes to an end, and no byte moves twice.
 //! 4. Only what is well moves: repair comes first.
+//! 5. No move leaves less than a tenth of a disk free, whatever else is on it.
 
 pub mod foreground;
 
@@ -17,6 +18,9 @@ use types::{BlockId, ByteSize, GenStamp, NodeId, StorageId};
 
 use crate::model::{BlockLocation, BlockRow, BlockState};
 use crate::planning::repair::{self, Availability, Facts, Liveness, Member};
+
+/// The share of a disk that moves leave free (invariant 5).
+const HEADROOM_PERCENT: u64 = 10;
 
 /// One replica to be moved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +54,11 @@ impl Volume {
 
     const fn deficit(&self) -> u64 {
         self.share.saturating_sub(self.used)
+    }
+
+    /// Returns whether its disk has too little free space for its share of the replicas.
+    pub const fn lacks_room(&self) -> bool {
+        self.room < self.deficit()
     }
 
     /// Parts of a million of its capacity that it is from its share.
@@ -118,7 +127,7 @@ impl Plan {
                 capacity,
                 used: of(storage),
                 used_before: of(storage),
-                room: member.candidate.free.get(),
+                room: member.candidate.free.get().saturating_sub(capacity / 100 * HEADROOM_PERCENT),
                 share: u64::try_from(share).unwrap_or(u64::MAX),
             };
             (*storage, volume)

@@ -3,8 +3,10 @@
 //! Never two replicas on one host. The first goes to the writer's own host if that is a datanode, the second to another
 //! rack. The third goes to the rack of the second, so that the block crosses between racks once, or to a third rack: that is
 //! the [`Policy`]. More go to the racks used least. Losing a rack loses at most two of three, or one.
+//!
+//! Within these rules the choice is random, weighted by free space: all volumes share the load, and fill up at the same time.
 
-use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use types::{ByteSize, NodeId, StorageId};
 
@@ -29,10 +31,7 @@ pub struct Neighbour<'a> {
     pub rack: &'a str,
 }
 
-/// Fullness counts in steps of this many percent, so that small differences do not herd all writers to one storage.
-const FULLNESS_STEP: u64 = 5;
-
-/// Chooses at most `want` locations, best first; fewer when there are not enough hosts. `seed` spreads equal choices.
+/// Chooses at most `want` locations, best first; fewer when there are not enough hosts. `seed` is the source of randomness.
 pub fn place(
     candidates: &[Candidate],
     want: usize,
@@ -54,10 +53,17 @@ pub fn extend(
 ) -> Vec<BlockLocation> {
     let mut neighbours = existing.to_vec();
     let mut chosen = Vec::with_capacity(want.min(candidates.len()));
-    for _ in 0..want {
-        let free_hosts =
-            candidates.iter().filter(|candidate| neighbours.iter().all(|other| other.host != candidate.host));
-        let best = free_hosts.min_by_key(|candidate| Score::of(candidate, &neighbours, writer_host, policy, seed));
+    for left in (1..=want).rev() {
+        let is_unused = |candidate: &&Candidate| neighbours.iter().all(|other| other.host != candidate.host);
+        let unused = || candidates.iter().filter(is_unused);
+        let dominant = dominant_host(unused(), left);
+        let best = unused().min_by_key(|candidate| Score {
+            away_from_writer: neighbours.is_empty() && writer_host.is_some_and(|host| host != candidate.host),
+            rack: rack_penalty(&candidate.rack, &neighbours, policy),
+            off_dominant_host: dominant != Some(&candidate.host),
+            draw: draw(candidate, seed),
+            id: (candidate.location.node, candidate.location.storage),
+        });
         let Some(best) = best else { break };
         neighbours.push(Neighbour { host: &best.host, rack: &best.rack });
         chosen.push(best.location);
@@ -71,31 +77,30 @@ struct Score {
     /// For the first replica only.
     away_from_writer: bool,
     rack: usize,
-    fullness: u64,
-    writers: u32,
-    /// Storages that are equal so far take turns by seed.
-    turn: Reverse<u64>,
+    off_dominant_host: bool,
+    draw: u64,
     id: (NodeId, StorageId),
 }
 
-impl Score {
-    fn of(
-        candidate: &Candidate,
-        neighbours: &[Neighbour<'_>],
-        writer_host: Option<&str>,
-        policy: SpreadRule,
-        seed: u64,
-    ) -> Self {
-        let location = candidate.location;
-        Self {
-            away_from_writer: neighbours.is_empty() && writer_host.is_some_and(|host| host != candidate.host),
-            rack: rack_penalty(&candidate.rack, neighbours, policy),
-            fullness: fullness(candidate),
-            writers: candidate.writers,
-            turn: Reverse(turn(location, seed)),
-            id: (location.node, location.storage),
-        }
+/// Returns the host whose free space can only be used up if it gets one of the `replicas` of every block, if there is a choice.
+fn dominant_host<'a>(candidates: impl Iterator<Item = &'a Candidate>, replicas: usize) -> Option<&'a str> {
+    if replicas < 2 {
+        return None;
     }
+    let mut hosts: BTreeMap<&str, u128> = BTreeMap::new();
+    for candidate in candidates {
+        *hosts.entry(&candidate.host).or_default() += u128::from(candidate.free.get());
+    }
+    let (host, free) = hosts.iter().max_by_key(|(_, free)| **free)?;
+    (hosts.len() > replicas && free * replicas as u128 >= hosts.values().sum()).then_some(*host)
+}
+
+/// Weighted rendezvous hashing: a candidate has the lowest draw with a probability that is proportional to its weight.
+fn draw(candidate: &Candidate, seed: u64) -> u64 {
+    let weight = candidate.free.get().max(1) as f64 / (1.0 + f64::from(candidate.writers));
+    let uniform = ((turn(candidate.location, seed) >> 11) + 1) as f64 / (1_u64 << 53) as f64;
+    // Non-negative floats have the order of their bits.
+    (uniform.ln().abs() / weight).to_bits()
 }
 
 /// How unwelcome a rack is next to the replicas there are: 0 is best.
@@ -107,13 +112,6 @@ fn rack_penalty(rack: &str, neighbours: &[Neighbour<'_>], policy: SpreadRule) ->
     }
 }
 
-fn fullness(candidate: &Candidate) -> u64 {
-    let capacity = candidate.capacity.get().max(1);
-    let used = capacity.saturating_sub(candidate.free.get());
-    let percent = u128::from(used) * 100 / u128::from(capacity);
-    u64::try_from(percent).expect("at most 100") / FULLNESS_STEP
-}
-
 /// A number that depends on every bit of seed and location (FNV-1a, then a finaliser).
 pub(super) fn turn(location: BlockLocation, seed: u64) -> u64 {
     let bytes = seed.to_be_bytes().into_iter().chain(location.node.get().to_be_bytes());
@@ -121,6 +119,7 @@ pub(super) fn turn(location: BlockLocation, seed: u64) -> u64 {
     let hash = bytes
         .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
+    let hash = (hash ^ (hash >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
     hash ^ (hash >> 33)
 }
 

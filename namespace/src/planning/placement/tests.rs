@@ -64,16 +64,31 @@ fn no_rack_has_all_replicas_where_there_is_another() {
     }
 }
 
+/// Counts the replicas that each candidate gets of 4,000 blocks.
+fn shares(candidates: &[Candidate], want: usize) -> Vec<usize> {
+    let chosen: Vec<u64> =
+        (0..4000).flat_map(|seed| ids(&place(candidates, want, None, SpreadRule::TwoRacks, seed))).collect();
+    (1..=candidates.len() as u64).map(|id| chosen.iter().filter(|other| **other == id).count()).collect()
+}
+
 #[test]
-fn emptier_storages_come_first_and_then_those_with_fewer_writers() {
+fn shares_follow_free_space_and_load() {
     let mut candidates: Vec<_> = (1..=4).map(|id| candidate(id, "/r")).collect();
     candidates[0].free = ByteSize::new(500);
-    candidates[1].writers = 2;
-    candidates[2].free = ByteSize::new(990);
-    candidates[2].writers = 1;
-    for seed in 0..20 {
-        assert_eq!(ids(&place(&candidates, 4, None, SpreadRule::TwoRacks, seed)), [4, 3, 2, 1]);
+    candidates[1].writers = 1;
+    let shares = shares(&candidates, 1);
+    let is_close = |(share, expected): (&usize, usize)| share.abs_diff(expected) < 100;
+    assert!(shares.iter().zip([667, 667, 1333, 1333]).all(is_close), "{shares:?}");
+}
+
+#[test]
+fn a_new_disk_does_not_starve_the_others() {
+    let mut candidates: Vec<_> = (1..=5).map(|id| candidate(id, "/r")).collect();
+    for (candidate, free) in candidates.iter_mut().zip([780, 800, 1000, 800, 790]) {
+        candidate.free = ByteSize::new(free);
     }
+    let shares = shares(&candidates, 3);
+    assert!(shares.iter().all(|share| (2100..2900).contains(share)), "{shares:?}");
 }
 
 #[test]
