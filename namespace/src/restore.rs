@@ -4,8 +4,9 @@
 //! and ids that it has not handed out yet. None of these is used a second time: all counters skip what may have been used.
 //! The cluster starts in safe mode, because replicas that no file needs are deleted as soon as it is repaired.
 
-use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId};
+use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Timestamp};
 
+use crate::model::incident::{Incident, IncidentKind, IncidentsRow};
 use crate::model::{Policy, PolicyRow, PolicyValue, Rows, View, ViewError, Write, codec, key};
 
 /// More of anything than a cluster uses between a backup and its loss.
@@ -25,8 +26,8 @@ pub enum RestoreError {
     Empty,
 }
 
-/// What has to be written to the state of `cluster` before it is served again.
-pub fn writes(view: &impl View, cluster: ClusterId) -> Result<Vec<Write>, RestoreError> {
+/// What has to be written to the state of `cluster` before it is served again. `now` is the time of the restore.
+pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Vec<Write>, RestoreError> {
     let mut system = view.system()?.ok_or(RestoreError::Empty)?;
     match system.cluster {
         Some(found) if found == cluster => {}
@@ -40,15 +41,25 @@ pub fn writes(view: &impl View, cluster: ClusterId) -> Result<Vec<Write>, Restor
     system.first_generation = Some(GenStamp::new(first.get() + SKIPPED));
     system.level = ClusterLevel::HIGHEST;
 
+    let (first, last) = (system.time, now.max(system.time));
+    let mut incidents = IncidentsRow::load(view)?;
+    incidents.incidents.retain(|incident| incident.kind != IncidentKind::Restore);
+    let (subject, detail) = Default::default();
+    incidents.record(Incident { kind: IncidentKind::Restore, subject, detail, count: 1, first, last });
+
     let mut policies: PolicyRow = view.row(key::POLICY)?.unwrap_or_default();
     policies.values.retain(|value| value.policy != Policy::SafeMode);
-    let (policy, since, by) = (Policy::SafeMode, Some(system.time), Some(BY.to_owned()));
+    let (policy, since, by) = (Policy::SafeMode, Some(last), Some(BY.to_owned()));
     policies.values.push(PolicyValue { policy, value: 1, since, by });
     policies.values.sort_by_key(|value| value.policy);
     let write = |key: &[u8], value: Vec<u8>| Write { key: key.to_vec(), value: Some(value) };
     // A holder has used inode numbers that the backup still has as reserved, and may have returned and got delegations since.
     system.delegations = None;
-    let mut writes = vec![write(key::SYSTEM, codec::encode(&system)), write(key::POLICY, codec::encode(&policies))];
+    let mut writes = vec![
+        write(key::SYSTEM, codec::encode(&system)),
+        write(key::POLICY, codec::encode(&policies)),
+        write(key::INCIDENTS, codec::encode(&incidents)),
+    ];
     for range in key::of_delegations() {
         writes.extend(view.page(&range, usize::MAX)?.into_iter().map(|(key, _)| Write { key, value: None }));
     }

@@ -188,6 +188,7 @@ fn read(state: &MemoryView) -> Rows {
             b'E' => drop(rows.delegations_below.insert(key.clone())),
             b'H' => drop(rows.holders.insert(SessionId::new(number(key)), get(key, value))),
             b'P' => drop(get::<crate::model::policy::PolicyRow>(key, value)),
+            b'X' => drop(get::<crate::model::incident::IncidentsRow>(key, value)),
             b'j' => drop(get::<crate::model::background_task::PausedTasksRow>(key, value)),
             b'J' => drop(get::<crate::model::job::JobRow>(key, value)),
             b'N' => drop(get::<NodeRow>(key, value)),

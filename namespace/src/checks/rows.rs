@@ -5,6 +5,7 @@ use minicbor::{Decode, Encode};
 use crate::model::background_task::PausedTasksRow;
 use crate::model::codec::{self, EMPTY};
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow};
+use crate::model::incident::IncidentsRow;
 use crate::model::key;
 use crate::model::{
     AccessKeyRow, BlockRow, BucketRow, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow,
@@ -79,6 +80,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             rewrite::<JobRow>
         }
         Some(b'j') => rewrite::<PausedTasksRow>,
+        Some(b'X') => rewrite::<IncidentsRow>,
         Some(b'I') => {
             key::public_key_of(key)?;
             rewrite::<KeyHolder>

@@ -53,6 +53,7 @@ impl Operation for PutPart {
         let BlockRequirements { replicas: replication, spread } = wanted;
         let (modified, etag, properties) = (txn.now, part.etag.clone(), part.properties.clone());
         txn.put(part_key, &PartRow { inode, length, extents, replication, modified, etag, properties, spread });
+        upload::check_quota(txn, bucket.inode)?;
         Ok(Reply::Part { inode, length, modified })
     }
 }

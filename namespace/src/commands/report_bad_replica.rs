@@ -2,9 +2,10 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, GenStamp, StorageId};
 
 use crate::commands::operation::Operation;
+use crate::model::incident::IncidentKind;
 use crate::model::{AuditedOperation, Effect, Outcome, Reply, View};
-use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
+use crate::rules::{incidents, replicas};
 
 /// Marks a replica as damaged: it is neither read nor counted any more, and is deleted once enough good ones exist.
 /// Even the last one is marked, since it cannot be read, and is then kept.
@@ -27,6 +28,7 @@ impl Operation for ReportBadReplica {
         let block = self.block;
         let mut row = replicas::committed(txn, block, self.generation)?;
         let Some(location) = replicas::take(&mut row.replicas, self.storage) else { return Ok(Reply::Done) };
+        incidents::record(txn, IncidentKind::LostReplicas, (self.storage.to_string(), String::new()), 1)?;
         row.bad.push(location);
         replicas::drop_bad_if_enough(txn, block, &mut row);
         txn.put_block(block, &row);

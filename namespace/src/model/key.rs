@@ -43,6 +43,7 @@
 //! | `P` | [`PolicyRow`](crate::model::PolicyRow): values for the whole cluster |
 //! | `J` job | [`JobRow`](crate::model::JobRow) |
 //! | `j` | [`PausedTasksRow`](crate::model::background_task::PausedTasksRow): background tasks that are paused |
+//! | `X` | [`IncidentsRow`](crate::model::incident::IncidentsRow): events that no operator has acknowledged |
 
 use types::{BlockId, GenStamp, InodeId, JobId, NodeId, SessionId, StorageId, Timestamp, TrashId};
 
@@ -61,6 +62,8 @@ pub(crate) const TOKEN_KEYS: &[u8] = b"Y";
 pub(crate) const POLICY: &[u8] = b"P";
 /// The one row of paused background tasks.
 pub(crate) const PAUSED_TASKS: &[u8] = b"j";
+/// The one row of incidents.
+pub(crate) const INCIDENTS: &[u8] = b"X";
 
 /// A block key ends in the index inside an erasure-coded group, which is always zero so far.
 const GROUP_INDEX: u8 = 0;
@@ -421,6 +424,10 @@ pub(crate) fn behind_uploads(directory: InodeId, key: &[u8]) -> Vec<u8> {
 
 pub(crate) fn all_uploads() -> Range {
     Range::under(vec![b'u'])
+}
+
+pub(crate) fn all_parts() -> Range {
+    Range::under(vec![b'U'])
 }
 
 pub(crate) fn part(upload: InodeId, number: u16) -> Vec<u8> {

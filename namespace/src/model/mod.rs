@@ -15,6 +15,7 @@ pub(crate) mod effect;
 pub(crate) mod error;
 pub(crate) mod garbage;
 pub mod identity;
+pub mod incident;
 pub(crate) mod inode;
 pub(crate) mod job;
 pub(crate) mod key;

@@ -6,7 +6,7 @@
 //! state before a datanode hears of it, and ids are never used again.
 //!
 //! 1. Nothing that the state lists is dropped, and nothing of a block that is being written.
-//! 2. No replica of a block is dropped that has fewer live good ones than wanted.
+//! 2. No replica of a block is dropped that has fewer good ones than wanted on datanodes that respond.
 //! 3. A replica is taken for lost or damaged only after its datanode has looked at it again.
 //! 4. What this state cannot know of is left alone.
 
@@ -17,6 +17,7 @@ use types::inventory::Stored;
 use types::{BlockId, ByteSize, GenStamp, StorageId};
 
 use crate::model::{BlockRow, BlockState};
+use crate::planning::availability;
 use crate::planning::repair::{self, Facts};
 
 /// What the state says of a block on one storage.
@@ -149,7 +150,7 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
         return if fits { Verdict::Leave } else { judge_missing(row, storage) };
     }
     // Invariant 2: until the block is whole, every replica may be the one that somebody needs.
-    if repair::health(row, facts).short() {
+    if repair::health(row, facts).short() || availability::dependable(row, facts).count() < row.wanted.into() {
         return if fits { Verdict::Adopt } else { Verdict::Wait };
     }
     // A newer generation than the state knows is not for this state to judge.

@@ -1,8 +1,10 @@
 //! What the leader should do about replicas and files: pure functions from facts to work. Uses `model`.
 
+pub mod availability;
 pub mod balance;
 pub mod compaction;
 pub mod inventory;
 pub(crate) mod placement;
 pub mod recovery;
 pub mod repair;
+pub mod space;

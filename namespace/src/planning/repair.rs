@@ -165,6 +165,15 @@ pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<
     Some((urgency(true), tidy(row, facts, &sure, wanted, turns(block, seed))?))
 }
 
+/// Returns the replicas that must be read and found good before a surplus one is removed.
+///
+/// None need to be if the surplus one is lost anyway, and two or more stay.
+pub fn to_verify(row: &BlockRow, facts: &Facts, surplus: BlockLocation) -> Option<Vec<BlockLocation>> {
+    let stays = |location: &&BlockLocation| **location != surplus && facts.live(location).is_some();
+    let staying: Vec<BlockLocation> = row.replicas.iter().filter(stays).copied().collect();
+    (facts.live(&surplus).is_some() || staying.len() < 2).then_some(staying)
+}
+
 /// What is lost with one host counts once.
 fn hosts<'a>(members: impl Iterator<Item = &'a Member>) -> usize {
     members.map(|member| member.candidate.host.as_str()).collect::<BTreeSet<_>>().len()

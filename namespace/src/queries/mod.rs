@@ -21,10 +21,11 @@ pub use files::{
 pub use identities::{Identity, KeyedNode, identity, keyed_nodes};
 pub use keys::{Bucket, FoundKey, OpenedObject, access_key, access_keys, bucket, buckets, open_key, user, users};
 pub use sessions::{
-    UnclosedFile, client_of, holder, known_result, lock_holder, open_files, owner_of, recovering, sessions, writer,
+    SessionSummary, UnclosedFile, client_of, holder, known_result, lock_holder, open_files, owner_of, recovering,
+    session_summary, sessions, writer,
 };
 pub use trash::{TrashItem, trash, trash_is_due, trash_usage};
 pub use uploads::{
     AbandonedUpload, MAX_UPLOADS, Part, Parts, Upload, UploadItem, UploadPage, UploadQuery, abandoned_uploads, parts,
-    uploads,
+    upload_bytes, uploads,
 };

@@ -1,6 +1,6 @@
 //! Sessions, and the files and locks that they hold.
 
-use types::{BlockId, ByteSize, InodeId, SessionId};
+use types::{BlockId, ByteSize, InodeId, SessionId, Timestamp};
 
 use crate::model::identity::SessionOwner;
 use crate::model::{
@@ -46,6 +46,36 @@ pub fn owner_of(view: &impl View, session: SessionId) -> Result<Option<SessionOw
 /// What the client of a session said that it is.
 pub fn client_of(view: &impl View, session: SessionId) -> Result<Option<String>, ViewError> {
     Ok(view.session(session)?.map(|row| row.client))
+}
+
+/// A session and its resources.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionSummary {
+    pub client: String,
+    pub opened: Timestamp,
+    pub open_files: u32,
+    /// Locked ranges.
+    pub locks: u32,
+    /// The first files on which it holds locks.
+    pub locked: Vec<InodeId>,
+}
+
+/// Describes a session, with at most `limit` locked files. Returns `None` if it has ended.
+pub fn session_summary(
+    view: &impl View,
+    session: SessionId,
+    limit: usize,
+) -> Result<Option<SessionSummary>, ViewError> {
+    let Some(row) = view.session(session)? else { return Ok(None) };
+    let marks = view.page(&key::locked_inodes(session), limit)?;
+    let locked = marks.iter().map(|(mark, _)| key::inode_of_session(mark)).collect::<Result<_, _>>()?;
+    Ok(Some(SessionSummary {
+        client: row.client,
+        opened: row.opened,
+        open_files: row.open_files,
+        locks: row.locks,
+        locked,
+    }))
 }
 
 /// A file whose writer is lost, and the block that it left open.

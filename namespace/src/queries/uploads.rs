@@ -219,3 +219,8 @@ pub fn abandoned_uploads(
     }
     Ok((found, last.filter(|_| full)))
 }
+
+/// Returns the bytes of all parts of incomplete uploads, with all replicas.
+pub fn upload_bytes(view: &impl View) -> Result<u64, ViewError> {
+    upload::raw_bytes(view, key::all_parts())
+}

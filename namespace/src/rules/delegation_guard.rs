@@ -4,17 +4,21 @@
 //! 1. An operation conflicts with the delegation of a directory whose row or entries it reads. Whatever reaches an object below does so:
 //!    by a path it reads entries, and by an inode number the rows of all directories above.
 //! 2. A command conflicts with all delegations below a directory that it moves or removes, or whose rights, quota or policy it changes.
+//!    From level 3 on, the same holds if it nearly fills the quota.
 //! 3. A session does not conflict with itself.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use types::{InodeId, SessionId};
+use types::{ClusterLevel, InodeId, SessionId};
 
 use crate::model::{
     Body, Delegation, DirectoryRow, EntryRow, InodeRow, Page, Row, Rows, View, ViewError, Write, codec, key,
 };
 use crate::rules::delegations;
+
+/// The level from which a command that nearly fills a quota waits for the delegations below it.
+const RECALLS_AT_TIGHT_QUOTA: ClusterLevel = ClusterLevel::new(3);
 
 /// A view that records which directories one operation reads.
 #[derive(Debug)]
@@ -72,9 +76,12 @@ fn changed_tree(before: &impl View, Write { key, value }: &Write) -> Result<Opti
             Ok((!is_same).then_some(old.inode))
         }
         (Some(b'd'), Some(value)) => {
-            let settings = |row: DirectoryRow| (row.quota, row.policy);
-            let new = settings(codec::decode(key, value)?);
-            before.row(key)?.is_some_and(|old| settings(old) != new).then(|| key::owner_of(key)).transpose()
+            let Some(old) = before.row::<DirectoryRow>(key)? else { return Ok(None) };
+            let new: DirectoryRow = codec::decode(key, value)?;
+            let tightens = delegations::has_tight_quota(&new)
+                && !delegations::has_tight_quota(&old)
+                && before.system()?.is_some_and(|system| system.level >= RECALLS_AT_TIGHT_QUOTA);
+            (tightens || (old.quota, old.policy) != (new.quota, new.policy)).then(|| key::owner_of(key)).transpose()
         }
         _ => Ok(None),
     }

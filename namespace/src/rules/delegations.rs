@@ -4,11 +4,11 @@
 //! 2. Delegations end with their session.
 //! 3. A reserved inode number is used at most once.
 
-use types::{InodeId, SessionId, deferred};
+use types::{InodeId, SessionId, Timestamp, deferred};
 
 use crate::model::limits::MAX_STEP;
 use crate::model::{
-    Delegation, DelegationRow, HolderRow, InodeRange, QuotaKind, Reservation, Rows, View, ViewError, key,
+    Delegation, DelegationRow, DirectoryRow, HolderRow, InodeRange, QuotaKind, Reservation, Rows, View, ViewError, key,
 };
 use crate::rules::transaction::Transaction;
 
@@ -29,6 +29,17 @@ pub fn below(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegation>, Vie
         Ok(Delegation { directory, session: view.need::<DelegationRow>(&key::delegation(directory))?.session })
     };
     view.page(&key::delegations_below(ancestor), MAX_STEP as usize)?.into_iter().map(delegation).collect()
+}
+
+/// Returns all delegations that were granted at or before a time.
+pub fn granted_until(view: &impl View, time: Timestamp) -> Result<Vec<Delegation>, ViewError> {
+    let mut found = Vec::new();
+    for (mark, _) in view.page(&key::delegations_below(InodeId::ROOT), usize::MAX)? {
+        let directory = key::inode_of_session(&mark)?;
+        let DelegationRow { session, granted, .. } = view.need(&key::delegation(directory))?;
+        found.extend((granted <= time).then_some(Delegation { directory, session }));
+    }
+    Ok(found)
 }
 
 pub(crate) fn of_session(view: &impl View, session: SessionId) -> Result<HolderRow, ViewError> {
@@ -89,16 +100,20 @@ pub(crate) fn save<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, mu
 pub(crate) fn is_quota_tight(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
     let mut at = directory;
     while let Some(row) = view.directory(at)? {
-        let quota = row.quota.unwrap_or_default();
-        let lacks = |kind: QuotaKind, limit: Option<u64>, queue: u64| {
-            limit.is_some_and(|limit| limit.saturating_sub(kind.of(&row.usage)) < QUEUES * queue)
-        };
-        if lacks(QuotaKind::RawBytes, quota.raw_bytes, deferred::QUEUE_RAW_BYTES)
-            || lacks(QuotaKind::Inodes, quota.inodes, deferred::QUEUE_CHANGES as u64)
-        {
+        if has_tight_quota(&row) {
             return Ok(true);
         }
         at = row.parent;
     }
     Ok(false)
+}
+
+/// The same for the quota of this directory alone.
+pub(crate) fn has_tight_quota(row: &DirectoryRow) -> bool {
+    let quota = row.quota.unwrap_or_default();
+    let lacks = |kind: QuotaKind, limit: Option<u64>, queue: u64| {
+        limit.is_some_and(|limit| limit.saturating_sub(kind.of(&row.usage)) < QUEUES * queue)
+    };
+    lacks(QuotaKind::RawBytes, quota.raw_bytes, deferred::QUEUE_RAW_BYTES)
+        || lacks(QuotaKind::Inodes, quota.inodes, deferred::QUEUE_CHANGES as u64)
 }

@@ -17,6 +17,7 @@ pub(crate) mod garbage;
 pub(crate) mod handles;
 pub(crate) mod home;
 pub(crate) mod identities;
+pub(crate) mod incidents;
 pub(crate) mod jobs;
 pub mod key_listing;
 pub(crate) mod locks;

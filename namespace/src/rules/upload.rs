@@ -2,25 +2,29 @@
 //!
 //! 1. An upload is found by bucket, key and id. The id is the number of the inode that its object will have: who finds that
 //!    inode at the key knows that this upload was completed.
-//! 2. A part is no file. Nothing but its upload leads to it, it has no name, and it counts nowhere until it is in an object.
+//! 2. A part is no file. Nothing but its upload leads to it, it has no name, and it is in the sums of no directory until it is in an object.
 //!    It holds extents, under an inode number of its own.
 //! 3. A part that is put again takes the place of the former one, which becomes garbage in the same command.
 //! 4. Completing moves extents, and copies no byte. Parts that the object does not use become garbage in the same command.
 
-use types::InodeId;
+use types::{ClusterLevel, InodeId};
 
 use crate::model::limits::{MAX_OBJECT_EXTENTS, MAX_PART_LIST, MAX_PARTS, MAX_XATTR_VALUE};
 use crate::model::{
-    BlockRequirements, Body, BucketRow, EntryRef, Error, GarbageRow, InodeRow, Outcome, PartRow, QueryError, Right,
-    Rows, Source, UploadName, UploadRow, View, ViewError, key,
+    BlockRequirements, Body, BucketRow, EntryRef, Error, GarbageRow, InodeRow, Outcome, PartRow, QueryError, QuotaKind,
+    Right, Rows, Source, UploadName, UploadRow, View, ViewError, codec, key,
 };
 use crate::rules::access::{self, Caller};
 use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
-use crate::rules::{extents, garbage, xattr};
+use crate::rules::{extents, garbage, resolve, xattr};
 
 /// The attributes of an object that tell of its parts begin so; a number follows.
 const PART_LIST: &str = "trusted.s3.parts.";
+/// The level from which parts must fit into the quotas of their bucket.
+const PARTS_IN_QUOTA: ClusterLevel = ClusterLevel::new(3);
+/// Rows that are read at a time.
+const PAGE: usize = 1000;
 
 /// An upload that the caller can get to.
 pub(crate) fn find(view: &impl View, caller: Caller<'_>, name: &UploadName) -> Outcome<(BucketRow, Key, UploadRow)> {
@@ -88,10 +92,56 @@ pub(crate) fn check_look(
     }
 }
 
+/// Refuses the state after a new part if the parts of the bucket do not fit into a quota at or above it.
+pub(crate) fn check_quota<V: View>(txn: &Transaction<'_, V>, bucket: InodeId) -> Outcome<()> {
+    if txn.level() < PARTS_IN_QUOTA {
+        return Ok(());
+    }
+    let (mut at, mut parts) = (bucket, None);
+    while let Some(row) = txn.rows.directory(at)? {
+        if let Some(limit) = row.quota.and_then(|quota| quota.raw_bytes) {
+            let bytes = parts.map_or_else(|| raw_bytes_of_bucket(&txn.rows, bucket), Ok)?;
+            let needed = row.usage.raw_bytes.saturating_add(*parts.insert(bytes));
+            if needed > limit {
+                let place = resolve::path_of(&txn.rows, at)?;
+                return Err(Error::QuotaExceeded { place, counted: QuotaKind::RawBytes, limit, needed }.into());
+            }
+        }
+        at = row.parent;
+    }
+    Ok(())
+}
+
+fn raw_bytes_of_bucket(view: &impl View, bucket: InodeId) -> Result<u64, ViewError> {
+    let mut total: u64 = 0;
+    for (row_key, _) in view.page(&key::uploads(bucket, b""), usize::MAX)? {
+        let (_, _, id) = key::upload_of(&row_key)?;
+        total = total.saturating_add(raw_bytes(view, key::parts(id))?);
+    }
+    Ok(total)
+}
+
+/// Returns the bytes of the parts in a range of keys, with all replicas.
+pub(crate) fn raw_bytes(view: &impl View, mut parts: key::Range) -> Result<u64, ViewError> {
+    let mut total: u64 = 0;
+    loop {
+        let mut page = view.page(&parts, PAGE)?;
+        for (part_key, value) in &page {
+            let part: PartRow = codec::decode(part_key, value)?;
+            total = total.saturating_add(part.length.get().saturating_mul(part.replication.into()));
+        }
+        let is_full = page.len() == PAGE;
+        match page.pop().filter(|_| is_full) {
+            Some((last, _)) => parts = parts.after(last),
+            None => return Ok(total),
+        }
+    }
+}
+
 /// An upload is over: what is left of its parts becomes garbage.
 pub(crate) fn end<V: View>(txn: &mut Transaction<'_, V>, row_key: Vec<u8>, id: InodeId) -> Result<(), ViewError> {
     for (part_key, value) in txn.rows.page(&key::parts(id), usize::from(MAX_PARTS))? {
-        let part: PartRow = crate::model::codec::decode(&part_key, &value)?;
+        let part: PartRow = codec::decode(&part_key, &value)?;
         txn.remove(part_key);
         free(txn, &part);
     }

@@ -262,6 +262,8 @@ fn steps() -> Vec<(Command, &'static str)> {
         (Delegate { directory: INODE, layout: LAYOUT, inline_max: ByteSize::ZERO }.into(), "Delegate ino_42"),
         (CommitDeferred { changes: Vec::new(), returned: Vec::new(), next_inode: INODE }.into(), "CommitDeferred"),
         (RevokeDelegations { session: SessionId::new(1) }.into(), "RevokeDelegations"),
+        (ReportLostWrites { client: text("c"), paths: text("/f"), count: 1 }.into(), "ReportLostWrites"),
+        (AcknowledgeIncidents { until: Timestamp::EPOCH }.into(), "AcknowledgeIncidents"),
         (ExpireTrash { limit: 1 }.into(), "ExpireTrash"),
         (ExpireUpload { directory: INODE, key: b"k".to_vec(), id: INODE }.into(), "ExpireUpload"),
     ]

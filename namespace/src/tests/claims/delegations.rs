@@ -172,7 +172,10 @@ fn a_batch_ends_at_the_first_change_that_its_holder_may_not_make() {
 fn delegations_end_by_revocation_with_a_restore_and_with_their_session() {
     let (mut revoked, mut restored, mut closed) = (Holder::new(), Holder::new(), Holder::new());
     revoked.cluster.run(RevokeDelegations { session: revoked.session }).expect("revoked");
-    restored.cluster.state.store(restore::writes(&restored.cluster.state, CLUSTER).expect("of this cluster"));
+    restored
+        .cluster
+        .state
+        .store(restore::writes(&restored.cluster.state, CLUSTER, Timestamp::EPOCH).expect("of this cluster"));
     for mut holder in [revoked, restored] {
         assert_eq!(holder.commit(vec![holder.mkdir(holder.directory(), "late", 0)]), (0, Some(Code::LeaseLost)));
     }

@@ -12,7 +12,8 @@ fn a_restored_state_uses_nothing_again_that_was_used_after_the_backup() {
     let (lost, lost_block) = cluster.create(lost_session, Some(to("/lost")));
 
     cluster.state = backup;
-    let restored = restore::writes(&cluster.state, CLUSTER).expect("it is a state of this cluster");
+    let restored =
+        restore::writes(&cluster.state, CLUSTER, types::Timestamp::EPOCH).expect("it is a state of this cluster");
     cluster.state.store(restored);
     invariants::check(&cluster.state);
     assert_eq!(cluster.stat("/kept").inode, kept);
@@ -28,6 +29,12 @@ fn a_restored_state_uses_nothing_again_that_was_used_after_the_backup() {
 fn what_is_no_state_of_the_cluster_is_refused() {
     let cluster = Cluster::formatted();
     let other = types::ClusterId::from_bytes([9; 16]);
-    assert!(matches!(restore::writes(&cluster.state, other), Err(RestoreError::OtherCluster { .. })));
-    assert!(matches!(restore::writes(&crate::model::memory::MemoryView::new(), CLUSTER), Err(RestoreError::Empty)));
+    assert!(matches!(
+        restore::writes(&cluster.state, other, types::Timestamp::EPOCH),
+        Err(RestoreError::OtherCluster { .. })
+    ));
+    assert!(matches!(
+        restore::writes(&crate::model::memory::MemoryView::new(), CLUSTER, types::Timestamp::EPOCH),
+        Err(RestoreError::Empty)
+    ));
 }
