@@ -16,6 +16,8 @@ fn main() -> std::io::Result<()> {
         "describe",
         "space",
         "identities",
+        "health",
+        "sessions",
     ]
     .map(|name| root.join(format!("ashlar/v1/{name}.proto")));
     let out = std::env::var_os("OUT_DIR").expect("cargo sets it");

@@ -22,5 +22,8 @@ pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("ashlar");
 
 /// The version of the RPC protocol, said in [`v1::Hello`].
 pub const PROTOCOL: u32 = 1;
+/// The message of an operation that is refused in safe mode. Clients recognize the refusal by it, so it must not change.
+pub const SAFE_MODE: &str =
+    "the cluster is in safe mode, in which nothing is changed; an operator ends it with ashlar admin safemode leave";
 /// No RPC message is longer.
 pub const MAX_MESSAGE: usize = 4 << 20;
