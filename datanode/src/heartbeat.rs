@@ -18,7 +18,7 @@ use types::{ClusterLevel, Code, ErrorKind, NodeId, StorageId, Term};
 use crate::identity;
 use crate::inventory;
 use crate::namenodes::{self, Namenodes};
-use crate::node::Node;
+use crate::node::{HeartbeatContent, Node};
 use crate::store::{Pass, Report, Volume};
 use crate::tasks::Tasks;
 
@@ -33,6 +33,8 @@ const NEWS_PAUSE: Duration = Duration::from_millis(20);
 const LEADER_SILENCE: u32 = 3;
 /// A volume that does not answer a look at it for so long hangs.
 const PROBE_DEADLINE: Duration = Duration::from_secs(10);
+/// How long a process that stops waits for each namenode to receive that notice.
+const NOTICE_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Looks at the volumes until `stop`, once every heartbeat.
 pub(crate) async fn probe(node: Arc<Node>, stop: CancellationToken) {
@@ -59,6 +61,7 @@ fn next_beat(begun: Instant, every: Duration) -> Instant {
 pub(crate) async fn probe_once(node: &Node) -> Vec<Report> {
     let mut reports = Vec::new();
     for volume in node.volumes.values() {
+        volume.start_write_check();
         let on = Arc::clone(volume);
         let report = match timeout(PROBE_DEADLINE, volume.disk.run(move || on.probe())).await {
             Ok(Ok(report)) => report,
@@ -91,10 +94,10 @@ pub(crate) async fn report_to_all(node: Arc<Node>, namenodes: Arc<Namenodes>, ta
         });
         for address in contacts {
             reported.entry(address.clone()).or_insert_with(|| {
-                let stop = stop.child_token();
-                let reporter = report(Arc::clone(&node), address, tasks.clone(), Arc::clone(&namenodes), stop.clone());
-                reporters.spawn(reporter);
-                stop
+                let own = stop.child_token();
+                let stops = (own.clone(), stop.clone());
+                reporters.spawn(report(Arc::clone(&node), address, tasks.clone(), Arc::clone(&namenodes), stops));
+                own
             });
         }
         tokio::select! {
@@ -107,13 +110,13 @@ pub(crate) async fn report_to_all(node: Arc<Node>, namenodes: Arc<Namenodes>, ta
     while reporters.join_next().await.is_some() {}
 }
 
-/// Tells one namenode how this node is doing, until `stop`.
+/// Tells one namenode how this node is doing, until `stop`. `node_stop` is cancelled when the whole node stops.
 async fn report(
     node: Arc<Node>,
     namenode: NodeAddress,
     tasks: Tasks,
     namenodes: Arc<Namenodes>,
-    stop: CancellationToken,
+    (stop, node_stop): (CancellationToken, CancellationToken),
 ) {
     let endpoint = Endpoint::from_shared(format!("http://{namenode}")).expect("an address makes a URL");
     let endpoint = endpoint.connect_timeout(CONNECT_DEADLINE).timeout(CALL_DEADLINE).tcp_nodelay(true);
@@ -155,7 +158,7 @@ async fn report(
             }
         }
     }
-    reporter.tell_the_end().await;
+    reporter.announce_stop(node_stop.is_cancelled()).await;
 }
 
 struct Reporter {
@@ -175,21 +178,21 @@ struct Reporter {
 }
 
 impl Reporter {
-    /// A node that ends because its last disk has failed tells why, or it would be taken for one that was lost.
-    async fn tell_the_end(&mut self) {
+    /// Reports why this process ends. Without that it would count as alive for a while, and then as lost.
+    async fn announce_stop(&mut self, node_stops: bool) {
         if self.node.has_failed() {
             self.node.set_reports(self.node.volumes.values().map(|volume| volume.report_failed()).collect());
             self.beat().await;
+        } else if let Some(id) = self.node.id().filter(|_| node_stops && self.reachable) {
+            let notice = v1::HeartbeatRequest { stopping: true, ..self.request(id, &self.node.news()) };
+            // A namenode that misses it finds the node silent.
+            let _ = timeout(NOTICE_DEADLINE, self.client.heartbeat(notice)).await;
         }
     }
 
-    async fn beat(&mut self) {
-        let Some(id) = self.node.id() else {
-            return self.register().await;
-        };
-        let news = self.node.news();
+    fn request(&mut self, id: NodeId, news: &HeartbeatContent) -> v1::HeartbeatRequest {
         let storages = self.node.reports().into_iter().map(storage_report).collect();
-        let request = v1::HeartbeatRequest {
+        v1::HeartbeatRequest {
             cluster: self.node.cluster.as_bytes().to_vec(),
             node: id.get(),
             storages,
@@ -209,7 +212,16 @@ impl Reporter {
             unreachable: unreachable(&self.node),
             reads: Some(self.node.client_reads.wire()),
             writes: Some(self.node.client_writes.wire()),
+            stopping: false,
+        }
+    }
+
+    async fn beat(&mut self) {
+        let Some(id) = self.node.id() else {
+            return self.register().await;
         };
+        let news = self.node.news();
+        let request = self.request(id, &news);
         let answered = self.client.heartbeat(request).await;
         let told = self.leads;
         self.leads = false;
@@ -217,6 +229,7 @@ impl Reporter {
         if let Some(error) = &reply.error {
             self.node.metrics.heartbeat(Some(error.typed_code()));
             warn!(namenode = %self.namenode, code = %error.typed_code(), reason = error.message, "a heartbeat is refused");
+            self.node.note_refusal(&error.message);
             return;
         }
         self.node.metrics.heartbeat(None);
@@ -254,6 +267,10 @@ impl Reporter {
                 }
             }
         }
+        // A leader that has started later than this process cannot know that its rack or name has changed.
+        if !self.node.is_registered() {
+            self.register().await;
+        }
     }
 
     /// A follower may be behind, or removed: it counts only while no leader answers.
@@ -287,7 +304,7 @@ impl Reporter {
             node: node.id().map_or(0, NodeId::get),
             host: node.settings.host_name(),
             transfer: node.address.to_string(),
-            rack: node.settings.rack.clone(),
+            rack: node.settings.rack.trim().to_owned(),
             storages: node.volumes.keys().map(|storage| storage.as_bytes().to_vec()).collect(),
         };
         let answered = self.client.register(request).await;
@@ -297,6 +314,7 @@ impl Reporter {
                 self.namenodes.learn_from_leader(&reply.namenodes);
                 self.node.metrics.heartbeat(None);
                 self.node.hear_leader();
+                self.node.note_registered();
                 self.refused = None;
                 self.registered(NodeId::new(id)).await;
             }
@@ -340,7 +358,8 @@ impl Reporter {
 
     fn arrived<T>(&mut self, answered: Result<tonic::Response<T>, tonic::Status>) -> Option<T> {
         let now = answered.is_ok();
-        if !now {
+        if let Err(status) = &answered {
+            self.node.note_call_error(format!("{}: {}", self.namenode, status.message()));
             self.node.metrics.heartbeat(Some(Code::Io));
         }
         match (&answered, self.reachable) {
@@ -375,7 +394,7 @@ fn note_node(volume: &Volume, id: NodeId) -> std::io::Result<()> {
 }
 
 fn storage_report(report: Report) -> v1::StorageReport {
-    let Report { storage, capacity, used, free, replicas, failed, scrub } = report;
+    let Report { storage, capacity, used, free, replicas, failed, scrub, .. } = report;
     let storage = storage.as_bytes().to_vec();
     // Zero says that there is nothing to check.
     let age = u64::try_from(scrub.oldest_unverified.as_millis()).unwrap_or(u64::MAX);

@@ -88,7 +88,7 @@ async fn bind(path: &Path) -> io::Result<UnixListener> {
 }
 
 /// Drawn by the kernel when it starts: no two machines have the same.
-fn boot_id() -> io::Result<[u8; 16]> {
+pub(crate) fn boot_id() -> io::Result<[u8; 16]> {
     let text = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
     let digits = std::str::from_utf8(&digits).expect("hexadecimal digits");

@@ -65,6 +65,10 @@ impl Making {
         Ok(Begun::Making(Self { volume, block, generation, length, written: 0, rest, checksum }))
     }
 
+    pub(crate) const fn block(&self) -> BlockId {
+        self.block
+    }
+
     pub(crate) async fn append(&mut self, bytes: Bytes) -> Result<(), (Code, String)> {
         let is_whole = bytes.len().is_multiple_of(CHUNK) && bytes.len() <= MAX_DATA;
         if self.rest.is_empty() && is_whole && bytes.len() >= WRITTEN_AT_ONCE {
@@ -76,6 +80,14 @@ impl Making {
             self.write(whole).await?;
         }
         Ok(())
+    }
+
+    /// Appends a verified piece of another replica of the same block, with the writer's checksums. New ones would hide damage that happens in the
+    /// memory of this machine.
+    pub(crate) async fn append_with_checksums(&mut self, data: Bytes, words: Bytes) -> Result<(), (Code, String)> {
+        assert!(self.rest.is_empty(), "a replica is either copied or gathered");
+        let offset = BlockOffset::new(self.written);
+        self.store(Packet { sequence: 0, offset, flags: Flags::NONE, words, data }).await
     }
 
     /// Ends the replica, syncs it, and reads it back.
@@ -106,8 +118,11 @@ impl Making {
     }
 
     async fn write(&mut self, data: Bytes) -> Result<(), (Code, String)> {
-        let (block, generation, length) = (self.block, self.generation, data.len() as u64);
-        let packet = packet(block, self.written, data);
+        self.store(packet(self.block, self.written, data)).await
+    }
+
+    async fn store(&mut self, packet: Packet) -> Result<(), (Code, String)> {
+        let (block, generation, length) = (self.block, self.generation, packet.data.len() as u64);
         self.checksum.update(&packet.words);
         self.written += length;
         on_disk(&self.volume, move |volume| volume.append(block, generation, &[packet])).await

@@ -114,7 +114,7 @@ impl Metrics {
 
     fn show(&self, volume: String, report: &Report) {
         let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-        let &Report { storage, capacity, used, free, replicas, failed, ref scrub } = report;
+        let &Report { storage, capacity, used, free, replicas, failed, ref scrub, .. } = report;
         let place = Place { volume: telemetry::LabelText(volume), storage: storage.to_string() };
         self.capacity.get_or_create(&place).set(gauge(capacity));
         self.used.get_or_create(&place).set(gauge(used));
@@ -191,7 +191,12 @@ impl Probe {
     /// Whether it can serve at all, and what is wrong, the worst first.
     pub fn complaints(&self) -> (bool, Vec<String>) {
         match self.0.upgrade() {
-            Some(node) => complaints(node.id().is_some(), node.leader_silence(), node.refusal(), &volumes(&node)),
+            Some(node) => complaints(
+                node.id().is_some(),
+                (node.leader_silence(), node.call_error()),
+                node.refusal(),
+                &volumes(&node),
+            ),
             None => (false, vec!["this process is stopping".to_owned()]),
         }
     }
@@ -205,7 +210,7 @@ fn volumes(node: &Node) -> Vec<(String, Report)> {
 /// The judgement: a pure function of what is known.
 fn complaints(
     registered: bool,
-    silence: Duration,
+    (silence, call_error): (Duration, Option<String>),
     refusal: Option<String>,
     volumes: &[(String, Report)],
 ) -> (bool, Vec<String>) {
@@ -214,16 +219,21 @@ fn complaints(
     if !serves {
         reasons.push("no volume works".to_owned());
     }
+    let cause = call_error.map_or_else(String::new, |error| format!(": {error}"));
     if let Some(refusal) = refusal {
         reasons.push(format!("the leader refuses this datanode: {refusal}"));
     } else if !registered {
-        reasons.push("no leader has registered this datanode yet".to_owned());
+        reasons.push(format!("no leader has registered this datanode yet{cause}"));
     } else if silence > SILENCE {
-        reasons.push(format!("no leader has answered for {} s", silence.as_secs()));
+        reasons.push(format!("no leader has answered for {} s{cause}", silence.as_secs()));
     }
     for (volume, report) in volumes {
         if report.failed {
             reasons.push(format!("volume {volume} has failed"));
+        } else if let Some(obstacle) = &report.obstacle {
+            reasons.push(format!("volume {volume} stores no new replicas: {obstacle}"));
+        } else if report.stalled {
+            reasons.push(format!("volume {volume} does not finish writes"));
         } else if report.free < report.capacity / 100 * LOW_PERCENT {
             let free = ByteSize::new(report.free).human();
             reasons.push(format!("volume {volume} has only {free} left"));
@@ -254,19 +264,23 @@ mod tests {
     fn report(free: u64, failed: bool) -> (String, Report) {
         let storage = StorageId::from_bytes([1; 16]);
         let (capacity, used, replicas, scrub) = (1000, 10, 1, Default::default());
-        ("/d".to_owned(), Report { storage, capacity, used, free, replicas, failed, scrub })
+        (
+            "/d".to_owned(),
+            Report { storage, capacity, used, free, replicas, failed, obstacle: None, stalled: false, scrub },
+        )
     }
 
     #[test]
     fn a_datanode_says_what_is_wrong_with_it() {
         let moment = Duration::from_secs(1);
-        assert_eq!(complaints(true, moment, None, &[report(500, false)]), (true, vec![]));
-        let (serves, reasons) = complaints(true, Duration::from_secs(60), None, &[report(5, false), report(500, true)]);
+        assert_eq!(complaints(true, (moment, None), None, &[report(500, false)]), (true, vec![]));
+        let (serves, reasons) =
+            complaints(true, (Duration::from_secs(60), None), None, &[report(5, false), report(500, true)]);
         assert!(serves, "one volume works");
         assert_eq!(reasons, ["no leader has answered for 60 s", "volume /d has only 5B left", "volume /d has failed"]);
-        let refused = complaints(true, moment, Some("a copy".to_owned()), &[report(500, false)]);
+        let refused = complaints(true, (moment, None), Some("a copy".to_owned()), &[report(500, false)]);
         assert_eq!(refused, (true, vec!["the leader refuses this datanode: a copy".to_owned()]));
-        let (serves, reasons) = complaints(false, moment, None, &[report(500, true)]);
+        let (serves, reasons) = complaints(false, (moment, None), None, &[report(500, true)]);
         assert!(!serves);
         assert_eq!(reasons[..2], ["no volume works", "no leader has registered this datanode yet"]);
     }

@@ -64,6 +64,10 @@ struct LeaderContact {
     leader_heard: Instant,
     /// Why a leader does not accept this datanode.
     refusal: Option<String>,
+    /// Why the last call of a namenode failed, if no leader has answered since.
+    call_error: Option<String>,
+    /// Whether a leader has the settings of this process.
+    is_registered: bool,
     term: Term,
     reports: Vec<Report>,
     results: Queue<v1::TaskResult>,
@@ -144,6 +148,8 @@ impl Node {
             id,
             leader_heard: Instant::now(),
             refusal: None,
+            call_error: None,
+            is_registered: false,
             term: Term::default(),
             reports: Vec::new(),
             results: Queue::default(),
@@ -214,15 +220,22 @@ impl Node {
     /// The volumes as operators know them.
     pub(crate) fn volume_details(&self) -> Vec<v1::VolumeDetails> {
         let path = |path: &Path| path.as_os_str().as_bytes().to_vec();
-        let opened = self.volumes.values().map(|volume| v1::VolumeDetails {
-            storage: volume.storage.as_bytes().to_vec(),
-            path: path(&volume.root),
-            failure: volume.failure().unwrap_or_default().to_owned(),
+        let reports = self.reports();
+        let opened = self.volumes.values().map(|volume| {
+            let report = reports.iter().find(|report| report.storage == volume.storage);
+            v1::VolumeDetails {
+                storage: volume.storage.as_bytes().to_vec(),
+                path: path(&volume.root),
+                failure: volume.failure().unwrap_or_default().to_owned(),
+                disk: volume.disk_id,
+                obstacle: report.and_then(|report| report.obstacle.clone()).unwrap_or_default(),
+                stalled: report.is_some_and(|report| report.stalled),
+            }
         });
         let unavailable = self.unavailable.iter().map(|volume| v1::VolumeDetails {
-            storage: Vec::new(),
             path: path(&volume.path),
             failure: volume.reason.clone(),
+            ..Default::default()
         });
         opened.chain(unavailable).collect()
     }
@@ -242,7 +255,7 @@ impl Node {
     /// A leader has answered.
     pub(crate) fn hear_leader(&self) {
         let mut said = self.said();
-        (said.leader_heard, said.refusal) = (Instant::now(), None);
+        (said.leader_heard, said.refusal, said.call_error) = (Instant::now(), None, None);
     }
 
     /// A leader has refused this datanode.
@@ -252,6 +265,22 @@ impl Node {
 
     pub(crate) fn refusal(&self) -> Option<String> {
         self.said().refusal.clone()
+    }
+
+    pub(crate) fn note_call_error(&self, reason: String) {
+        self.said().call_error = Some(reason);
+    }
+
+    pub(crate) fn call_error(&self) -> Option<String> {
+        self.said().call_error.clone()
+    }
+
+    pub(crate) fn is_registered(&self) -> bool {
+        self.said().is_registered
+    }
+
+    pub(crate) fn note_registered(&self) {
+        self.said().is_registered = true;
     }
 
     pub(crate) fn leader_silence(&self) -> Duration {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use proto::{WireError, v1};
 use tls::PublicKey;
 use tokio::time::timeout;
-use transfer::{Read, ReadError, Reader};
+use transfer::{Frame, Read, ReadError, Reader};
 use types::token::Token;
 use types::{BlockId, BlockOffset, ByteSize, Code, ErrorKind, GenStamp, StorageId};
 
@@ -128,11 +128,18 @@ async fn pull_from(
     let mut connection = node.peers.open(source.peer).await?;
     connection.writer.send(&reader.request()).await?;
     while !reader.is_done() {
-        let Some(bytes) = reader.handle(next(&mut connection).await?)? else { continue };
+        let frame = next(&mut connection).await?;
+        let piece = if let Frame::Piece(piece) = &frame { Some((piece.words.clone(), piece.data.len())) } else { None };
+        let Some(bytes) = reader.handle(frame)? else { continue };
         let length = bytes.len() as u64;
         node.pace.wait(length, rate).await;
         node.throttle(length).await;
-        making.append(bytes).await.map_err(|(code, reason)| PullError::Own(code, reason))?;
+        // Checksums depend on the block, so compaction cannot keep them.
+        let appended = match piece.filter(|(_, length)| making.block() == part.block && *length == bytes.len()) {
+            Some((words, _)) => making.append_with_checksums(bytes, words).await,
+            None => making.append(bytes).await,
+        };
+        appended.map_err(|(code, reason)| PullError::Own(code, reason))?;
         *pulled += length;
         node.metrics.copied.inc_by(length);
     }
@@ -140,7 +147,7 @@ async fn pull_from(
     Ok(())
 }
 
-async fn next(connection: &mut Connection) -> Result<transfer::Frame, ConnectionError> {
+async fn next(connection: &mut Connection) -> Result<Frame, ConnectionError> {
     let frame = timeout(SOURCE_DEADLINE, connection.reader.next()).await;
     frame.map_err(|_| ConnectionError::TimedOut { what: "reading from a source" })??.ok_or(ConnectionError::Closed)
 }

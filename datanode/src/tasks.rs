@@ -9,6 +9,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
+use types::inventory::Bucket;
 use types::{BlockId, ByteSize, Code, GenStamp, StorageId, Term};
 
 use crate::copy::{self, Copy};
@@ -227,6 +228,12 @@ async fn check_task(node: &Node, queued: &Queued, check: &v1::CheckReplica) {
     };
     if let Some(error) = &error {
         warn!(%block, %generation, %storage, reason = error.message, "a replica was looked at, and is not what it should be");
+        // The usage of the volume still counts a replica that is gone.
+        if let Some(volume) = node.volumes.get(&storage)
+            && let Err(error) = crate::inventory::count(node, volume, Bucket::of(block)).await
+        {
+            warn!(%storage, %error, "cannot count the replicas of a bucket");
+        }
     }
     node.add_result(v1::TaskResult { task: Some(queued.task.clone()), error, ..v1::TaskResult::default() });
 }

@@ -208,7 +208,7 @@ pub struct Ack {
     pub length: ByteSize,
 }
 
-/// How the hops of a chain are doing, once a second while packets are on their way.
+/// How the hops of a chain are doing, once a second during the setup and while packets are on their way.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Alive {
     /// In microseconds, the longest time that the own disk took for a packet since this was said last, or has been at one:

@@ -311,7 +311,7 @@ impl Writer {
 
     /// A hop whose disk is much slower than the others' holds up all of them: it counts as lost.
     fn alive(&mut self, now: Duration, alive: &Alive, out: &mut Vec<Output>) {
-        if self.phase != Phase::Streaming || self.chain.len() <= self.options.least {
+        if !matches!(self.phase, Phase::SettingUp | Phase::Streaming) || self.chain.len() <= self.options.least {
             return;
         }
         let times: Vec<_> = alive.store_times.iter().map(|time| Duration::from_micros((*time).into())).collect();

@@ -2,6 +2,7 @@
 
 mod local;
 mod read;
+mod setup_progress;
 mod write;
 
 use std::net::SocketAddr;

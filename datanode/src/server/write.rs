@@ -12,12 +12,13 @@ use tracing::{debug, info};
 use transfer::machine::{RelayInput as Input, RelayOutput as Output};
 use transfer::message::{MAX_BLOCK, MAX_CHAIN};
 use transfer::{
-    ALIVE_EVERY, ASKED_AFTER, Alive, Control, Extent, Failed, Flags, Frame, Hop, Packet, Relay, STALLED_AFTER, Setup,
+    ALIVE_EVERY, ASKED_AFTER, Control, Extent, Failed, Flags, Frame, Hop, Packet, Relay, STALLED_AFTER, Setup,
 };
 use types::token::Right;
 use types::{ByteSize, Code};
 
 use super::Next;
+use super::setup_progress::SetupProgress;
 use crate::connection::{Connection, ConnectionError, FrameReader, FrameWriter, Peer};
 use crate::disk::DiskGone;
 use crate::node::Node;
@@ -47,11 +48,19 @@ pub(super) async fn serve(node: &Arc<Node>, above: &mut Connection, setup: Setup
             max_length: setup.max_length,
             resume: setup.resume,
         };
+        let progress = SetupProgress::new();
         let own = async {
             let on = Arc::clone(&volume);
-            timeout(BEGIN_DEADLINE, volume.disk.run(move || on.begin(&begin))).await
+            let begun = timeout(BEGIN_DEADLINE, volume.disk.run(move || on.begin(&begin))).await;
+            progress.own_done();
+            begun
         };
-        alive(above, async { tokio::join!(own, connect_below(node, &setup)) }).await?
+        let below = async {
+            let below = connect_below(node, &setup, &progress).await;
+            progress.set_below(vec![0; setup.downstream.len()]);
+            below
+        };
+        alive(above, &volume, &progress, async { tokio::join!(own, below) }).await?
     };
     let (extent, acked) = match own {
         Ok(Ok(Ok(begun))) => begun,
@@ -117,26 +126,40 @@ async fn refuse(node: &Node, above: &mut Connection, failed: Failed) -> Result<N
     Ok(Next::Close)
 }
 
-/// Tells the hop above that this one is alive until the work is done.
-async fn alive<T>(above: &mut Connection, work: impl Future<Output = T>) -> Result<T, ConnectionError> {
+/// Reports the progress of the setup to the hop above until the work is done.
+async fn alive<T>(
+    above: &mut Connection,
+    volume: &Volume,
+    progress: &SetupProgress,
+    work: impl Future<Output = T>,
+) -> Result<T, ConnectionError> {
     tokio::pin!(work);
     let mut due = interval_at(Instant::now() + ALIVE_EVERY, ALIVE_EVERY);
     loop {
         tokio::select! {
             result = &mut work => return Ok(result),
-            _ = due.tick() => above.writer.send(&Control::Alive(Alive::default())).await?,
+            _ = due.tick() => {
+                if progress.waits_for_disk() {
+                    volume.request_write_check();
+                }
+                above.writer.send(&Control::Alive(progress.report())).await?;
+            }
         }
     }
 }
 
 /// Sets up the rest of the chain.
-async fn connect_below(node: &Node, setup: &Setup) -> Result<Option<(Connection, Peer)>, Failed> {
+async fn connect_below(
+    node: &Node,
+    setup: &Setup,
+    progress: &SetupProgress,
+) -> Result<Option<(Connection, Peer)>, Failed> {
     let Some((hop, request)) = setup.for_next() else {
         return Ok(None);
     };
     let (peer, request) = (Peer::from(hop), Control::Setup(request));
     if let Some(mut used) = node.peers.reuse(peer) {
-        match set_up(&mut used, hop, &request).await {
+        match set_up(&mut used, hop, &request, progress).await {
             Ok(()) => return Ok(Some((used, peer))),
             Err(SetupError::Failed(failed)) => return Err(failed),
             Err(SetupError::Connection(error)) => debug!(address = %hop.address, %error, "an idle connection is dead"),
@@ -144,7 +167,7 @@ async fn connect_below(node: &Node, setup: &Setup) -> Result<Option<(Connection,
     }
     let broken = |error: ConnectionError| Failed::new(hop.storage, error.code(), error);
     let mut connection = node.peers.open(peer).await.map_err(broken)?;
-    match set_up(&mut connection, hop, &request).await {
+    match set_up(&mut connection, hop, &request, progress).await {
         Ok(()) => Ok(Some((connection, peer))),
         Err(SetupError::Failed(failed)) => Err(failed),
         Err(SetupError::Connection(error)) => Err(broken(error)),
@@ -156,7 +179,12 @@ enum SetupError {
     Connection(ConnectionError),
 }
 
-async fn set_up(below: &mut Connection, hop: &Hop, request: &Control) -> Result<(), SetupError> {
+async fn set_up(
+    below: &mut Connection,
+    hop: &Hop,
+    request: &Control,
+    progress: &SetupProgress,
+) -> Result<(), SetupError> {
     below.writer.send(request).await.map_err(SetupError::Connection)?;
     let mut machine = PeerWatch::new(hop.address, ASKED_AFTER);
     let timed_out = |reason: String| SetupError::Failed(Failed::new(hop.storage, Code::TimedOut, reason));
@@ -167,7 +195,7 @@ async fn set_up(below: &mut Connection, hop: &Hop, request: &Control) -> Result<
         };
         let answer = answer.map_err(|_| timed_out(format!("no answer for {STALLED_AFTER:?}")))?;
         match answer.map_err(SetupError::Connection)? {
-            Some(Frame::Control(Control::Alive(_))) => {}
+            Some(Frame::Control(Control::Alive(alive))) => progress.set_below(alive.store_times),
             Some(Frame::Control(Control::Ready)) => return Ok(()),
             Some(Frame::Control(Control::Failed(failed))) => return Err(SetupError::Failed(failed)),
             None => return Err(SetupError::Connection(ConnectionError::Closed)),

@@ -23,6 +23,7 @@ mod takeover;
 mod verify;
 mod volume;
 mod write;
+mod write_check;
 
 pub(crate) use error::StoreError;
 pub(crate) use inventory::{Counted, Usage};

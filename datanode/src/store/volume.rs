@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -21,6 +22,7 @@ use super::error::{during, is_failing};
 use super::inventory::{Inventory, Usage};
 use super::scrubbing::{Progress, Scrubbing, recorded};
 use super::write::Writing;
+use super::write_check::WriteCheck;
 use crate::disk::Disk;
 use crate::identity::{self, Identity, IdentityError};
 use crate::replica::{WRITING, final_directory, parse_name, writing_path};
@@ -45,6 +47,9 @@ pub(crate) struct Volume {
     fences: Mutex<BTreeMap<BlockId, GenStamp>>,
     deleted: Mutex<Deleted>,
     writers: AtomicU32,
+    pub(super) write_check: WriteCheck,
+    /// Equal for volumes on one file system; 0 if it is not known.
+    pub(crate) disk_id: u64,
 }
 
 /// What is known of a block that is being written here. The lock is held for as long as its files are worked on.
@@ -73,6 +78,10 @@ pub(crate) struct Report {
     pub(crate) free: u64,
     pub(crate) replicas: u64,
     pub(crate) failed: bool,
+    /// Why it stores no new replicas although its disk has free space. `free` is 0 then.
+    pub(crate) obstacle: Option<String>,
+    /// A test write does not finish.
+    pub(crate) stalled: bool,
     pub(crate) scrub: Progress,
 }
 
@@ -132,6 +141,8 @@ impl Volume {
             fences: Mutex::default(),
             deleted: Mutex::default(),
             writers: AtomicU32::new(0),
+            write_check: WriteCheck::new(),
+            disk_id: disk_id(root).unwrap_or(0),
         })
     }
 
@@ -169,6 +180,8 @@ impl Volume {
     pub(super) fn write_failed(&self, action: &'static str, source: io::Error) -> StoreError {
         if is_failing(&source) {
             self.fail(&format!("{action}: {source}"));
+        } else {
+            self.request_write_check();
         }
         StoreError::Io { action, source }
     }
@@ -196,6 +209,14 @@ impl Volume {
                 report.capacity = found.f_blocks * found.f_frsize;
                 // The reserve is not for the taking: whoever places replicas must not count on it.
                 report.free = (found.f_bavail * found.f_frsize).saturating_sub(self.reserve.get());
+                // File systems that allocate inodes on demand report none at all.
+                let lacks_inodes = found.f_files > 0 && found.f_favail < MIN_INODES;
+                let no_inodes = lacks_inodes.then(|| "its file system has no free inodes".to_owned());
+                report.obstacle = no_inodes.or_else(|| self.write_check.error());
+                report.stalled = self.write_check.is_stalled();
+                if report.obstacle.is_some() {
+                    report.free = 0;
+                }
             }
             Err(errno) => self.fail(&format!("asking for free space: {errno}")),
         }
@@ -213,6 +234,8 @@ impl Volume {
             free: 0,
             replicas,
             failed: true,
+            obstacle: None,
+            stalled: false,
             scrub: self.scrub_progress(),
         }
     }
@@ -367,6 +390,14 @@ impl Volume {
 
 /// Jobs that wait for a disk; whoever has more waits with them.
 const QUEUE: usize = 256;
+/// A replica needs a file, and may need directories.
+const MIN_INODES: u64 = 8;
+
+/// Identifies a file system among those of all machines.
+fn disk_id(root: &Path) -> io::Result<u64> {
+    let boot = u128::from_be_bytes(crate::local::boot_id()?);
+    Ok((boot >> 64) as u64 ^ boot as u64 ^ fs::metadata(root)?.dev())
+}
 
 /// The replicas in a directory, by their names.
 fn list(directory: &Path) -> io::Result<Vec<(BlockId, GenStamp)>> {

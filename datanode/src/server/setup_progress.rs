@@ -1,0 +1,47 @@
+//! How long the disks of a pipeline take to begin a replica. The writer uses it to leave out a hop whose disk hangs.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::time::Instant;
+use transfer::Alive;
+use transfer::message::MAX_CHAIN;
+
+#[derive(Debug)]
+pub(super) struct SetupProgress(Mutex<SetupTimes>);
+
+#[derive(Debug)]
+struct SetupTimes {
+    /// `None` once the own disk has answered.
+    waiting_since: Option<Instant>,
+    /// Of the hops below, as in [`Alive`].
+    below: Vec<u32>,
+}
+
+impl SetupProgress {
+    pub(super) fn new() -> Self {
+        Self(Mutex::new(SetupTimes { waiting_since: Some(Instant::now()), below: Vec::new() }))
+    }
+
+    fn times(&self) -> MutexGuard<'_, SetupTimes> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn own_done(&self) {
+        self.times().waiting_since = None;
+    }
+
+    pub(super) fn waits_for_disk(&self) -> bool {
+        self.times().waiting_since.is_some()
+    }
+
+    pub(super) fn set_below(&self, mut below: Vec<u32>) {
+        below.truncate(MAX_CHAIN - 1);
+        self.times().below = below;
+    }
+
+    pub(super) fn report(&self) -> Alive {
+        let times = self.times();
+        let own = times.waiting_since.map_or(0, |since| u32::try_from(since.elapsed().as_micros()).unwrap_or(u32::MAX));
+        Alive { store_times: [&[own], &times.below[..]].concat() }
+    }
+}
