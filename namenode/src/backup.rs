@@ -11,7 +11,8 @@ use std::path::PathBuf;
 
 use consensus::{AppliedState, Group, Manifest, Member};
 use namespace::restore::{self, SKIPPED};
-use types::{ByteSize, ClusterLevel};
+use namespace::{Caller, QueryError, query};
+use types::{ByteSize, ClusterLevel, Timestamp};
 
 use crate::identity::{self, IdentityError};
 use crate::raft::{self, InstallError, MemberDirectory, RaftError, Staging, StagingError};
@@ -102,9 +103,29 @@ fn read_header(backup: &mut impl Read) -> Result<Manifest, RestoreError> {
     Manifest::decode(&manifest).map_err(RestoreError::Manifest)
 }
 
+/// The contents of a restored backup that may grant access which was withdrawn later.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestoredBackup {
+    /// The time of its last change.
+    pub time: Timestamp,
+    /// The ids of the first thousand access keys that are enabled.
+    pub access_keys: Vec<String>,
+    /// The names of the nodes that have keys.
+    pub nodes: Vec<String>,
+}
+
+fn summarize(store: &Store) -> Result<RestoredBackup, QueryError> {
+    let keys = query::access_keys(store, Caller::SYSTEM, "", 1000)?;
+    Ok(RestoredBackup {
+        time: query::time(store)?,
+        access_keys: keys.into_iter().filter(|(_, key)| !key.disabled).map(|(id, _)| id).collect(),
+        nodes: query::keyed_nodes(store)?.into_iter().map(|node| node.name).collect(),
+    })
+}
+
 /// Makes the directory of a namenode, the only one of its cluster, with the state of a backup. All other members that the
 /// cluster had are removed from it; new ones can join. Cut short, it can be repeated.
-pub fn restore(config: &Config, mut backup: impl Read) -> Result<(), RestoreError> {
+pub fn restore(config: &Config, mut backup: impl Read) -> Result<RestoredBackup, RestoreError> {
     let (dir, cluster, node) = (&*config.settings.member.dir, config.cluster, config.settings.member.node);
     match identity::check(dir, cluster, node) {
         Err(IdentityError::Missing { .. }) => {}
@@ -142,11 +163,14 @@ pub fn restore(config: &Config, mut backup: impl Read) -> Result<(), RestoreErro
         level: ClusterLevel::HIGHEST,
     };
     let store = Store::open(staging.dir(), CACHE)?;
-    store.commit(&restore::writes(&store, cluster)?, &applied)?;
+    let writes = restore::writes(&store, cluster, raft::wall_clock())?;
+    let restored = summarize(&store).map_err(|error| RestoreError::Files(error.to_string()))?;
+    store.commit(&writes, &applied)?;
     store.flush()?;
     drop(store);
     let home = MemberDirectory::new(dir);
     let log = raft::open_log(&home)?;
     raft::install(&home, &Manifest::new(applied, Vec::new()), &*log)?;
-    Ok(identity::write_founder(dir, cluster, founder)?)
+    identity::write_founder(dir, cluster, founder)?;
+    Ok(restored)
 }

@@ -5,6 +5,7 @@
 mod load;
 mod locations;
 pub(crate) mod racks;
+mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use namespace::balance::foreground::{self, Foreground};
-use namespace::placement::{self, Candidate, Policy};
+use namespace::placement::{Candidate, Policy};
 use namespace::query::KeyedNode;
 use namespace::repair::drain::Tally;
 use namespace::repair::stability::{Held, Stability};
@@ -30,6 +31,7 @@ use crate::tokens::Tokens;
 
 use load::Load;
 use racks::Racks;
+pub(crate) use targets::{NotEnoughDatanodes, PlacementRequest};
 
 /// A storage as its datanode describes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,6 +89,8 @@ pub(crate) struct Heartbeat {
     /// What clients read and wrote there, in sums.
     pub(crate) reads: v1::Served,
     pub(crate) writes: v1::Served,
+    /// The process stops in order.
+    pub(crate) stopping: bool,
 }
 
 #[derive(Debug)]
@@ -100,6 +104,14 @@ struct DatanodeEntry {
     writers: u32,
     local: Option<v1::LocalSocket>,
     volumes: Vec<v1::VolumeDetails>,
+    /// This process has announced its stop.
+    stopped: bool,
+}
+
+impl DatanodeEntry {
+    fn volume(&self, storage: StorageId) -> Option<&v1::VolumeDetails> {
+        self.volumes.iter().find(|volume| volume.storage == storage.as_bytes())
+    }
 }
 
 #[derive(Debug, Default)]
@@ -108,6 +120,8 @@ struct DatanodeTable {
     /// The keys with which they registered.
     keys: BTreeMap<NodeId, PublicKey>,
     heard: BTreeMap<NodeId, DatanodeEntry>,
+    /// When each row was first loaded.
+    listed: BTreeMap<NodeId, Instant>,
     /// When any datanode was heard last, and when that was last after a long time of hearing none.
     heard_any: Option<Instant>,
     silence_ended: Option<Instant>,
@@ -118,7 +132,7 @@ struct DatanodeTable {
 #[derive(Debug)]
 pub(crate) struct Datanodes {
     known: Mutex<DatanodeTable>,
-    /// A node that has not been heard yet counts as heard then.
+    /// The silence of a node that has not been heard yet counts from then.
     started: Instant,
     suspect_after: Duration,
     dead_after: Duration,
@@ -147,36 +161,12 @@ pub(crate) struct ScrubStatus {
     pub(crate) ended: bool,
 }
 
+/// The time that a datanode may need to connect to a namenode that has just started.
+const RECONNECT: Duration = Duration::from_secs(5);
 /// A duplicate that has not asked for so long is gone.
 const DUPLICATE: Duration = Duration::from_secs(10);
 /// Duplicates that are remembered of a datanode.
 const MAX_DUPLICATES: usize = 8;
-
-/// A wish for targets.
-#[derive(Debug)]
-pub(crate) struct PlacementRequest<'a> {
-    pub(crate) replicas: u8,
-    pub(crate) least: u8,
-    pub(crate) block_size: ByteSize,
-    pub(crate) exclude: &'a [u64],
-    pub(crate) writer_host: Option<&'a str>,
-    /// How they are spread over racks; absent: as the configuration says.
-    pub(crate) spread: Option<Policy>,
-    pub(crate) seed: u64,
-}
-
-/// Too few targets.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{} can take a block of {block_size} and {least} are needed ({want} wanted); start more, or free space",
-    types::count(*have as u64, "datanode", "datanodes")
-)]
-pub(crate) struct NotEnoughDatanodes {
-    pub(crate) have: usize,
-    pub(crate) least: u8,
-    pub(crate) want: u8,
-    pub(crate) block_size: ByteSize,
-}
 
 impl Datanodes {
     /// Fails with the reason if there is a rack map that cannot be read.
@@ -207,7 +197,9 @@ impl Datanodes {
 
     /// Takes the rows of the state.
     pub(crate) fn load(&self, rows: Vec<NodeRow>) {
-        self.known().rows = rows.into_iter().map(|row| (row.id, row)).collect();
+        let (mut known, now) = (self.known(), Instant::now());
+        known.listed = rows.iter().map(|row| (row.id, known.listed.get(&row.id).copied().unwrap_or(now))).collect();
+        known.rows = rows.into_iter().map(|row| (row.id, row)).collect();
     }
 
     /// Takes the public keys of the state.
@@ -228,7 +220,11 @@ impl Datanodes {
 
     /// Whether it was heard lately.
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
-        self.known().heard.get(&node).is_some_and(|heard| heard.at.elapsed() < self.suspect_after)
+        self.known().heard.get(&node).is_some_and(|heard| self.is_running(heard))
+    }
+
+    fn is_running(&self, heard: &DatanodeEntry) -> bool {
+        !heard.stopped && heard.at.elapsed() < self.suspect_after
     }
 
     /// Takes in a heartbeat. False: the node is not known as it is now, and is to register again. One that came back at
@@ -236,7 +232,8 @@ impl Datanodes {
     /// another rack than its row says is. A process that was started again may have another name or rack than before.
     pub(crate) fn hear(&self, heartbeat: Heartbeat) -> bool {
         let mut known = self.known();
-        let Heartbeat { node, transfer, key, storages, writers, local, instance, volumes, reads, writes } = heartbeat;
+        let Heartbeat { node, transfer, key, storages, writers, local, instance, volumes, reads, writes, stopping } =
+            heartbeat;
         let DatanodeTable { rows, heard, heard_any, silence_ended, .. } = &mut *known;
         let Some(row) = rows.get(&node) else { return false };
         let moved = !transfer.is_empty() && transfer != row.transfer;
@@ -252,10 +249,13 @@ impl Datanodes {
             // Who was not heard while this namenode heard nobody may have spoken all the time.
             let was_silent =
                 at - before.at > self.suspect_after && silence_ended.is_none_or(|ended| ended <= before.at);
-            before.instance != instance || was_silent
+            // An orderly restart is no sign of instability.
+            !before.stopped && (before.instance != instance || was_silent)
         });
         let same = before.as_ref().is_some_and(|before| before.instance == instance);
         let was_restarted = before.is_some() && !same;
+        // An earlier heartbeat may arrive after the notice.
+        let stopped = stopping || same && before.as_ref().is_some_and(|before| before.stopped);
         let (mut stability, load) = before.map(|before| (before.stability, before.load)).unwrap_or_default();
         // Another process counts anew.
         let mut load = if same { load } else { Load::default() };
@@ -266,7 +266,10 @@ impl Datanodes {
                 warn!(%node, returns, ?left, "a datanode comes and goes, and gets nothing new for a while");
             }
         }
-        heard.insert(node, DatanodeEntry { at, key, instance, stability, load, storages, writers, local, volumes });
+        heard.insert(
+            node,
+            DatanodeEntry { at, key, instance, stability, load, storages, writers, local, volumes, stopped },
+        );
         !was_restarted && self.racks.agree(&row.host, racks::ip_of(&row.transfer), &row.rack)
     }
 
@@ -285,10 +288,16 @@ impl Datanodes {
     fn liveness(&self, heard: Option<&DatanodeEntry>, dead_after: Duration) -> Liveness {
         match self.silence(heard) {
             silence if silence > dead_after => Liveness::Dead,
-            silence if silence > self.suspect_after => Liveness::Suspect,
+            _ if !heard.is_some_and(|heard| self.is_running(heard)) => Liveness::Suspect,
             _ if heard.is_some_and(|heard| self.held(heard).is_some()) => Liveness::Held,
             _ => Liveness::Alive,
         }
+    }
+
+    /// The same for one volume: one whose writes hang is a target only if there is no other.
+    fn volume_liveness(&self, heard: Option<&DatanodeEntry>, storage: StorageId, dead_after: Duration) -> Liveness {
+        let is_stalled = heard.and_then(|heard| heard.volume(storage)).is_some_and(|volume| volume.stalled);
+        self.liveness(heard, dead_after).max(if is_stalled { Liveness::Held } else { Liveness::Alive })
     }
 
     /// Returns the datanodes that were heard just now, and those that are silent. One that stops is neither for a while, so that
@@ -296,8 +305,10 @@ impl Datanodes {
     pub(crate) fn heard_and_silent(&self) -> [Vec<NodeId>; 2] {
         let known = self.known();
         let heard = known.heard.iter().filter(|(_, heard)| heard.at.elapsed() < self.suspect_after / 2);
-        let silent = known.rows.keys().filter(|node| self.silence(known.heard.get(node)) > self.suspect_after);
-        [heard.map(|(node, _)| *node).collect(), silent.copied().collect()]
+        let last_sign =
+            |(node, listed): (&NodeId, &Instant)| (*node, known.heard.get(node).map_or(*listed, |heard| heard.at));
+        let silent = known.listed.iter().map(last_sign).filter(|(_, at)| at.elapsed() > self.suspect_after + RECONNECT);
+        [heard.map(|(node, _)| *node).collect(), silent.map(|(node, _)| node).collect()]
     }
 
     /// Where the datanode that a registration is for speaks from, if that is elsewhere: two processes would be one node.
@@ -307,8 +318,7 @@ impl Datanodes {
         let is_same = |row: &&NodeRow| {
             row.id == registration.id || row.storages.iter().any(|storage| registration.storages.contains(storage))
         };
-        let speaks =
-            |row: &&NodeRow| known.heard.get(&row.id).is_some_and(|heard| heard.at.elapsed() < self.suspect_after);
+        let speaks = |row: &&NodeRow| known.heard.get(&row.id).is_some_and(|heard| self.is_running(heard));
         let elsewhere =
             known.rows.values().filter(is_same).filter(speaks).find(|row| row.transfer != registration.transfer);
         let (node, address) = elsewhere.map(|row| (row.id, row.transfer.clone()))?;
@@ -351,45 +361,6 @@ impl Datanodes {
         })
     }
 
-    /// Targets for a new block, best first: as many as wished if there are, fewer down to the least. Those that
-    /// come and go, and suspects, are chosen only if there would be too few without them.
-    pub(crate) fn targets(&self, wish: &PlacementRequest<'_>) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
-        let mut targets = Vec::new();
-        for at_least in [Liveness::Alive, Liveness::Held, Liveness::Suspect] {
-            if targets.len() < usize::from(wish.least) {
-                targets = self.place(wish, at_least);
-            }
-        }
-        if targets.len() < usize::from(wish.least) {
-            let PlacementRequest { least, replicas, block_size, .. } = *wish;
-            return Err(NotEnoughDatanodes { have: targets.len(), least, want: replicas, block_size });
-        }
-        Ok(targets)
-    }
-
-    /// Targets among the nodes that are at least so lively.
-    fn place(&self, wish: &PlacementRequest<'_>, at_least: Liveness) -> Vec<BlockLocation> {
-        let (known, now) = (self.known(), wall_clock());
-        let candidates: Vec<Candidate> = Self::members(&known)
-            .filter(|(row, heard, candidate)| {
-                heard.is_some()
-                    && row.service().standing(now) == Availability::InService
-                    && self.liveness(*heard, self.dead_after) <= at_least
-                    && !wish.exclude.contains(&row.id.get())
-                    && candidate.free >= wish.block_size
-            })
-            .map(|(_, _, candidate)| candidate)
-            .collect();
-        drop(known);
-        placement::place(
-            &candidates,
-            usize::from(wish.replicas),
-            wish.writer_host,
-            wish.spread.unwrap_or(self.policy),
-            wish.seed,
-        )
-    }
-
     /// What the repair planner works from: a node is lost when it has been silent for `repair_after`.
     pub(crate) fn repair_facts(&self) -> Facts {
         self.facts(self.repair_after)
@@ -400,10 +371,23 @@ impl Datanodes {
         self.facts(self.dead_after)
     }
 
+    /// Returns the facts for a plan of moves, given the bytes that blocks list on each volume. The last report of a volume may be older than
+    /// the last moves to it, so bytes that it does not include yet are subtracted from the free space.
+    pub(crate) fn balance_facts(&self, listed: &BTreeMap<StorageId, u64>) -> Facts {
+        let (mut facts, known) = (self.repair_facts(), self.known());
+        for report in known.heard.values().flat_map(|heard| &heard.storages) {
+            if let (Some(member), Some(listed)) = (facts.members.get_mut(&report.storage), listed.get(&report.storage))
+            {
+                member.candidate.free = ByteSize::new(report.free.saturating_sub(listed.saturating_sub(report.used)));
+            }
+        }
+        facts
+    }
+
     fn facts(&self, dead_after: Duration) -> Facts {
         let known = self.known();
         let members = Self::members(&known).map(|(_, heard, candidate)| {
-            let liveness = self.liveness(heard, dead_after);
+            let liveness = self.volume_liveness(heard, candidate.location.storage, dead_after);
             (candidate.location.storage, Member { candidate, liveness })
         });
         let now = wall_clock();
@@ -512,9 +496,13 @@ impl Datanodes {
                 returns: held.map_or(0, |held| u32::try_from(held.returns).unwrap_or(u32::MAX)),
                 volumes: heard.map_or_else(Vec::new, |heard| heard.volumes.clone()),
                 duplicates: known.duplicates.get(&row.id).map_or_else(Vec::new, |duplicates| {
-                    let lately = duplicates.iter().filter(|(_, asked)| asked.elapsed() < DUPLICATE);
+                    let lately = duplicates
+                        .iter()
+                        .filter(|(address, asked)| asked.elapsed() < DUPLICATE && **address != row.transfer);
                     lately.map(|(address, _)| address.clone()).collect()
                 }),
+                stopped: heard.is_some_and(|heard| heard.stopped),
+                refusal: String::new(),
             }
         };
         known.rows.values().map(report).collect()

@@ -31,6 +31,8 @@ pub(crate) struct HeartbeatReport<'a> {
     /// The highest that its program supports.
     pub(crate) level: ClusterLevel,
     pub(crate) unreachable: &'a [v1::UnreachablePeer],
+    /// The process stops in order.
+    pub(crate) stopping: bool,
 }
 
 /// What is known of one datanode.
@@ -53,6 +55,8 @@ pub(crate) struct DatanodeDiagnostics {
 struct DatanodeHistory {
     heard: Instant,
     instance: u64,
+    /// This process has announced its stop.
+    stopped: bool,
     skew: Option<i64>,
     version: String,
     level: ClusterLevel,
@@ -92,13 +96,16 @@ impl HeartbeatDiagnostics {
         let mut known = self.known();
         let Some(before) = known.get_mut(&node) else {
             let (pauses, returns) = (VecDeque::new(), VecDeque::new());
-            let HeartbeatReport { instance, level, .. } = told;
-            let new = DatanodeHistory { heard: now, instance, skew, version, level, pauses, returns, unreachable };
+            let HeartbeatReport { instance, level, stopping: stopped, .. } = told;
+            let new =
+                DatanodeHistory { heard: now, instance, stopped, skew, version, level, pauses, returns, unreachable };
             known.insert(node, new);
             return;
         };
         let pause = now.duration_since(before.heard);
-        if pause > self.suspect_after || before.instance != told.instance {
+        if before.stopped {
+            before.pauses.clear();
+        } else if pause > self.suspect_after || before.instance != told.instance {
             before.returns.push_back(now);
             if before.returns.len() > MOST_RETURNS {
                 before.returns.pop_front();
@@ -113,6 +120,7 @@ impl HeartbeatDiagnostics {
         while before.pauses.front().is_some_and(|(at, _)| now.duration_since(*at) > PAUSES) {
             before.pauses.pop_front();
         }
+        before.stopped = told.stopping || before.stopped && before.instance == told.instance;
         (before.heard, before.instance, before.skew) = (now, told.instance, skew);
         (before.version, before.level, before.unreachable) = (version, told.level, unreachable);
     }
@@ -150,6 +158,7 @@ mod tests {
             version: "1.2.3",
             level: ClusterLevel::FIRST,
             unreachable: &[],
+            stopping: false,
         }
     }
 

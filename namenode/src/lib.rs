@@ -66,7 +66,7 @@ use crate::raft::Handle;
 use crate::start::Threads;
 
 pub use audit::Audit;
-pub use backup::{RestoreError, restore};
+pub use backup::{RestoreError, RestoredBackup, restore};
 pub use failure::Failure;
 pub use identity::{Founder, IdentityError, found, join};
 pub use metrics::Probe;

@@ -229,6 +229,12 @@ impl Roster {
         heard.map(|heard| heard.program.clone())
     }
 
+    /// Returns the other members that were not heard lately. Only the leader hears every member all the time.
+    pub(crate) fn silent(&self, now: Instant) -> Vec<u64> {
+        let members = self.group().members.into_iter().map(|member| member.node);
+        members.filter(|node| self.program(*node, now).is_none()).collect()
+    }
+
     /// How far the state of a member is on its disk, as far as it said; 0 before.
     pub(crate) fn persisted(&self, node: u64) -> u64 {
         self.known().heard.get(&node).map_or(0, |heard| heard.persisted)

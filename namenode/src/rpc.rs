@@ -9,7 +9,9 @@ mod balance;
 mod datanodes;
 mod examine;
 mod fsck;
+mod health;
 mod identities;
+mod incidents;
 mod incoming;
 mod jobs;
 mod membership;
@@ -17,6 +19,7 @@ mod metadata;
 mod peers;
 mod policies;
 mod refusals;
+mod sessions;
 mod snapshots;
 mod space;
 mod upgrade;
@@ -26,6 +29,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use namespace::command::{Command, Request};
+use namespace::view::ViewError;
 use proto::v1;
 use proto::v1::admin_server::AdminServer;
 use proto::v1::datanodes_server::DatanodesServer;
@@ -35,6 +39,7 @@ use tls::Acceptor;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
+use tonic::Status;
 use tonic::transport::Server;
 
 use crate::datanodes::Datanodes;
@@ -79,6 +84,23 @@ impl Service {
         let leader = if leadership.leader == self.member.config.settings.member.node { 0 } else { leadership.leader };
         let address = self.member.roster.address(leader).map(|address| address.to_string());
         v1::NotLeader { term: leadership.term, leader: address.unwrap_or_default() }
+    }
+
+    fn check_leads(&self) -> Result<(), Status> {
+        match self.replica.raft.leadership().serving {
+            true => Ok(()),
+            false => Err(Status::failed_precondition("this member does not lead")),
+        }
+    }
+
+    /// Reads the state on a thread that may block.
+    async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl FnOnce(&Self) -> Result<T, ViewError> + Send + 'static,
+    ) -> Result<T, Status> {
+        let service = Arc::clone(self);
+        let read = tokio::task::spawn_blocking(move || read(&service)).await;
+        read.map_err(|error| Status::internal(error.to_string()))?.map_err(|error| Status::internal(error.to_string()))
     }
 
     /// Proposes the leader's own commands and waits for their answers.

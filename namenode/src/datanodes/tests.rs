@@ -50,6 +50,7 @@ fn heartbeat(node: u64, free: u64) -> Heartbeat {
         instance: 1,
         reads: v1::Served::default(),
         writes: v1::Served::default(),
+        stopping: false,
     }
 }
 
@@ -229,4 +230,37 @@ fn a_namenode_that_heard_nobody_blames_nobody() {
         std::thread::yield_now();
     }
     assert!(datanodes.report(|_| None).iter().all(|report| report.held_ms == 0));
+}
+
+#[test]
+fn an_orderly_stop_counts_at_once_and_is_no_instability() {
+    let datanodes =
+        datanodes(&Settings::default().but(|settings| settings.datanodes.hold_down = Duration::from_secs(3600)));
+    datanodes.load((1..=2).map(row).collect());
+    let first = || datanodes.report(|_| None).remove(0);
+    assert_eq!(first().liveness(), v1::Liveness::Suspect, "no heartbeat has arrived");
+    datanodes.hear(heartbeat(2, 500));
+    for instance in 1..5 {
+        let hear = |stopping| datanodes.hear(Heartbeat { instance, stopping, ..heartbeat(1, 500) });
+        hear(false);
+        assert_eq!((first().liveness(), first().held_ms), (v1::Liveness::Alive, 0));
+        assert_eq!(datanodes.write_refusal(&wish(2, &[])), None);
+        hear(true);
+        hear(false);
+        assert_eq!((first().liveness(), first().stopped), (v1::Liveness::Suspect, true));
+        assert_eq!(datanodes.write_refusal(&wish(2, &[])).map(|refusal| refusal.full), Some(false));
+    }
+}
+
+#[test]
+fn only_volumes_in_service_count_as_writable() {
+    let datanodes = datanodes(&Settings::default());
+    datanodes.load(vec![row(1), row(2), NodeRow { service: Some(Service::Decommissioned), ..row(3) }]);
+    for (node, free) in [(1, 500), (2, 300), (3, 900)] {
+        datanodes.hear(heartbeat(node, free));
+    }
+    assert_eq!(datanodes.writable(&wish(2, &[])), [1000, 200].map(ByteSize::new));
+    datanodes.hear(heartbeat(2, 99));
+    assert_eq!(datanodes.writable(&wish(2, &[]))[1], ByteSize::ZERO);
+    assert_eq!(datanodes.write_refusal(&wish(2, &[])).map(|refusal| refusal.full), Some(true));
 }

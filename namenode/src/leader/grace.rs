@@ -44,6 +44,8 @@ pub(crate) struct Waiting {
     pub(crate) bytes: u64,
     /// When the last of them go.
     pub(crate) until: Option<Timestamp>,
+    /// The bytes of the parts of incomplete uploads, which are counted with them.
+    pub(crate) uploads: u64,
 }
 
 /// Of replicas to delete, those that go now, by the time that each was given.

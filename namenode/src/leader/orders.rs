@@ -366,10 +366,10 @@ impl DatanodeOrders {
 }
 
 impl Tasks {
-    /// Repeats the repairs that a node may have lost, with a reply or by a restart. It ignores those that it is working on.
+    /// Repeats the copies that a node may have lost, with a reply or by a restart. It ignores those that it is working on.
     fn repeat_copies(&mut self, node: NodeId, now: Instant) -> Vec<v1::Task> {
         let mut repeated = Vec::new();
-        for copy in self.copies.values_mut().filter(|copy| copy.node == node && copy.task.instead_of.is_empty()) {
+        for copy in self.copies.values_mut().filter(|copy| copy.node == node) {
             if copy.started.is_some_and(|(started, _)| now - copy.repeated.unwrap_or(started) >= COPY_RETRY) {
                 copy.repeated = Some(now);
                 repeated.push(v1::Task { kind: Some(v1::task::Kind::Copy(copy.task.clone())) });

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Instant;
 
+use namespace::availability;
 use namespace::repair::drain::{Counts, Tally};
 use namespace::repair::{self, Facts};
 use namespace::row::{BlockRow, BlockState};
@@ -17,6 +18,7 @@ pub(super) struct BlockCounts {
     corrupt_replicas: u64,
     missing: u64,
     crowded: u64,
+    exposed: u64,
 }
 
 impl BlockCounts {
@@ -29,6 +31,7 @@ impl BlockCounts {
             self.under_replicated += u64::from(health.short());
             self.missing += u64::from(health.missing());
             self.crowded += u64::from(repair::is_crowded(row, facts));
+            self.exposed += u64::from(availability::is_exposed(row, facts));
         }
     }
 }
@@ -76,9 +79,10 @@ impl Redundancy {
         held.into_iter().flatten().map(|held| held.block).collect()
     }
 
-    /// Blocks in fewer racks than they should be; none as long as nobody has counted them.
-    pub(crate) fn crowded(&self) -> u64 {
-        self.0.lock().expect("no holder of this lock panics").as_ref().map_or(0, |found| found.counted.crowded)
+    /// Returns the numbers of blocks that are in too few racks, and that maintenance has exposed. Both are 0 before the first scan.
+    pub(crate) fn crowded_and_exposed(&self) -> [u64; 2] {
+        let found = self.0.lock().expect("no holder of this lock panics");
+        found.as_ref().map_or([0; 2], |found| [found.counted.crowded, found.counted.exposed])
     }
 
     pub(crate) fn wire(&self) -> Option<v1::Redundancy> {

@@ -13,6 +13,7 @@
 mod keys;
 mod methods;
 mod old_key;
+mod refused_hosts;
 mod requester;
 mod socket_owner;
 #[cfg(test)]
@@ -23,6 +24,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use futures::future::BoxFuture;
 use namespace::command::Where;
@@ -38,6 +40,7 @@ use types::InodeId;
 use self::methods::{Permission, permission};
 pub(super) use self::old_key::ConnectionGuard;
 use self::old_key::OldKey;
+use self::refused_hosts::RefusedHosts;
 pub(super) use self::requester::Requester;
 use self::socket_owner::OwnerError;
 use self::users::{AuthenticatedUser, LocalUsers};
@@ -74,6 +77,7 @@ pub(crate) struct AccessControl {
     users: LocalUsers,
     /// Has the supergroup.
     store: Arc<Store>,
+    pub(super) refused: RefusedHosts,
 }
 
 impl AccessControl {
@@ -83,7 +87,15 @@ impl AccessControl {
         let cluster_key = config.credentials.as_ref().map(|credentials| credentials.cluster_key);
         let mode = config.settings.access.local_access;
         let old_key = config.old_key.as_ref().map(|old| OldKey::new(old.public()));
-        Ok(Self { mode, cluster_key, old_key, trusted, users: LocalUsers::default(), store })
+        Ok(Self {
+            mode,
+            cluster_key,
+            old_key,
+            trusted,
+            users: LocalUsers::default(),
+            store,
+            refused: RefusedHosts::default(),
+        })
     }
 
     /// Whether it matters which process has the other end of a connection without TLS.
@@ -203,12 +215,18 @@ where
         let mut inner = std::mem::replace(&mut self.inner, next);
         let (access, has_leader) = (Arc::clone(&self.access), self.raft.leadership().leader != 0);
         Box::pin(async move {
-            match access.admit(request.uri().path(), request.extensions().get(), has_leader).await {
+            let (method, peer) = (request.uri().path(), request.extensions().get::<Peer>());
+            match access.admit(method, peer, has_leader).await {
                 Ok(requester) => {
                     request.extensions_mut().insert(requester);
                     inner.call(request).await
                 }
-                Err(status) => Ok(status.into_http()),
+                Err(status) => {
+                    if let Some(peer) = peer.filter(|_| permission(method) == Some(Permission::Datanode)) {
+                        access.refused.record(peer.address.ip(), None, status.message(), Instant::now());
+                    }
+                    Ok(status.into_http())
+                }
             }
         })
     }

@@ -1,5 +1,6 @@
 //! What operators call. Every member answers for itself.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -15,7 +16,7 @@ use proto::v1;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use tracing::info;
-use types::{ClusterLevel, Code, InodeId, NodeId, Timestamp};
+use types::{ClusterLevel, Code, InodeId, NodeId, SessionId, Timestamp};
 
 use super::Service;
 use super::access::Requester;
@@ -54,8 +55,53 @@ impl v1::admin_server::Admin for Admin {
             stopped.map(|(node, reason, age)| v1::StopNotice { node, reason, age_ms: age.as_millis() as u64 });
         let stopped = stopped.collect();
         let leads = self.0.replica.raft.leadership().serving;
-        let crowded_blocks = if leads { self.0.leader.redundancy.crowded() } else { 0 };
-        Ok(Response::new(v1::DescribeReply { settings, capacity, free, rack_map_problem, stopped, crowded_blocks }))
+        let mut reply = v1::DescribeReply { settings, capacity, free, rack_map_problem, stopped, ..Default::default() };
+        if leads {
+            [reply.crowded_blocks, reply.exposed_blocks] = self.0.leader.redundancy.crowded_and_exposed();
+            reply.silent_members = self.0.member.roster.silent(Instant::now());
+        }
+        Ok(Response::new(reply))
+    }
+
+    async fn writable(&self, request: Request<v1::WritableRequest>) -> Result<Response<v1::WritableReply>, Status> {
+        super::health::writable(&self.0, request.into_inner()).map(Response::new)
+    }
+
+    async fn check_stop(&self, request: Request<v1::CheckStopRequest>) -> Result<Response<v1::CheckStopReply>, Status> {
+        super::health::check_stop(&self.0, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn report_lost_writes(
+        &self,
+        request: Request<v1::ReportLostWritesRequest>,
+    ) -> Result<Response<v1::ReportLostWritesReply>, Status> {
+        super::incidents::report_lost_writes(&self.0, request.into_inner()).await?;
+        Ok(Response::new(v1::ReportLostWritesReply {}))
+    }
+
+    async fn acknowledge(
+        &self,
+        request: Request<v1::AcknowledgeRequest>,
+    ) -> Result<Response<v1::AcknowledgeReply>, Status> {
+        let (from, v1::AcknowledgeRequest { until, by }) = (Peer::source_of(&request), request.into_inner());
+        let done = super::incidents::acknowledge(&self.0, until).await.map(|()| v1::AcknowledgeReply {});
+        self.0.audit_operator(from, by, "Acknowledge", "incidents".to_owned(), done).await.map(Response::new)
+    }
+
+    async fn list_sessions(
+        &self,
+        request: Request<v1::ListSessionsRequest>,
+    ) -> Result<Response<v1::ListSessionsReply>, Status> {
+        super::sessions::list(&self.0, request.into_inner().after).await.map(Response::new)
+    }
+
+    async fn end_session(
+        &self,
+        request: Request<v1::EndSessionRequest>,
+    ) -> Result<Response<v1::EndSessionReply>, Status> {
+        let (from, v1::EndSessionRequest { session, by }) = (Peer::source_of(&request), request.into_inner());
+        let done = super::sessions::end(&self.0, SessionId::new(session)).await.map(|()| v1::EndSessionReply {});
+        self.0.audit_operator(from, by, "EndSession", format!("session {session}"), done).await.map(Response::new)
     }
 
     type BackupStream = super::backup::Chunks;
@@ -153,9 +199,9 @@ impl v1::admin_server::Admin for Admin {
 
     async fn examine_network(
         &self,
-        _: Request<v1::ExamineNetworkRequest>,
+        request: Request<v1::ExamineNetworkRequest>,
     ) -> Result<Response<v1::ExamineNetworkReply>, Status> {
-        Ok(Response::new(super::examine::network(&self.0).await))
+        Ok(Response::new(super::examine::network(&self.0, request.into_inner().passive).await))
     }
 
     async fn report_certificate(
@@ -204,7 +250,14 @@ impl v1::admin_server::Admin for Admin {
             false => scanned.tally(node),
         };
         let removed = super::space::removed(&self.0).await?;
-        Ok(Response::new(v1::ReportReply { datanodes: self.0.datanodes.report(tally), removed }))
+        let mut datanodes = self.0.datanodes.report(tally);
+        for datanode in datanodes.iter_mut().filter(|datanode| datanode.liveness() != v1::Liveness::Alive) {
+            let (node, host) =
+                (NodeId::new(datanode.node), datanode.transfer.parse::<SocketAddr>().ok().map(|address| address.ip()));
+            datanode.refusal =
+                self.0.clients.access.refused.of_datanode(node, host, Instant::now()).unwrap_or_default();
+        }
+        Ok(Response::new(v1::ReportReply { datanodes, removed }))
     }
 
     async fn reclaim(&self, request: Request<v1::ReclaimRequest>) -> Result<Response<v1::ReclaimReply>, Status> {

@@ -11,7 +11,7 @@ use tls::PublicKey;
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 use types::token::Right;
-use types::{ClusterLevel, Code, GenStamp, NodeId, StorageId, Timestamp};
+use types::{ClusterLevel, Code, ErrorKind, GenStamp, NodeId, StorageId, Timestamp};
 
 use super::Service;
 use super::access::Requester;
@@ -44,9 +44,10 @@ impl v1::datanodes_server::Datanodes for Datanodes {
             Requester::Datanode { node, .. } => Peer::key_of(&request).map(|key| (key, node)),
             _ => None,
         };
+        let (peer, node) = (request.extensions().get::<Peer>().cloned(), NodeId::new(request.get_ref().node));
         let result = match self.registered(request.into_inner(), keyed).await {
             Ok(node) => v1::register_reply::Result::Node(node.get()),
-            Err(error) => v1::register_reply::Result::Error(error),
+            Err(error) => v1::register_reply::Result::Error(self.refuse(peer, node, error)),
         };
         Ok(Response::new(v1::RegisterReply { result: Some(result), namenodes: self.members() }))
     }
@@ -55,8 +56,9 @@ impl v1::datanodes_server::Datanodes for Datanodes {
         let leadership = self.0.replica.raft.leadership();
         let mut reply = v1::HeartbeatReply { term: leadership.term, leader: leadership.serving, ..Default::default() };
         let (key, requester) = (Peer::key_of(&request), Requester::of(&request));
+        let peer = request.extensions().get::<Peer>().cloned();
         let request = request.into_inner();
-        let node = NodeId::new(request.node);
+        let (node, stopping) = (NodeId::new(request.node), request.stopping);
         if !requester.is_datanode(node) {
             // It has the number of another one, or none yet.
             reply.unknown = leadership.serving;
@@ -64,7 +66,7 @@ impl v1::datanodes_server::Datanodes for Datanodes {
             return Ok(Response::new(reply));
         }
         match self.heard(request, key, leadership.serving, &mut reply.heard) {
-            Ok(true) if leadership.serving => {
+            Ok(true) if leadership.serving && !stopping => {
                 (reply.want_digests, reply.want_pages) = self.0.leader.inventories.wanted(node);
                 let settings = &self.0.member.config.settings;
                 reply.tasks = self.0.leader.orders.hand_out(
@@ -88,7 +90,7 @@ impl v1::datanodes_server::Datanodes for Datanodes {
             Ok(true) => {}
             // A member that follows may only not have got so far yet.
             Ok(false) => reply.unknown = leadership.serving,
-            Err(error) => reply.error = Some(error),
+            Err(error) => reply.error = Some(self.refuse(peer, node, error)),
         }
         reply.namenodes = self.members();
         Ok(Response::new(reply))
@@ -103,6 +105,15 @@ impl Datanodes {
     /// Where all namenodes listen. Followers tell it too: a datanode that knows no leader finds it so.
     fn members(&self) -> Vec<String> {
         self.0.member.roster.all().iter().map(ToString::to_string).collect()
+    }
+
+    /// Records a lasting refusal for operators, and returns it.
+    fn refuse(&self, peer: Option<Peer>, node: NodeId, error: v1::Error) -> v1::Error {
+        if let Some(peer) = peer.filter(|_| error.typed_code().kind() != ErrorKind::Retry) {
+            let node = Some(node).filter(|node| self.0.datanodes.is_at(*node, ""));
+            self.0.clients.access.refused.record(peer.address.ip(), node, &error.message, Instant::now());
+        }
+        error
     }
 
     /// Puts into a task to copy blocks the right to read them elsewhere.
@@ -193,7 +204,7 @@ impl Datanodes {
         let clock = (request.clock != 0).then(|| Timestamp::from_nanos(request.clock));
         let level = ClusterLevel::reported(request.level);
         let (instance, version, unreachable) = (request.instance, &request.version, &request.unreachable);
-        let report = HeartbeatReport { instance, clock, version, level, unreachable };
+        let report = HeartbeatReport { instance, clock, version, level, unreachable, stopping: request.stopping };
         if self.0.datanodes.is_at(node, &heartbeat.transfer) {
             self.0.datanodes.signs.hear(node, report, Instant::now(), wall_clock());
         }

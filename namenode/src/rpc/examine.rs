@@ -38,26 +38,24 @@ pub(super) async fn run(service: &Arc<Service>) -> Result<v1::ExamineReply, Stat
         returns: u32::try_from(sign.returns).unwrap_or(u32::MAX),
     });
     let datanodes = datanodes.collect();
-    let mut stuck = Vec::new();
-    if service.replica.raft.leadership().serving {
-        let service = service.clone();
-        let read = tokio::task::spawn_blocking(move || find_stuck(&service)).await;
-        stuck = read
-            .map_err(|error| Status::internal(error.to_string()))?
-            .map_err(|error| Status::internal(error.to_string()))?;
-    }
+    let leads = service.replica.raft.leadership().serving;
+    let stuck = if leads { service.read(find_stuck).await? } else { Vec::new() };
+    let incidents = service.read(super::incidents::list).await?;
     Ok(v1::ExamineReply {
         clock: wall_clock().nanos(),
         version: crate::VERSION.to_owned(),
         datanodes,
         stuck,
         broken_links,
+        incidents,
+        refused: service.clients.access.refused.repeated(Instant::now()),
     })
 }
 
-pub(super) async fn network(service: &Service) -> v1::ExamineNetworkReply {
+pub(super) async fn network(service: &Service, passive: bool) -> v1::ExamineNetworkReply {
     let roster = &service.member.roster;
-    let others = roster.all().into_iter().filter(|address| *address != roster.own().address).map(String::from);
+    let others =
+        roster.all().into_iter().filter(|address| !passive && *address != roster.own().address).map(String::from);
     let attempts = others.map(|address| async { tls::reachability::check(&address).await.is_err().then_some(address) });
     let unreachable_members = join_all(attempts).await.into_iter().flatten().collect();
     let [heard_datanodes, silent_datanodes] =

@@ -3,6 +3,7 @@
 //! The walk holds the state open. It ends when this member does not lead any more, since only then may the state be
 //! replaced under it; and when who asked does not listen.
 
+mod outside;
 mod readings;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use tracing::debug;
 use types::InodeId;
 
 use super::Service;
+use outside::OutsideBlocks;
 use readings::{Read, Readings};
 
 /// Entries and extents looked at before the lead is looked at again.
@@ -83,9 +85,19 @@ fn walk(
     let mut told = Vec::new();
     let mut last = Instant::now();
     let mut readings = Readings::new();
+    let mut outside = request.path.iter().all(|byte| *byte == b'/').then(OutsideBlocks::default);
+    let mut is_tree_done = false;
     loop {
         let mut found = Vec::new();
-        let done = fsck.step(&state, &facts, ROWS, &mut |one: PathFinding| found.push(one)).map_err(damaged)?;
+        let done = match &mut outside {
+            Some(outside) if is_tree_done => outside.step(&state, &facts, ROWS, &mut found).map_err(damaged)?,
+            outside => {
+                is_tree_done =
+                    fsck.step(&state, &facts, ROWS, &mut |one: PathFinding| found.push(one)).map_err(damaged)?;
+                outside.iter_mut().for_each(|outside| outside.note(&found));
+                is_tree_done && outside.is_none()
+            }
+        };
         for one in found {
             match one {
                 PathFinding { what: FindingKind::Block { block, ref row, .. }, .. }

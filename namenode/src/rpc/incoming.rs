@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use futures::{Stream, StreamExt as _};
 use tls::{AcceptError, Accepted, Acceptor, PublicKey};
@@ -152,7 +153,13 @@ async fn identify(
         }
         Ok(stream) => (access.identity_without_lookup(&stream), stream),
         Err(error @ AcceptError::Refused { .. }) => {
+            access.refused.record(address.ip(), None, &error.to_string(), Instant::now());
             refusals.record(address, error.to_string()).await;
+            return None;
+        }
+        Err(error @ AcceptError::Tls(_)) => {
+            let reason = format!("it may not have the current cluster key ({error})");
+            access.refused.record(address.ip(), None, &reason, Instant::now());
             return None;
         }
         Err(error) => {

@@ -1,10 +1,11 @@
 //! What operators ask of jobs.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use namespace::background_task::{self, BackgroundTask};
 use namespace::command::{Command, Job, PauseTask, Reply};
-use namespace::job::{self, JobOrder, JobPlan, JobState, Numbered};
+use namespace::job::{self, JobOrder, JobPlan, JobRow, JobState, Numbered};
 use namespace::query;
 use namespace::repair::Facts;
 use namespace::repair::drain::{self, DrainReason};
@@ -25,9 +26,7 @@ const MAX_BY: usize = 255;
 
 /// Has the cluster do something, which to say twice is as good as once: the caller asks again when this is aborted.
 pub(super) async fn order(service: &Service, command: Command) -> Result<Reply, Status> {
-    if !service.replica.raft.leadership().serving {
-        return Err(Status::failed_precondition("this member does not lead"));
-    }
+    service.check_leads()?;
     match service.propose(vec![command]).await.map(|answers| answers.outcomes.into_iter().next()) {
         Ok(Some(Ok(reply))) => Ok(reply),
         Ok(Some(Err(error))) => Err(Status::failed_precondition(error.to_string())),
@@ -69,11 +68,35 @@ pub(super) async fn list(service: &Arc<Service>) -> Result<v1::JobsReply, Status
             paused_since: pause.map_or(0, |pause| pause.since.nanos()),
         }
     });
+    let is_repair_paused = paused.iter().any(|paused| paused.task == BackgroundTask::Repair);
+    let job = |(job, held): (Numbered, _)| {
+        let blocker = blocker(service, &job.1, is_repair_paused).filter(|_| leads);
+        let job = wire(service, leads, job);
+        v1::Job { held, note: blocker.unwrap_or(job.note.clone()), ..job }
+    };
     Ok(v1::JobsReply {
-        jobs: jobs.into_iter().map(|(job, held)| v1::Job { held, ..wire(service, leads, job) }).collect(),
+        jobs: jobs.into_iter().map(job).collect(),
         standing: tasks.collect(),
         standing_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
     })
+}
+
+/// Returns the condition of the cluster that keeps a job from moving replicas, with the command that ends it.
+fn blocker(service: &Service, job: &JobRow, is_repair_paused: bool) -> Option<String> {
+    let holdoff = service.leader.grace.pause(Instant::now());
+    match job.plan {
+        _ if job.state != JobState::Running => None,
+        JobPlan::Balance { .. } | JobPlan::Decommission { .. } if service.member.settings.is_safe() => {
+            Some("waits for the end of safe mode: ashlar admin safemode leave".to_owned())
+        }
+        JobPlan::Decommission { .. } if is_repair_paused => {
+            Some("waits because repair is paused: ashlar admin job resume repair".to_owned())
+        }
+        JobPlan::Balance { .. } if !holdoff.is_zero() => {
+            Some(format!("waits {} s for the end of the new leader's delete_holdoff", holdoff.as_secs() + 1))
+        }
+        _ => None,
+    }
 }
 
 /// All jobs; from the leader with what holds datanodes back that are to leave.

@@ -85,7 +85,12 @@ pub(super) async fn removed(service: &Arc<Service>) -> Result<Option<v1::Removed
         Ok::<_, ViewError>((trash, waiting(&service)?))
     });
     let (trash, waiting) = counted.await.map_err(|error| Status::internal(error.to_string()))?.map_err(failed)?;
-    Ok(Some(v1::RemovedSpace { trash, deleted: waiting.bytes, until: waiting.until.map_or(0, Timestamp::nanos) }))
+    Ok(Some(v1::RemovedSpace {
+        trash,
+        deleted: waiting.bytes,
+        until: waiting.until.map_or(0, Timestamp::nanos),
+        uploads: waiting.uploads,
+    }))
 }
 
 /// The replicas that wait on running datanodes. Those who ask often get the same answer, the longer the more it takes.
@@ -104,7 +109,7 @@ fn count(service: &Service) -> Result<Waiting, ViewError> {
     let held = service.replica.store.state();
     let state = held.snapshot();
     let due = service.leader.grace.due(period, leader::time(&state)?, Instant::now());
-    let mut waiting = Waiting::default();
+    let mut waiting = Waiting { uploads: query::upload_bytes(&state)?, ..Waiting::default() };
     for location in service.datanodes.live_storages() {
         waiting.add(&state, location.storage, due)?;
     }

@@ -88,16 +88,20 @@ pub(crate) fn heartbeat(wire: &v1::HeartbeatRequest) -> Result<Heartbeat, WireEr
         volumes: wire.volumes.iter().take(2 * MAX_STORAGES).map(volume_details).collect(),
         reads: wire.reads.unwrap_or_default(),
         writes: wire.writes.unwrap_or_default(),
+        stopping: wire.stopping,
     })
 }
 
 /// They are for people only: what is too long is cut, rather than the datanode refused.
 fn volume_details(wire: &v1::VolumeDetails) -> v1::VolumeDetails {
-    let v1::VolumeDetails { storage, path, failure } = wire;
+    let v1::VolumeDetails { storage, path, failure, disk, obstacle, stalled } = wire;
     v1::VolumeDetails {
         storage: storage.iter().copied().take(16).collect(),
         path: path.iter().copied().take(MAX_PATH).collect(),
         failure: failure[..failure.floor_char_boundary(MAX_REASON)].to_owned(),
+        disk: *disk,
+        obstacle: obstacle[..obstacle.floor_char_boundary(MAX_REASON)].to_owned(),
+        stalled: *stalled,
     }
 }
 

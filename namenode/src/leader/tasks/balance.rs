@@ -190,7 +190,7 @@ impl Balance {
             Phase::Weighing { after, used } => {
                 let held = ctx.store.state();
                 if weigh_page(&held.snapshot(), after, used)? {
-                    let facts = ctx.datanodes.repair_facts();
+                    let facts = ctx.datanodes.balance_facts(used);
                     running.participants = balance::participants(&facts);
                     let plan = Plan::new(&facts, used, running.threshold_permille);
                     running.phase = Phase::Planning { after: None, plan, moves: VecDeque::new(), bytes: 0 };
@@ -289,7 +289,13 @@ impl Running {
                 (false, format!("every volume is as full as the threshold wants around the mean of {mean}; {moved}"))
             } else {
                 let outside = outside.join(", ");
-                let why = "no move that keeps copies on different hosts and racks would bring it closer";
+                let why = match plan.volumes().find(|volume| volume.lacks_room()) {
+                    Some(volume) => format!(
+                        "the disk of datanode {} has no room for its share, and a balance leaves a tenth of it free",
+                        volume.location.node.get()
+                    ),
+                    None => "no move that keeps copies on different hosts and racks would bring it closer".to_owned(),
+                };
                 (true, format!("away from the mean of {mean}: {outside}; {why}; {moved}"))
             });
             return;

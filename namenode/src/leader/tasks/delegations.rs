@@ -1,14 +1,15 @@
-//! Revokes delegations that are not returned after a recall, and recalls all of them in safe mode.
+//! Revokes delegations that are not returned after a recall, and recalls all of them in safe mode and when the policy for new files changes.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use namespace::command::RevokeDelegations;
-use namespace::delegation;
+use namespace::policy::{self, Policy};
 use namespace::view::ViewError;
+use namespace::{delegation, query};
 use tracing::warn;
-use types::InodeId;
 use types::deferred::SILENCE;
+use types::{ByteSize, InodeId, Timestamp};
 
 use super::{Next, Task};
 use crate::leader::context::Context;
@@ -19,7 +20,29 @@ const LONGEST: Duration = Duration::from_secs(30);
 /// Sessions in one proposal.
 const AT_ONCE: usize = 64;
 
-pub(super) struct Delegations;
+#[derive(Default)]
+pub(super) struct Delegations {
+    /// The replication and the block size of the last round. Each grant contains them.
+    layout: Option<(u8, ByteSize)>,
+}
+
+impl Delegations {
+    /// Returns the time until which grants may have an outdated layout, once after each change.
+    fn outdated_until(&mut self, ctx: &Context) -> Result<Option<Timestamp>, ViewError> {
+        let settings = ctx.effective.now();
+        let layout = (settings.files.replication, settings.files.block_size);
+        match self.layout.replace(layout) {
+            Some(before) if before == layout => Ok(None),
+            Some(_) => query::time(&*ctx.store).map(Some),
+            // The previous leader may not have finished its recalls.
+            None => {
+                let set = policy::set(&*ctx.store)?.into_iter();
+                let of_layout = set.filter(|value| matches!(value.policy, Policy::Replication | Policy::BlockSize));
+                Ok(of_layout.filter_map(|value| value.since).max())
+            }
+        }
+    }
+}
 
 impl Task for Delegations {
     /// Readers wait for it.
@@ -31,6 +54,9 @@ impl Task for Delegations {
         let (recalls, now) = (&ctx.status.recalls, Instant::now());
         if ctx.safe_mode {
             recalls.recall(&delegation::below(&ctx.store.state().snapshot(), InodeId::ROOT)?, now);
+        }
+        if let Some(time) = self.outdated_until(ctx)? {
+            recalls.recall(&delegation::granted_until(&ctx.store.state().snapshot(), time)?, now);
         }
         let mut overdue = BTreeSet::new();
         for (recalled, age) in recalls.open(now) {

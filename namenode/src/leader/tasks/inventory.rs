@@ -12,7 +12,7 @@ mod passes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use namespace::command::{Command, DropUnlisted, OrphanReplica};
+use namespace::command::{AddReplica, Command, DropUnlisted, OrphanReplica};
 use namespace::inventory::{self, Difference, ExpectedReplica, Page, Verdict};
 use namespace::query;
 use namespace::repair::{self, Facts, Urgency};
@@ -100,6 +100,8 @@ struct Orphans {
     drops: BTreeMap<StorageId, (BlockLocation, Vec<OrphanReplica>)>,
     /// Of inodes that were never handed out: the first, and how many.
     strangers: BTreeMap<StorageId, (BlockId, u64)>,
+    /// To be listed without a copy order, which safe mode forbids.
+    adoptions: Vec<Command>,
 }
 
 impl Task for Inventory {
@@ -118,6 +120,11 @@ impl Task for Inventory {
         }
         for (storage, (first, replicas)) in found.strangers {
             warn!(%storage, replicas, %first, "replicas of inodes that were never handed out are left: is the disk of another state?");
+        }
+        for commands in found.adoptions.chunks(DROPPED) {
+            for error in ctx.propose(commands.to_vec()).into_iter().filter_map(Result::err) {
+                debug!(%error, "a replica that was found cannot be listed");
+            }
         }
         if ctx.may_delete() {
             drop_orphans(ctx, found.drops);
@@ -303,6 +310,10 @@ fn decide(
         (Verdict::Check { generation, length }, ..) => {
             info!(%block, storage = %location.storage, "a replica is not as it should be; its datanode is to look at it");
             ctx.status.orders.check(location, block, generation, length);
+        }
+        // After a restore, the operator judges the loss in safe mode. Readers verify the replica, and so does repair before it relies on it.
+        (Verdict::Adopt, Some(row), _) if ctx.safe_mode => {
+            found.adoptions.push(AddReplica { block, generation: row.generation, location }.into());
         }
         (Verdict::Adopt, Some(row), _) => {
             info!(%block, storage = %location.storage, "a replica that is not listed is wanted");

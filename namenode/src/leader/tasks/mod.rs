@@ -84,7 +84,7 @@ pub(super) fn all(now: Instant, settings: &Settings) -> Vec<Box<dyn Task>> {
         Box::new(node_keys::NodeKeys { look, is_done: false }),
         Box::new(token_keys::TokenKeys { look }),
         Box::new(sessions::Sessions { look }),
-        Box::new(delegations::Delegations),
+        Box::new(delegations::Delegations::default()),
         Box::new(uploads::Uploads::new(now)),
         Box::new(deletion::Deletion { look }),
         Box::new(recovery::Recovery::new(now)),

@@ -1,6 +1,8 @@
 //! Scans all blocks: counts their replicas, orders copies, removes replicas that are damaged or too many, and finds out when a
 //! datanode may leave.
 
+mod verification;
+
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -18,6 +20,7 @@ use super::{BackgroundTask, Next, Task};
 use crate::leader::context::Context;
 use crate::leader::events::Events;
 use crate::leader::redundancy::BlockCounts;
+use verification::Verifications;
 
 /// Blocks looked at in one go.
 const PAGE: usize = 1000;
@@ -35,6 +38,7 @@ pub(super) struct Repair {
     scan: Option<Scan>,
     /// Datanodes that were to leave when the last scan began, and that no block needed then.
     clear: BTreeSet<NodeId>,
+    verifications: Verifications,
 }
 
 /// A scan under way.
@@ -48,8 +52,8 @@ struct Scan {
 }
 
 impl Repair {
-    pub(super) const fn new(now: Instant) -> Self {
-        Self { due: now, scan: None, clear: BTreeSet::new() }
+    pub(super) fn new(now: Instant) -> Self {
+        Self { due: now, scan: None, clear: BTreeSet::new(), verifications: Verifications::new() }
     }
 }
 
@@ -70,7 +74,8 @@ impl Task for Repair {
             ctx.status.orders.take_back_copies();
         }
         ctx.status.counters.left(BackgroundTask::Repair, ctx.status.orders.copies());
-        let short = std::mem::take(&mut events.short);
+        let mut short = std::mem::take(&mut events.short);
+        short.extend(self.verifications.advance());
         if self.scan.is_none() && Instant::now() >= self.due {
             self.scan = Some(Scan::begin(ctx));
         }
@@ -83,7 +88,7 @@ impl Task for Repair {
         let mut removals = Vec::new();
         let mut plan = |block, row: &BlockRow| {
             if !held {
-                removals.extend(plan(ctx, block, row, &facts));
+                removals.extend(plan(ctx, &mut self.verifications, block, row, &facts));
             }
         };
         for block in short {
@@ -108,9 +113,7 @@ impl Task for Repair {
         drop(state);
         drop(store);
         release(ctx, leaving);
-        if ctx.may_delete() {
-            remove(ctx, &removals);
-        }
+        remove(ctx, &removals);
         Ok(Next::now_if(self.scan.is_some()))
     }
 }
@@ -185,7 +188,13 @@ fn release(ctx: &Context, nodes: Vec<NodeId>) {
 }
 
 /// Orders a copy, or returns the removal that a block needs.
-fn plan(ctx: &Context, block: BlockId, row: &BlockRow, facts: &Facts) -> Option<Command> {
+fn plan(
+    ctx: &Context,
+    verifications: &mut Verifications,
+    block: BlockId,
+    row: &BlockRow,
+    facts: &Facts,
+) -> Option<Command> {
     if ctx.status.orders.is_copying(block) {
         return None;
     }
@@ -193,6 +202,13 @@ fn plan(ctx: &Context, block: BlockId, row: &BlockRow, facts: &Facts) -> Option<
     match work {
         RepairStep::Copy { sources, target } => {
             order_copy(ctx, block, row, &sources, target, urgency, facts);
+            None
+        }
+        RepairStep::RemoveExcess { .. } | RepairStep::DropBad { .. } if !ctx.may_delete() => None,
+        RepairStep::RemoveExcess { replica }
+            if repair::to_verify(row, facts, replica)
+                .is_some_and(|staying| !verifications.confirm(&ctx.status.orders, block, row, &staying)) =>
+        {
             None
         }
         RepairStep::RemoveExcess { replica } | RepairStep::DropBad { replica } => {

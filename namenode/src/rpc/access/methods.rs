@@ -26,13 +26,15 @@ pub(super) fn permission(method: &str) -> Option<Permission> {
         "Metadata/Stream" => EachOperation,
 
         "Admin/Status" | "Admin/Report" | "Admin/Policies" | "Admin/Jobs" | "Admin/Describe" | "Admin/Upgrade" => User,
+        "Admin/Writable" | "Admin/ReportLostWrites" => User,
         // Only of what belongs to the user: the handler checks that.
         "Admin/Fsck" => User,
         "Admin/Audit" | "Admin/Examine" | "Admin/ExamineNetwork" | "Admin/Backup" => Superuser,
         "Admin/RaftTransfer" | "Admin/RaftAdd" | "Admin/RaftRemove" | "Admin/RaftSnapshot" => Superuser,
         "Admin/SetService" | "Admin/ForgetDatanode" | "Admin/Scrub" | "Admin/Balance" => Superuser,
         "Admin/SetPolicy" | "Admin/ControlJob" | "Admin/FinalizeUpgrade" | "Admin/Reclaim" => Superuser,
-        "Admin/InviteNode" | "Admin/ExpelNode" => Superuser,
+        "Admin/InviteNode" | "Admin/ExpelNode" | "Admin/CheckStop" | "Admin/Acknowledge" => Superuser,
+        "Admin/ListSessions" | "Admin/EndSession" => Superuser,
 
         "Admin/ReportCertificate" => Server,
         "Datanodes/Register" | "Datanodes/Heartbeat" => Datanode,

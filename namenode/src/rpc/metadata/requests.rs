@@ -10,8 +10,8 @@ use namespace::command::{
 use namespace::directory_policy::{self, DirectoryPolicy};
 use namespace::lock::{LockKind, LockOwner, LockRequest};
 use namespace::{Caller, Error, QueryError, query};
-use proto::v1;
 use proto::v1::op::Kind;
+use proto::{SAFE_MODE, v1};
 use tracing::warn;
 use types::{Code, InodeId, Sequence, SessionId, Timestamp};
 
@@ -38,10 +38,6 @@ struct RequestBatch {
     /// Nothing is to be changed.
     safe: bool,
 }
-
-/// Why an update is refused then.
-const SAFE_MODE: &str =
-    "the cluster is in safe mode, in which nothing is changed; an operator ends it with ashlar admin safemode leave";
 
 impl Client {
     /// Starts the operations of one batch.
@@ -182,7 +178,6 @@ impl Client {
             ClientRequest::WaitForLock { .. } if sequence != 0 => {
                 return Err(refused(Code::InvalidArgument, "a lock that is waited for has no sequence number"));
             }
-            ClientRequest::WaitForLock { .. } if sorted.safe => return Err(refused(Code::NotPermitted, SAFE_MODE)),
             ClientRequest::WaitForLock { inode, wish, kind } => {
                 self.wait_for_lock(tag, inode, wish, kind, self.needed(principal.as_ref())?.clone())?;
                 sorted.waits += 1;
@@ -230,9 +225,9 @@ impl Client {
                 if let Command::Delegate(Delegate { directory, .. }) = command {
                     self.check_uncontended(directory, session)?;
                 }
-                // Deferred changes are acknowledged already, and a retry of what was done before is answered all the same.
+                // A retry of a command that was applied before gets its result.
                 if sorted.safe
-                    && !matches!(command, Command::CommitDeferred(_))
+                    && !is_allowed_in_safe_mode(&command)
                     && !matches!(query::known_result(&*self.service.replica.store, origin), Ok(Some(_)))
                 {
                     return Err(refused(Code::NotPermitted, SAFE_MODE));
@@ -371,6 +366,15 @@ impl Client {
             })?;
         }
         Ok(())
+    }
+}
+
+/// Readers need locks and handles. Deferred changes are acknowledged already.
+const fn is_allowed_in_safe_mode(command: &Command) -> bool {
+    match command {
+        Command::OpenHandle(open) => open.create.is_none() && !open.rights.write,
+        Command::CloseHandles(_) | Command::SetLock(_) | Command::ReleaseLocks(_) | Command::CommitDeferred(_) => true,
+        _ => false,
     }
 }
 

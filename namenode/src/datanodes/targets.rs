@@ -1,0 +1,108 @@
+//! Where new blocks go, and how much more fits. Writers, `df` and the health checks all get their answers here.
+
+use namespace::placement::{self, Candidate, Policy};
+use namespace::repair::{Availability, Liveness};
+use namespace::row::BlockLocation;
+use namespace::space::{self, VolumeSpace};
+use proto::v1;
+use types::ByteSize;
+
+use super::Datanodes;
+use crate::raft::wall_clock;
+
+/// A request for the targets of a block.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PlacementRequest<'a> {
+    pub(crate) replicas: u8,
+    pub(crate) least: u8,
+    pub(crate) block_size: ByteSize,
+    pub(crate) exclude: &'a [u64],
+    pub(crate) writer_host: Option<&'a str>,
+    /// How they are spread over racks; absent: as the configuration says.
+    pub(crate) spread: Option<Policy>,
+    pub(crate) seed: u64,
+}
+
+/// Too few targets.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{} can take a block of {block_size} and {least} are needed ({want} wanted); start more, or free space",
+    types::count(*have as u64, "datanode", "datanodes")
+)]
+pub(crate) struct NotEnoughDatanodes {
+    pub(crate) have: usize,
+    pub(crate) least: u8,
+    pub(crate) want: u8,
+    pub(crate) block_size: ByteSize,
+}
+
+/// A volume of a datanode in service.
+struct ServingVolume {
+    candidate: Candidate,
+    liveness: Liveness,
+    disk: Option<u64>,
+}
+
+impl Datanodes {
+    /// Returns targets for a new block, best first: as many as requested, or fewer down to the least. Unstable and suspect datanodes and stalled
+    /// volumes are chosen only if there would be too few without them.
+    pub(crate) fn targets(&self, request: &PlacementRequest<'_>) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
+        self.place(request, Liveness::Held).or_else(|_| self.place(request, Liveness::Suspect))
+    }
+
+    /// Returns why a block cannot be placed on datanodes that respond, if so.
+    pub(crate) fn write_refusal(&self, request: &PlacementRequest<'_>) -> Option<v1::WriteRefusal> {
+        let NotEnoughDatanodes { have, least, block_size, .. } = self.place(request, Liveness::Held).err()?;
+        let full = self.place(&PlacementRequest { block_size: ByteSize::ZERO, ..*request }, Liveness::Held).is_ok();
+        let (have, block_size) = (have as u64, block_size.human());
+        let hosts = match full {
+            true => format!("{} space for a block of {block_size}", types::count(have, "host has", "hosts have")),
+            false => format!("{} take a block", types::count(have, "host can", "hosts can")),
+        };
+        Some(v1::WriteRefusal { full, reason: format!("{hosts}, and a write needs {least}") })
+    }
+
+    /// Returns the length of the files that the volumes in service would hold if they were empty, and of those that still fit.
+    pub(crate) fn writable(&self, request: &PlacementRequest<'_>) -> [ByteSize; 2] {
+        let volumes = self.serving_volumes(Liveness::Held, request.exclude);
+        let total = |bytes: &dyn Fn(&Candidate) -> u64| {
+            let spaces = volumes.iter().map(|volume| VolumeSpace {
+                host: &volume.candidate.host,
+                disk: volume.disk,
+                bytes: ByteSize::new(bytes(&volume.candidate)),
+            });
+            space::writable(&spaces.collect::<Vec<_>>(), request.replicas, request.least)
+        };
+        // A volume is chosen only while a whole block fits.
+        let usable = |candidate: &Candidate| candidate.free.get().saturating_sub(request.block_size.get());
+        [total(&|candidate| candidate.capacity.get()), total(&usable)]
+    }
+
+    /// Places a block on the most reliable datanodes that are enough, and on none that is worse than `worst`.
+    fn place(&self, request: &PlacementRequest<'_>, worst: Liveness) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
+        let PlacementRequest { replicas, least, block_size, exclude, writer_host, spread, seed } = *request;
+        let mut have = 0;
+        for liveness in [Liveness::Alive, worst] {
+            let volumes = self.serving_volumes(liveness, exclude).into_iter().map(|volume| volume.candidate);
+            let candidates: Vec<Candidate> = volumes.filter(|candidate| candidate.free >= block_size).collect();
+            let targets =
+                placement::place(&candidates, replicas.into(), writer_host, spread.unwrap_or(self.policy), seed);
+            have = targets.len();
+            if have >= usize::from(least) {
+                return Ok(targets);
+            }
+        }
+        Err(NotEnoughDatanodes { have, least, want: replicas, block_size })
+    }
+
+    fn serving_volumes(&self, worst: Liveness, exclude: &[u64]) -> Vec<ServingVolume> {
+        let (known, now) = (self.known(), wall_clock());
+        let volumes = Self::members(&known).filter_map(|(row, heard, candidate)| {
+            let disk = heard?.volume(candidate.location.storage).map(|volume| volume.disk).filter(|disk| *disk != 0);
+            let liveness = self.volume_liveness(heard, candidate.location.storage, self.dead_after);
+            let serves = row.service().standing(now) == Availability::InService && !exclude.contains(&row.id.get());
+            serves.then_some(ServingVolume { candidate, liveness, disk })
+        });
+        volumes.filter(|volume| volume.liveness <= worst).collect()
+    }
+}

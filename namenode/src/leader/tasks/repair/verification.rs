@@ -1,0 +1,83 @@
+//! Has the replicas that stay read, before a surplus one is removed. Damage that no one has read yet would otherwise cost the last good replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use crossbeam_channel::{Receiver, Sender, unbounded};
+use namespace::row::{BlockLocation, BlockRow};
+use types::{BlockId, StorageId};
+
+use crate::leader::orders::{DatanodeOrders, Verified};
+
+/// Blocks that are being read at a time. Repairs share the queues of the datanodes with them.
+const MAX_RUNNING: usize = 128;
+/// Blocks that wait for their turn. More are found again by the next scan.
+const MAX_WAITING: usize = 100_000;
+/// How long a result counts, and how long one is waited for.
+const LIFETIME: Duration = Duration::from_secs(120);
+
+pub(super) struct Verifications {
+    blocks: BTreeMap<BlockId, BlockVerification>,
+    waiting: BTreeSet<BlockId>,
+    results: (Sender<Verified>, Receiver<Verified>),
+}
+
+struct BlockVerification {
+    started: Instant,
+    pending: BTreeSet<StorageId>,
+    good: BTreeSet<StorageId>,
+}
+
+impl Verifications {
+    pub(super) fn new() -> Self {
+        Self { blocks: BTreeMap::new(), waiting: BTreeSet::new(), results: unbounded() }
+    }
+
+    /// Takes in results, and returns the blocks to plan again: those that are verified, and those whose turn it is.
+    pub(super) fn advance(&mut self) -> Vec<BlockId> {
+        self.blocks.retain(|_, verification| verification.started.elapsed() < LIFETIME);
+        let mut ready = Vec::new();
+        for Verified { block, storage, error } in self.results.1.try_iter() {
+            let Some(verification) = self.blocks.get_mut(&block) else { continue };
+            if error.is_some() {
+                self.blocks.remove(&block);
+            } else if verification.pending.remove(&storage) {
+                verification.good.insert(storage);
+                ready.extend(verification.pending.is_empty().then_some(block));
+            }
+        }
+        let room = MAX_RUNNING.saturating_sub(self.running());
+        ready.extend(std::iter::from_fn(|| self.waiting.pop_first()).take(room));
+        ready
+    }
+
+    fn running(&self) -> usize {
+        self.blocks.values().filter(|verification| !verification.pending.is_empty()).count()
+    }
+
+    /// Returns whether all of these replicas were just found good, which covers one removal. Otherwise has them read.
+    pub(super) fn confirm(
+        &mut self,
+        orders: &DatanodeOrders,
+        block: BlockId,
+        row: &BlockRow,
+        staying: &[BlockLocation],
+    ) -> bool {
+        match self.blocks.get(&block) {
+            Some(verification) if !verification.pending.is_empty() => return false,
+            Some(verification) if staying.iter().all(|location| verification.good.contains(&location.storage)) => {
+                self.blocks.remove(&block);
+                return true;
+            }
+            Some(_) | None => {}
+        }
+        if self.running() < MAX_RUNNING {
+            staying.iter().for_each(|location| orders.verify(*location, block, row, self.results.0.clone()));
+            let pending = staying.iter().map(|location| location.storage).collect();
+            self.blocks.insert(block, BlockVerification { started: Instant::now(), pending, good: BTreeSet::new() });
+        } else if self.waiting.len() < MAX_WAITING {
+            self.waiting.insert(block);
+        }
+        false
+    }
+}

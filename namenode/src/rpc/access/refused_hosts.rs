@@ -1,0 +1,90 @@
+//! Recent refusals, which explain why a datanode that runs is not in the cluster.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use proto::v1;
+use types::NodeId;
+
+/// A datanode tries again at least every few seconds.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
+/// A single refusal is more likely that of a command than of a server.
+const REPEATED: u32 = 3;
+const MAX_ENTRIES: usize = 256;
+const MAX_REASON: usize = 300;
+
+/// The address of a peer, and its id if it got far enough to name one.
+type Source = (IpAddr, Option<NodeId>);
+
+#[derive(Debug, Default)]
+pub(in crate::rpc) struct RefusedHosts(Mutex<BTreeMap<Source, LastRefusal>>);
+
+#[derive(Debug)]
+struct LastRefusal {
+    reason: String,
+    at: Instant,
+    count: u32,
+}
+
+impl RefusedHosts {
+    fn recent(&self, now: Instant) -> MutexGuard<'_, BTreeMap<Source, LastRefusal>> {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.retain(|_, refusal| now.saturating_duration_since(refusal.at) < FORGOTTEN_AFTER);
+        entries
+    }
+
+    pub(in crate::rpc) fn record(&self, host: IpAddr, node: Option<NodeId>, reason: &str, now: Instant) {
+        let (mut entries, source) = (self.recent(now), (host.to_canonical(), node));
+        let count = entries.remove(&source).map_or(1, |before| before.count.saturating_add(1));
+        if entries.len() < MAX_ENTRIES {
+            let reason = reason[..reason.floor_char_boundary(MAX_REASON)].to_owned();
+            entries.insert(source, LastRefusal { reason, at: now, count });
+        }
+    }
+
+    /// Returns why a datanode was refused, or else connections from its host.
+    pub(in crate::rpc) fn of_datanode(&self, node: NodeId, host: Option<IpAddr>, now: Instant) -> Option<String> {
+        let entries = self.recent(now);
+        let own = entries.iter().find(|((_, id), _)| *id == Some(node)).map(|(_, refusal)| refusal);
+        let of_host = || entries.get(&(host?.to_canonical(), None)).filter(|refusal| refusal.count >= REPEATED);
+        own.or_else(of_host).map(|refusal| refusal.reason.clone())
+    }
+
+    /// Returns the hosts whose connections are refused repeatedly.
+    pub(in crate::rpc) fn repeated(&self, now: Instant) -> Vec<v1::RefusedHost> {
+        let entries = self.recent(now);
+        let repeated = entries.iter().filter(|((_, node), refusal)| node.is_none() && refusal.count >= REPEATED);
+        repeated
+            .map(|((host, _), refusal)| v1::RefusedHost { host: host.to_string(), reason: refusal.reason.clone() })
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_refusals_of_a_host_explain_its_datanode_for_a_while() {
+        let (refused, now, node) = (RefusedHosts::default(), Instant::now(), NodeId::new(100));
+        let host = IpAddr::from([10, 0, 0, 1]);
+        for _ in 0..REPEATED {
+            assert_eq!(refused.of_datanode(node, Some(host), now), None);
+            refused.record(host, None, "key", now);
+        }
+        assert_eq!(refused.of_datanode(node, Some(host), now).as_deref(), Some("key"));
+        refused.record(host, Some(node), "level", now);
+        assert_eq!((refused.of_datanode(node, None, now).as_deref(), refused.repeated(now).len()), (Some("level"), 1));
+        assert_eq!(refused.of_datanode(node, Some(host), now + FORGOTTEN_AFTER), None);
+    }
+
+    #[test]
+    fn a_flood_is_bounded() {
+        let (refused, now) = (RefusedHosts::default(), Instant::now());
+        (0..5000_u32).for_each(|host| refused.record(host.to_be_bytes().into(), None, &"ü".repeat(999), now));
+        let entries = refused.recent(now);
+        assert!(entries.len() == MAX_ENTRIES && entries.values().all(|refusal| refusal.reason.len() == MAX_REASON));
+    }
+}

@@ -1,0 +1,67 @@
+//! Whether writes are possible, and whether they stay possible without some datanodes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use namespace::view::ViewError;
+use namespace::{availability, query};
+use proto::v1;
+use tonic::Status;
+use types::NodeId;
+
+use super::Service;
+use crate::datanodes::PlacementRequest;
+
+/// Blocks that are read at a time.
+const PAGE: usize = 10_000;
+const MAX_STOPPING: usize = 4096;
+
+/// Returns the request that a writer would make for a file with this replication, or that of the cluster.
+fn placement<'a>(service: &Service, replication: Option<u8>, exclude: &'a [u64]) -> PlacementRequest<'a> {
+    let settings = service.member.settings.now();
+    let replicas = replication.unwrap_or(settings.files.replication);
+    let (least, block_size) = (settings.min_replicas_of(replicas), settings.files.block_size);
+    PlacementRequest { replicas, least, block_size, exclude, writer_host: None, spread: None, seed: 0 }
+}
+
+pub(super) fn writable(service: &Service, request: v1::WritableRequest) -> Result<v1::WritableReply, Status> {
+    let replication =
+        u8::try_from(request.replication).map_err(|_| Status::invalid_argument("the replication is above 255"))?;
+    let request = placement(service, Some(replication).filter(|replication| *replication > 0), &[]);
+    let [capacity, free] = service.datanodes.writable(&request);
+    Ok(v1::WritableReply {
+        replication: request.replicas.into(),
+        capacity: capacity.get(),
+        free: free.get(),
+        refusal: service.datanodes.write_refusal(&request),
+        safe_mode: service.member.settings.is_safe(),
+    })
+}
+
+pub(super) async fn check_stop(
+    service: &Arc<Service>,
+    request: v1::CheckStopRequest,
+) -> Result<v1::CheckStopReply, Status> {
+    if request.datanodes.len() > MAX_STOPPING {
+        return Err(Status::invalid_argument(format!("at most {MAX_STOPPING} datanodes can be checked at once")));
+    }
+    service.check_leads()?;
+    let refusal = service.datanodes.write_refusal(&placement(service, None, &request.datanodes));
+    let stopping = request.datanodes.into_iter().map(NodeId::new).collect();
+    let unreadable_blocks = service.read(move |service| count_unreadable(service, &stopping)).await?;
+    Ok(v1::CheckStopReply { unreadable_blocks, refusal })
+}
+
+/// Reads all blocks: the scan in the background may be older than the last write or the last stop.
+fn count_unreadable(service: &Service, stopping: &BTreeSet<NodeId>) -> Result<u64, ViewError> {
+    let facts = service.datanodes.health_facts();
+    let (mut count, mut after) = (0, None);
+    loop {
+        let page = query::blocks(&service.replica.store.state().snapshot(), after, PAGE)?;
+        count += page.iter().filter(|(_, row)| availability::becomes_unreadable(row, &facts, stopping)).count() as u64;
+        after = page.last().map(|(block, _)| *block);
+        if page.len() < PAGE {
+            return Ok(count);
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Operators list and end the sessions of clients.
+
+use std::sync::Arc;
+
+use namespace::command::{ExpireSession, Reply};
+use namespace::query::{self, SessionSummary};
+use namespace::view::ViewError;
+use proto::v1;
+use tonic::Status;
+use tracing::info;
+use types::SessionId;
+
+use super::{Service, jobs};
+
+/// Sessions in one reply, and locked files of each. With the longest paths they fit into a message.
+const PAGE: usize = 32;
+const LOCKED_FILES: usize = 20;
+/// Resources that one command releases.
+const STEP: u32 = 1000;
+
+pub(super) async fn list(service: &Arc<Service>, after: u64) -> Result<v1::ListSessionsReply, Status> {
+    service.check_leads()?;
+    let sessions = service.read(move |service| page(service, SessionId::new(after))).await?;
+    Ok(v1::ListSessionsReply { sessions })
+}
+
+fn page(service: &Service, after: SessionId) -> Result<Vec<v1::SessionSummary>, ViewError> {
+    let held = service.replica.store.state();
+    let state = held.snapshot();
+    let mut found = Vec::new();
+    for session in query::sessions(&state, Some(after), PAGE)? {
+        let Some(summary) = query::session_summary(&state, session, LOCKED_FILES)? else { continue };
+        let SessionSummary { client, opened, open_files, locks, locked } = summary;
+        let path =
+            |inode| Ok(query::path(&state, inode)?.unwrap_or_else(|| format!("(removed, {inode})").into_bytes()));
+        found.push(v1::SessionSummary {
+            session: session.get(),
+            client,
+            opened: opened.nanos(),
+            silent_ms: u64::try_from(service.clients.sessions.silence(session).as_millis()).unwrap_or(u64::MAX),
+            open_files,
+            locks,
+            locked: locked.into_iter().map(path).collect::<Result<_, ViewError>>()?,
+        });
+    }
+    Ok(found)
+}
+
+/// Succeeds for a session that has ended already, so that the request can be repeated.
+pub(super) async fn end(service: &Service, session: SessionId) -> Result<(), Status> {
+    while jobs::order(service, ExpireSession { session, limit: STEP }.into()).await? == (Reply::Step { more: true }) {}
+    info!(%session, "an operator has ended a session");
+    Ok(())
+}
