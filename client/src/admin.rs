@@ -1,5 +1,6 @@
 //! What an administrator asks: every namenode for itself, and the leader about the datanodes.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
@@ -12,8 +13,8 @@ use crate::config::Config;
 use crate::credentials::NamenodeConnector;
 use crate::error::{Error, Fault};
 use crate::fsck::Fsck;
-use crate::health::Duplicate;
-use crate::object::{DatanodeReport, MemberStatus};
+use crate::health::{Absence, Duplicate};
+use crate::object::{DatanodeReport, Defaults, MemberStatus};
 use crate::other_server;
 use crate::space::{self, RemovedSpace};
 use crate::store::Client;
@@ -36,6 +37,7 @@ pub(crate) struct DetailedReport {
     pub(crate) datanodes: Vec<DatanodeReport>,
     pub(crate) volumes: Vec<VolumeDetails>,
     pub(crate) duplicates: Vec<Duplicate>,
+    pub(crate) absences: BTreeMap<NodeId, Absence>,
     pub(crate) removed: Option<RemovedSpace>,
 }
 
@@ -98,6 +100,11 @@ impl Admin {
             }
             let node = NodeId::new(datanode.node);
             report.duplicates.extend(datanode.duplicates.drain(..).map(|address| Duplicate { node, address }));
+            if !datanode.refusal.is_empty() {
+                report.absences.insert(node, Absence::Refused(std::mem::take(&mut datanode.refusal)));
+            } else if datanode.stopped {
+                report.absences.insert(node, Absence::Stopped);
+            }
             report.datanodes.push(wire::datanode(datanode)?);
         }
         Ok(report)
@@ -310,6 +317,11 @@ impl Admin {
 
     pub(crate) const fn config(&self) -> &Config {
         &self.config
+    }
+
+    /// Returns the defaults of the cluster, if this belongs to a client.
+    pub(crate) fn defaults(&self) -> Option<&Defaults> {
+        self.client.as_ref().map(Client::defaults)
     }
 
     pub(crate) fn namenodes(&self) -> &[String] {

@@ -17,10 +17,18 @@ impl Client {
         self.0.metadata.defer_changes(wire::principal(&self.0.config.user));
     }
 
-    /// Waits until all deferred changes are durable. Fails, once, if a change of this file or directory was lost.
+    /// Waits until all deferred changes are durable.
+    ///
+    /// # Errors
+    /// Once if a change of this file or directory was lost, and once for any other loss that no call has reported.
     pub async fn sync_changes(&self, inode: InodeId) -> Result<(), Error> {
         let Some(deferral) = self.0.metadata.deferral() else { return Ok(()) };
         deferral.sync(&self.0.metadata, inode).await.map_err(|fault| Error::new("sync", inode, fault))
+    }
+
+    /// Returns the delegated directories that have lost changes since the last call, each with their number.
+    pub fn take_lost_changes(&self) -> Vec<(InodeId, usize)> {
+        self.0.metadata.deferral().map(|deferral| deferral.take_lost_changes()).unwrap_or_default()
     }
 
     /// Returns how many deferred changes were lost so far or are not committed yet.

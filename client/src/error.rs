@@ -32,6 +32,11 @@ impl Error {
         self.0.fault.code()
     }
 
+    /// Returns whether the operation was refused because the cluster is in safe mode. Its code is [`Code::NotPermitted`] then.
+    pub fn is_safe_mode(&self) -> bool {
+        matches!(&self.0.fault, Fault::Refused { code: Code::NotPermitted, message } if message == proto::SAFE_MODE)
+    }
+
     /// What the operation was about: a path, mostly.
     pub fn subject(&self) -> &str {
         &self.0.subject

@@ -1,5 +1,6 @@
 //! Signs of trouble that members see, for a doctor.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -9,6 +10,7 @@ use types::{InodeId, NodeId};
 
 use crate::admin::Admin;
 use crate::error::Error;
+use crate::incidents::{self, Incident};
 
 /// What one namenode sees.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,25 +70,49 @@ impl BrokenLink {
     }
 }
 
+/// [`Examined`], and the parts of the reply that it has no fields for.
+#[derive(Debug)]
+pub(crate) struct Examination {
+    pub(crate) examined: Examined,
+    pub(crate) links: Vec<BrokenLink>,
+    pub(crate) incidents: Vec<Incident>,
+    /// The reasons, by IP address.
+    pub(crate) refused_hosts: BTreeMap<String, String>,
+}
+
+/// Returns the datanodes to which this machine cannot connect.
+pub(crate) async fn links_from_here(datanodes: &[SocketAddr]) -> Vec<BrokenLink> {
+    let attempts = datanodes.iter().map(|address| async move {
+        let reason = tls::reachability::check(*address).await.err()?.to_string();
+        Some(BrokenLink::new(None, *address, reason))
+    });
+    join_all(attempts).await.into_iter().flatten().collect()
+}
+
+fn links(wire: Vec<v1::BrokenLink>) -> Vec<BrokenLink> {
+    let link = |link: v1::BrokenLink| {
+        Some(BrokenLink::new(Some(NodeId::new(link.node)), link.address.parse().ok()?, link.reason))
+    };
+    wire.into_iter().filter_map(link).collect()
+}
+
 impl Admin {
     /// Connections to datanodes that cannot be made: from other datanodes as far as a namenode knows, and from here.
     pub async fn broken_links(&self, datanodes: &[SocketAddr]) -> Result<Vec<BrokenLink>, Error> {
         let question =
             |mut member: v1::admin_client::AdminClient<_>| async move { member.examine(v1::ExamineRequest {}).await };
-        let from_here = datanodes.iter().map(|address| async move {
-            let reason = tls::reachability::check(*address).await.err()?.to_string();
-            Some(BrokenLink::new(None, *address, reason))
-        });
-        let (reply, from_here) = tokio::join!(self.ask_leader_first(question), join_all(from_here));
+        let (reply, from_here) = tokio::join!(self.ask_leader_first(question), links_from_here(datanodes));
         let reply = reply.map_err(|fault| Error::new("examine", "the datanodes", fault))?.into_inner();
-        let known = reply.broken_links.into_iter().filter_map(|link| {
-            Some(BrokenLink::new(Some(NodeId::new(link.node)), link.address.parse().ok()?, link.reason))
-        });
-        Ok(known.chain(from_here.into_iter().flatten()).collect())
+        Ok([links(reply.broken_links), from_here].concat())
     }
 
     /// What each configured namenode sees, by its address, or why it does not say.
     pub async fn examine(&self) -> Vec<(String, Result<Examined, Error>)> {
+        let examinations = self.examinations().await.into_iter();
+        examinations.map(|(address, answer)| (address, answer.map(|answer| answer.examined))).collect()
+    }
+
+    pub(crate) async fn examinations(&self) -> Vec<(String, Result<Examination, Error>)> {
         let asked = self.namenodes().iter().map(|address| async move {
             let before = now();
             let question = |mut member: v1::admin_client::AdminClient<_>| async move {
@@ -94,7 +120,12 @@ impl Admin {
             };
             let answer = self.ask_one(address, question).await;
             let after = now();
-            let read = answer.map(|reply| examined(reply.into_inner(), before, after));
+            let read = answer.map(tonic::Response::into_inner).map(|mut reply| Examination {
+                links: links(std::mem::take(&mut reply.broken_links)),
+                incidents: incidents::from_wire(std::mem::take(&mut reply.incidents)),
+                refused_hosts: reply.refused.drain(..).map(|refused| (refused.host, refused.reason)).collect(),
+                examined: examined(reply, before, after),
+            });
             (address.clone(), read.map_err(|fault| Error::new("examine", address, fault)))
         });
         join_all(asked).await

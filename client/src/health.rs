@@ -1,14 +1,19 @@
-//! How a cluster is, in one word, with the reasons. A pure function of what its members say: whoever shows it, the
-//! command line, the web page or a metric, says the same.
+//! The health of a cluster.
+//!
+//! [`Assessment::ask`] collects the facts, and one pure function derives the [findings](Assessment::findings) and the [health](Assessment::health)
+//! from them. The command line, the web page and the metrics all show its result.
 
 mod assessment;
-mod judgement;
+mod finding;
+mod findings;
 mod look;
 mod occupancy;
 mod overview;
+mod probe;
 /// For the tests of whatever shows a cluster.
 #[doc(hidden)]
 pub mod sample;
+mod stop_check;
 
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
@@ -18,7 +23,10 @@ use types::Timestamp;
 
 use crate::object::{DatanodeReport, MemberStatus, SafeMode};
 
-pub use assessment::{Assessment, Duplicate};
+pub(crate) use assessment::Absence;
+pub use assessment::{AddressOrigin, Assessment, Duplicate};
+pub use finding::{Cause, HealthFinding, Severity};
+pub(crate) use findings::is_serving;
 pub use look::leader_first;
 pub use occupancy::{DetailedOverview, Occupancy};
 pub use overview::{Blocks, Datanodes, MemberLine, Overview, Space};
@@ -26,7 +34,7 @@ pub use overview::{Blocks, Datanodes, MemberLine, Overview, Space};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// Nothing is wrong.
+    /// It has its full function and redundancy.
     Healthy,
     /// It serves, with less redundancy or room than it should have, or does less than it should because an operator said so.
     Degraded,

@@ -51,6 +51,7 @@ mod examine;
 mod fsck;
 pub mod health;
 mod identities;
+mod incidents;
 mod jobs;
 mod listing;
 mod local;
@@ -65,6 +66,7 @@ mod place;
 mod policies;
 mod reader;
 mod session;
+mod session_list;
 mod space;
 mod store;
 mod trash;
@@ -74,6 +76,7 @@ mod users;
 mod volumes;
 mod watcher;
 mod wire;
+mod writable;
 mod writer;
 
 pub use admin::Admin;
@@ -88,6 +91,7 @@ pub use error::Error;
 pub use examine::{BrokenLink, DatanodeSigns, Examined, StuckFile};
 pub use fsck::{CheckedBlock, Finding, Found, Fsck, Looked, ReplicaPlace};
 pub use identities::{ExpelledNode, Invitation, JoinedNode, KeyOwner, ParseInvitationError};
+pub use incidents::{Incident, IncidentKind};
 pub use jobs::{
     Background, BackgroundTask, HeldBlock, HoldReason, Job, JobAction, JobPlan, JobState, StandingJob, TaskPause,
 };
@@ -103,6 +107,7 @@ pub use object::{
 pub use place::Place;
 pub use policies::PolicyState;
 pub use reader::FileReader;
+pub use session_list::ClientSession;
 pub use space::{Reclaimed, RemovedSpace};
 pub use store::Client;
 pub use trash::{BURIED, TrashItem, Trashed};
@@ -111,6 +116,7 @@ pub use upgrade::{NodeLevel, UpgradeStatus};
 pub use users::{NamedUser, UserChange};
 pub use volumes::VolumeDetails;
 pub use watcher::{Changed, ChangedChild, Event, Watcher};
+pub use writable::{Writable, WriteRefusal};
 pub use writer::{FileWriter, StoredBlock};
 
 // What the signatures of this crate need.

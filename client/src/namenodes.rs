@@ -25,6 +25,10 @@ pub struct NamenodeDetails {
     pub stopped: Vec<StopNotice>,
     /// Of the leader: blocks with all their replicas, in fewer racks than their policy says.
     pub crowded_blocks: u64,
+    /// Of the leader: replicated blocks with at most one replica outside of maintenance.
+    pub exposed_blocks: u64,
+    /// Of the leader: members that do not answer its Raft messages.
+    pub silent_members: Vec<NodeId>,
 }
 
 /// Why a namenode stopped, as it announced to the others.
@@ -51,8 +55,16 @@ impl Admin {
                 member.describe(v1::DescribeRequest {}).await
             };
             let answer = self.ask_one(address, question).await.map(|reply| {
-                let v1::DescribeReply { settings, capacity, free, rack_map_problem, stopped, crowded_blocks } =
-                    reply.into_inner();
+                let v1::DescribeReply {
+                    settings,
+                    capacity,
+                    free,
+                    rack_map_problem,
+                    stopped,
+                    crowded_blocks,
+                    exposed_blocks,
+                    silent_members,
+                } = reply.into_inner();
                 let stopped = stopped.into_iter().map(|v1::StopNotice { node, reason, age_ms }| StopNotice {
                     node: NodeId::new(node),
                     reason,
@@ -66,6 +78,8 @@ impl Admin {
                     rack_map_problem: Some(rack_map_problem).filter(|problem| !problem.is_empty()),
                     stopped: stopped.collect(),
                     crowded_blocks,
+                    exposed_blocks,
+                    silent_members: silent_members.into_iter().map(NodeId::new).collect(),
                 }
             });
             (address.clone(), answer.map_err(|fault| Error::new("get the details of", address, fault)))

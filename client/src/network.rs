@@ -65,9 +65,15 @@ fn report(reply: v1::ExamineNetworkReply) -> NetworkReport {
 impl Admin {
     /// Returns the report of each configured namenode, by its address. Namenodes before version 0.2.0 refuse.
     pub async fn examine_network(&self) -> Vec<(String, Result<NetworkReport, Error>)> {
+        self.network_reports(false).await
+    }
+
+    /// With `passive`, the namenodes do not try to connect to each other.
+    pub(crate) async fn network_reports(&self, passive: bool) -> Vec<(String, Result<NetworkReport, Error>)> {
         let reports = self.namenodes().iter().map(|address| async move {
-            let call =
-                |mut member: AdminClient<_>| async move { member.examine_network(v1::ExamineNetworkRequest {}).await };
+            let call = |mut member: AdminClient<_>| async move {
+                member.examine_network(v1::ExamineNetworkRequest { passive }).await
+            };
             let reply = self.ask_one(address, call).await.map_err(|fault| Error::new("examine", address, fault));
             (address.clone(), reply.map(|reply| report(reply.into_inner())))
         });

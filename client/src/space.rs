@@ -18,6 +18,8 @@ pub struct RemovedSpace {
     pub deleted: ByteSize,
     /// When the last of these go.
     pub until: Option<Timestamp>,
+    /// The parts of incomplete uploads, which no directory shows either.
+    pub uploads: ByteSize,
 }
 
 /// How far [`Admin::reclaim`] is.
@@ -58,7 +60,12 @@ impl Admin {
 }
 
 pub(crate) fn removed(wire: v1::RemovedSpace) -> RemovedSpace {
-    let v1::RemovedSpace { trash, deleted, until } = wire;
+    let v1::RemovedSpace { trash, deleted, until, uploads } = wire;
     let until = (until != 0).then(|| Timestamp::from_nanos(until));
-    RemovedSpace { trash: ByteSize::new(trash), deleted: ByteSize::new(deleted), until }
+    RemovedSpace {
+        trash: ByteSize::new(trash),
+        deleted: ByteSize::new(deleted),
+        until,
+        uploads: ByteSize::new(uploads),
+    }
 }

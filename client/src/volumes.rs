@@ -20,6 +20,12 @@ pub struct VolumeDetails {
     pub path: PathBuf,
     /// Why it is out of service, if it is.
     pub failure: Option<String>,
+    /// Equal for volumes on one file system, if it is known.
+    pub disk: Option<u64>,
+    /// Why it stores no new replicas although its disk has free space, if so.
+    pub obstacle: Option<String>,
+    /// Whether a test write does not finish.
+    pub stalled: bool,
 }
 
 impl Admin {
@@ -40,5 +46,8 @@ pub(crate) fn details(node: u64, wire: v1::VolumeDetails) -> Result<VolumeDetail
         storage,
         path: PathBuf::from(OsString::from_vec(wire.path)),
         failure: Some(wire.failure).filter(|failure| !failure.is_empty()),
+        disk: Some(wire.disk).filter(|disk| *disk != 0),
+        obstacle: Some(wire.obstacle).filter(|obstacle| !obstacle.is_empty()),
+        stalled: wire.stalled,
     })
 }

@@ -31,7 +31,7 @@ pub(crate) use append::recover;
 pub(crate) use file::Closed;
 pub use file::StoredPart;
 pub use once::StoredBlock;
-pub(crate) use once::store;
+pub(crate) use once::{probe, store};
 pub(crate) use spares::Spares;
 
 use file::{Command, FileTask, Finish, NO_TARGETS, Naming, TARGETS_WITHIN};

@@ -1,19 +1,25 @@
 //! A cluster as its operator needs to see it.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use types::NodeId;
 
-use super::judgement::Judgement;
-use super::{Answer, Facts, Health, Overview, leader_first};
+use super::{Answer, Facts, Overview, Space, leader_first};
 use crate::admin::{Admin, DetailedReport};
 use crate::config::Config;
+use crate::examine::{BrokenLink, Examined};
+use crate::incidents::Incident;
+use crate::jobs::BackgroundTask;
 use crate::namenodes::{NamenodeDetails, StopNotice};
+use crate::network::NetworkReport;
 use crate::object::Defaults;
 use crate::space::RemovedSpace;
 use crate::store::Client;
 use crate::volumes::VolumeDetails;
+use crate::writable::Writable;
 
 /// The cluster's defaults come from its leader, which may be slow to answer or absent.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -25,6 +31,33 @@ pub struct Duplicate {
     pub node: NodeId,
     /// Where it listens.
     pub address: String,
+}
+
+/// Where the addresses of the namenodes are written, for findings that ask to correct them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AddressOrigin {
+    #[default]
+    Configuration,
+    File(PathBuf),
+    CommandLine,
+}
+
+impl fmt::Display for AddressOrigin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Configuration => f.write_str("the configuration"),
+            Self::File(path) => path.display().fmt(f),
+            Self::CommandLine => f.write_str("--cluster (or ASHLAR_CLUSTER)"),
+        }
+    }
+}
+
+/// Why a datanode is not alive.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Absence {
+    Stopped,
+    Refused(String),
 }
 
 /// [`Facts`], and what newer versions tell besides.
@@ -42,6 +75,20 @@ pub struct Assessment {
     pub defaults: Option<Defaults>,
     /// If a leader told.
     pub removed: Option<RemovedSpace>,
+    /// For files with the replication of the cluster. `None` without a leader.
+    pub writable: Option<Writable>,
+    pub origin: AddressOrigin,
+    pub(super) absences: BTreeMap<NodeId, Absence>,
+    pub(super) tasks: Vec<BackgroundTask>,
+    // Only a superuser gets the rest.
+    pub(super) examined: BTreeMap<String, Examined>,
+    pub(super) network: BTreeMap<String, NetworkReport>,
+    pub(super) links: Vec<BrokenLink>,
+    pub(super) incidents: Vec<Incident>,
+    /// The reasons, by IP address.
+    pub(super) refused_hosts: BTreeMap<String, String>,
+    /// The errors of [`Self::probe`].
+    pub(super) failed_writes: BTreeMap<NodeId, String>,
 }
 
 impl From<Facts> for Assessment {
@@ -54,41 +101,65 @@ impl From<Facts> for Assessment {
             strangers: Vec::new(),
             defaults: None,
             removed: None,
+            writable: None,
+            origin: AddressOrigin::default(),
+            absences: BTreeMap::new(),
+            tasks: Vec::new(),
+            examined: BTreeMap::new(),
+            network: BTreeMap::new(),
+            links: Vec::new(),
+            incidents: Vec::new(),
+            refused_hosts: BTreeMap::new(),
+            failed_writes: BTreeMap::new(),
         }
     }
 }
 
 impl Assessment {
-    /// Asks everyone.
+    /// Queries all namenodes. Failures become findings.
     pub async fn ask(config: &Config) -> Self {
         let (facts, strangers) = Facts::ask_namenodes_and_strangers(config).await;
-        let mut assessment = Self { strangers, ..Self::from(facts) };
-        let facts = &mut assessment.facts;
-        // Those that are silent were waited for already.
-        let answering = facts.namenodes.iter().filter(|answer| answer.status.is_ok());
-        let answering =
-            Config { namenodes: answering.map(|answer| answer.address.clone()).collect(), ..config.clone() };
-        let details = Admin::unconnected(&answering).describe().await.into_iter();
-        assessment.namenodes = details.filter_map(|(address, details)| Some((address, details.ok()?))).collect();
-        let leader = facts.leader_address();
-        let known = leader.is_some();
-        let config = Config { op_timeout: PATIENCE, ..leader_first(config, leader) };
-        match Admin::unconnected(&config).report_with_details().await {
-            Ok(DetailedReport { datanodes, volumes, duplicates, removed }) => {
-                facts.datanodes = Ok(datanodes);
-                assessment.removed = removed;
-                (assessment.volumes, assessment.duplicates) = (volumes, duplicates);
+        let mut cluster = Self { strangers, ..Self::from(facts) };
+        let config = Config { op_timeout: config.op_timeout.min(PATIENCE), ..cluster.responding(config) };
+        let (admin, leader) = (Admin::unconnected(&config), cluster.facts.leader_address());
+        let (details, examinations, network, report, tasks, limits) = tokio::join!(
+            admin.describe(),
+            admin.examinations(),
+            admin.network_reports(true),
+            admin.report_with_details(),
+            async { if leader.is_some() { admin.background_tasks().await.ok() } else { None } },
+            async { if leader.is_some() { ask_limits(&config).await } else { None } },
+        );
+        (cluster.namenodes, cluster.network) = (successes(details), successes(network));
+        cluster.tasks = tasks.map(|(_, tasks)| tasks).unwrap_or_default();
+        for (address, examination) in successes(examinations) {
+            if leader.as_ref() == Some(&address) {
+                (cluster.links, cluster.incidents) = (examination.links, examination.incidents);
+                cluster.refused_hosts = examination.refused_hosts;
             }
-            Err(fault) => facts.datanodes = Err(crate::Error::new("get the report on", "the datanodes", fault).brief()),
+            cluster.examined.insert(address, examination.examined);
         }
-        if known && let Ok(client) = Client::connect(config).await {
-            facts.replication = Some(client.defaults().replication);
-            assessment.defaults = Some(client.defaults().clone());
-            if let Err(error) = client.close().await {
-                tracing::debug!(%error, "the session was not closed in order");
+        match report {
+            Ok(DetailedReport { datanodes, volumes, duplicates, absences, removed }) => {
+                (cluster.facts.datanodes, cluster.removed) = (Ok(datanodes), removed);
+                (cluster.volumes, cluster.duplicates, cluster.absences) = (volumes, duplicates, absences);
+            }
+            Err(fault) => {
+                cluster.facts.datanodes = Err(crate::Error::new("get the report on", "the datanodes", fault).brief())
             }
         }
-        assessment
+        if let Some((defaults, writable)) = limits {
+            cluster.facts.replication = Some(defaults.replication);
+            (cluster.defaults, cluster.writable) = (Some(defaults), writable);
+        }
+        cluster
+    }
+
+    /// Returns the configuration with the namenodes that have answered, the leader first.
+    pub(super) fn responding(&self, config: &Config) -> Config {
+        let namenodes = self.facts.namenodes.iter().filter(|answer| answer.status.is_ok());
+        let config = Config { namenodes: namenodes.map(|answer| answer.address.clone()).collect(), ..config.clone() };
+        leader_first(&config, self.facts.leader_address())
     }
 
     /// Why the member at `address` stopped, by the newest notice that the others have of it.
@@ -98,14 +169,28 @@ impl Assessment {
         notices.filter(|notice| notice.node == member.node).min_by_key(|notice| notice.age)
     }
 
-    /// The word, and every reason for it, the worst first.
-    pub fn health(&self) -> (Health, Vec<String>) {
-        Judgement { cluster: self }.health()
-    }
-
     /// The cluster on one screen.
     pub fn overview(&self) -> Overview {
         let (health, reasons) = self.health();
-        Overview { health, reasons, ..Overview::of(&self.facts) }
+        let space = self
+            .facts
+            .datanodes
+            .as_ref()
+            .ok()
+            .map(|datanodes| Space::of(datanodes, |volume| self.details(volume)?.disk));
+        Overview { health, reasons, space, ..Overview::of(&self.facts) }
     }
+}
+
+pub(super) fn successes<T>(answers: Vec<(String, Result<T, crate::Error>)>) -> BTreeMap<String, T> {
+    answers.into_iter().filter_map(|(address, answer)| Some((address, answer.ok()?))).collect()
+}
+
+async fn ask_limits(config: &Config) -> Option<(Defaults, Option<Writable>)> {
+    let client = Client::connect(config.clone()).await.ok()?;
+    let limits = (client.defaults().clone(), client.admin().writable(None).await.ok());
+    if let Err(error) = client.close().await {
+        tracing::debug!(%error, "the session was not closed in order");
+    }
+    Some(limits)
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde::{Serialize, Serializer};
 use types::Timestamp;
 
-use super::{Assessment, Facts, Overview, Space};
+use super::{Assessment, Facts, HealthFinding, Overview, Space};
 use crate::space::RemovedSpace;
 
 /// Bytes on all datanodes that are not dead. The keys are an interface.
@@ -19,6 +19,8 @@ pub struct Occupancy {
     /// When the last of these go.
     #[serde(serialize_with = "rfc3339")]
     pub deleted_until: Option<Timestamp>,
+    /// The parts of incomplete uploads.
+    pub uploads: u64,
     /// What is no replica, and the reserve of the datanodes.
     pub others: u64,
 }
@@ -30,26 +32,36 @@ pub struct DetailedOverview {
     #[serde(flatten)]
     pub overview: Overview,
     pub occupancy: Option<Occupancy>,
+    /// The length of the files that still fit, with the replication of the cluster.
+    pub writable: Option<u64>,
+    pub findings: Vec<HealthFinding>,
 }
 
 impl Assessment {
     /// The cluster on one screen, with what takes its space.
     pub fn detailed_overview(&self) -> DetailedOverview {
-        let occupancy = self.removed.and_then(|removed| Occupancy::of(&self.facts, removed));
-        DetailedOverview { overview: self.overview(), occupancy }
+        let overview = self.overview();
+        let occupancy =
+            overview.space.as_ref().zip(self.removed).map(|(space, removed)| Occupancy::new(space, removed));
+        let writable = self.writable.as_ref().map(|writable| writable.free.get());
+        DetailedOverview { overview, occupancy, writable, findings: self.findings() }
     }
 }
 
 impl Occupancy {
-    /// None if the datanodes are not known.
+    /// None if the datanodes are not known. Volumes that share a disk count it several times; [`Assessment::detailed_overview`] counts it once.
     pub fn of(facts: &Facts, removed: RemovedSpace) -> Option<Self> {
-        let Space { capacity, used, free } = Overview::of(facts).space?;
-        Some(Self {
+        Some(Self::new(&Overview::of(facts).space?, removed))
+    }
+
+    const fn new(&Space { capacity, used, free }: &Space, removed: RemovedSpace) -> Self {
+        Self {
+            uploads: removed.uploads.get(),
             trash: removed.trash.get(),
             deleted: removed.deleted.get(),
             deleted_until: removed.until,
             others: capacity.saturating_sub(free).saturating_sub(used),
-        })
+        }
     }
 }
 
@@ -72,10 +84,11 @@ mod tests {
         let json = keys(&cluster);
         assert!(json["occupancy"].is_null() && json["health"] == "healthy", "{json}");
         let until = Some(Timestamp::from_nanos(1_500_000_000_000_000_000));
-        cluster.removed = Some(RemovedSpace { trash: ByteSize::mib(1), deleted: ByteSize::mib(2), until });
+        cluster.removed =
+            Some(RemovedSpace { trash: ByteSize::mib(1), deleted: ByteSize::mib(2), until, uploads: ByteSize::new(7) });
         let json = keys(&cluster);
         let wanted = serde_json::json!({
-            "trash": 1 << 20, "deleted": 2 << 20, "deleted_until": "2017-07-14T02:40:00Z", "others": 147_u64 << 30,
+            "uploads": 7, "trash": 1 << 20, "deleted": 2 << 20, "deleted_until": "2017-07-14T02:40:00Z", "others": 147_u64 << 30,
         });
         assert_eq!(json["occupancy"], wanted);
     }

@@ -1,9 +1,11 @@
 //! A cluster on one screen: what `ashlar admin status --json` prints and the web page answers. The keys are an interface.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
 use super::{Answer, Facts, Health};
-use crate::object::{Liveness, MemberStatus, Service};
+use crate::object::{DatanodeReport, Liveness, MemberStatus, Service, StorageReport};
 
 /// The word, and the numbers behind it.
 #[derive(Debug, Serialize)]
@@ -46,7 +48,7 @@ pub struct Datanodes {
     pub dead: u64,
 }
 
-/// Sums over all volumes of datanodes that are not dead.
+/// Sums over the volumes of datanodes that are neither dead nor decommissioned.
 #[derive(Debug, Default, Serialize)]
 pub struct Space {
     pub capacity: u64,
@@ -97,29 +99,36 @@ impl Overview {
         };
         status.members.sort_by_key(|member| (member.node.is_none(), member.node));
         if let Ok(reports) = &facts.datanodes {
-            let (mut datanodes, mut space) = (Datanodes::default(), Space::default());
+            let mut datanodes = Datanodes::default();
             for report in reports {
-                // One that has left is missed by nobody.
-                if report.service == Service::Decommissioned && report.liveness != Liveness::Alive {
-                    continue;
-                }
                 match report.liveness {
                     Liveness::Alive => datanodes.alive += 1,
+                    _ if report.service == Service::Decommissioned => {}
                     Liveness::Suspect => datanodes.suspect += 1,
-                    Liveness::Dead => {
-                        datanodes.dead += 1;
-                        continue;
-                    }
-                }
-                for storage in &report.storages {
-                    space.capacity += storage.capacity.get();
-                    space.used += storage.used.get();
-                    space.free += storage.free.get();
+                    Liveness::Dead => datanodes.dead += 1,
                 }
             }
-            (status.datanodes, status.space) = (Some(datanodes), Some(space));
+            (status.datanodes, status.space) = (Some(datanodes), Some(Space::of(reports, |_| None)));
         }
         status
+    }
+}
+
+impl Space {
+    /// `disk` identifies the file system of a volume, so that each counts once.
+    pub(super) fn of(datanodes: &[DatanodeReport], disk: impl Fn(&StorageReport) -> Option<u64>) -> Self {
+        let counts = |datanode: &&DatanodeReport| {
+            datanode.liveness != Liveness::Dead && datanode.service != Service::Decommissioned
+        };
+        let (mut space, mut disks) = (Self::default(), BTreeSet::new());
+        for volume in datanodes.iter().filter(counts).flat_map(|datanode| &datanode.storages) {
+            space.used += volume.used.get();
+            if !volume.failed && disk(volume).is_none_or(|disk| disks.insert(disk)) {
+                space.capacity += volume.capacity.get();
+                space.free += volume.free.get();
+            }
+        }
+        space
     }
 }
 

@@ -2,7 +2,7 @@ use types::{ByteSize, NodeId, Timestamp};
 
 use super::sample::{healthy, member};
 use super::*;
-use crate::object::{Defaults, Durability, Liveness, Service};
+use crate::object::{Liveness, Service};
 use crate::volumes::VolumeDetails;
 
 fn verdict(facts: &Facts) -> (Health, Vec<String>) {
@@ -23,20 +23,20 @@ fn all_well_needs_no_reasons() {
 fn a_leader_needs_a_majority_that_agrees() {
     let mut facts = healthy();
     facts.namenodes[0].status = Err("it is silent".into());
-    assert_eq!(verdict(&facts), one(Health::Degraded, "namenode 127.0.0.1:8020 does not answer"));
+    assert_eq!(verdict(&facts), one(Health::Degraded, "namenode 127.0.0.1:8020 does not answer: it is silent"));
     facts.namenodes[2].status = Ok(member(3, 5, None));
     let (health, reasons) = verdict(&facts);
     assert_eq!((health, reasons[0].as_str()), (Health::Unavailable, "no leader: 2 of 3 namenodes answer"));
 }
 
 #[test]
-fn without_any_answer_there_is_one_reason_for_each_member() {
+fn without_any_answer_one_reason_names_all_members() {
     let mut facts = healthy();
     facts.namenodes.iter_mut().for_each(|answer| answer.status = Err("refused".into()));
     facts.datanodes = Err("nobody knows".into());
     let (health, reasons) = verdict(&facts);
-    assert_eq!((health, reasons.len()), (Health::Unavailable, 4));
-    assert_eq!(reasons[0], "no leader: 0 of 3 namenodes answer; are these their addresses?");
+    assert_eq!((health, reasons.len()), (Health::Unavailable, 1));
+    assert!(reasons[0].starts_with("no namenode answers: 127.0.0.1:8020: refused, 127.0.0.1:8021"), "{reasons:?}");
 }
 
 #[test]
@@ -68,10 +68,13 @@ fn datanodes_that_are_gone_or_full_are_named() {
     datanodes[1].storages[0].free = ByteSize::gib(4);
     datanodes[2].storages[0].failed = true;
     let reasons = [
+        format!("volume {} of datanode 3 (dn3) is out of service: its log has the reason", "03".repeat(16)),
+        "datanode 1 (dn1) is dead: it is silent since 0s".to_owned(),
+        format!(
+            "volume {} of datanode 2 (dn2) has 4.00GiB of 100GiB left: 1.00GiB are replicas, 95.0GiB other files and the reserve",
+            "02".repeat(16)
+        ),
         "2 datanodes are alive, files want 3 replicas".to_owned(),
-        "datanode 1 (dn1) is dead".to_owned(),
-        format!("datanode 2 (dn2): volume {} has only 4.00GiB left", "02".repeat(16)),
-        format!("datanode 3 (dn3): volume {} has failed", "03".repeat(16)),
     ];
     assert_eq!(verdict(&facts), (Health::Degraded, reasons.to_vec()));
 
@@ -85,7 +88,7 @@ fn a_member_that_cannot_keep_up_is_named() {
     facts.namenodes[1].status.as_mut().expect("it answers").commit = 20_000;
     facts.namenodes[1].status.as_mut().expect("it answers").applied = 20_000;
     facts.namenodes[2].status.as_mut().expect("it answers").applied = 19_999;
-    assert_eq!(verdict(&facts), one(Health::Degraded, "namenode 127.0.0.1:8020 is 19,901 entries behind"));
+    assert_eq!(verdict(&facts), one(Health::Degraded, "namenode 1 (127.0.0.1:8020) is 19,901 entries behind"));
 }
 
 #[test]
@@ -100,7 +103,7 @@ fn a_datanode_that_has_left_or_was_announced_to_be_away_is_no_trouble() {
     facts.datanodes.as_mut().expect("they are known")[0].service = Service::Maintenance { until };
     assert_eq!(verdict(&facts), (Health::Healthy, vec![]));
     facts.replication = Some(3);
-    let too_few = "2 datanodes are alive, files want 3 replicas".to_owned();
+    let too_few = "2 datanodes are alive, files want 3 replicas; out of service: datanode 1 (dn1)".to_owned();
     assert_eq!(verdict(&facts), (Health::Degraded, vec![too_few]));
 }
 
@@ -129,41 +132,20 @@ fn volumes_are_named_by_their_directory_and_the_reason() {
         storage,
         path: path.into(),
         failure: Some(failure.to_owned()),
+        disk: None,
+        obstacle: None,
+        stalled: false,
     };
     let storage = datanodes[2].storages[0].storage;
     let mut cluster = Assessment::from(facts);
     cluster.volumes =
         vec![details(Some(storage), "/disk1", "it is mounted read-only"), details(None, "/disk2", "gone")];
     let reasons = [
-        "datanode 3 (dn3): volume /disk1 has failed: it is mounted read-only",
-        "datanode 3 (dn3): volume /disk2 is not in service: gone",
+        "volume /disk2 of datanode 3 (dn3) is out of service: gone",
+        "volume /disk1 of datanode 3 (dn3) is out of service: it is mounted read-only",
     ];
     assert_eq!(cluster.health(), (Health::Degraded, reasons.map(str::to_owned).to_vec()));
     // Nothing needs the disks of a datanode that has left.
     cluster.facts.datanodes.as_mut().expect("they are known")[2].service = Service::Decommissioned;
     assert_eq!(cluster.health(), one(Health::Degraded, "2 datanodes are alive, files want 3 replicas"));
-}
-
-#[test]
-fn a_cluster_that_refuses_writes_is_unavailable() {
-    let mut cluster = Assessment::from(healthy());
-    cluster.defaults = Some(Defaults {
-        replication: 3,
-        spread: None,
-        block_size: ByteSize::mib(128),
-        inline_max: ByteSize::kib(64),
-        min_replicas: 2,
-        durability: Durability::Close,
-        trash: None,
-        session_timeout: Duration::from_secs(60),
-    });
-    assert_eq!(cluster.health(), (Health::Healthy, vec![]));
-    let datanodes = cluster.facts.datanodes.as_mut().expect("they are known");
-    datanodes[0].liveness = Liveness::Dead;
-    assert_eq!(cluster.health().0, Health::Degraded, "two can still take a block");
-    let datanodes = cluster.facts.datanodes.as_mut().expect("they are known");
-    datanodes[1].storages[0].free = ByteSize::mib(100);
-    let (health, reasons) = cluster.health();
-    let first = "writes are refused: 1 datanode can take a block, 2 are needed";
-    assert_eq!((health, reasons[0].as_str()), (Health::Unavailable, first));
 }

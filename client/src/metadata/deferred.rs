@@ -194,11 +194,15 @@ impl Deferral {
         }
     }
 
-    /// Commits all changes so far. Fails, once, if a change of this inode was lost.
+    /// Commits all changes so far. Fails, once, if a change of this inode was lost, or another that no sync has reported.
     pub(crate) async fn sync(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
         let last = self.state().queue.last_change();
         self.flush(metadata, last).await?;
         self.state().queue.take_loss(inode).map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn take_lost_changes(&self) -> Vec<(InodeId, usize)> {
+        self.state().queue.take_lost_changes()
     }
 
     /// Returns how many changes were lost so far, or are not committed yet.

@@ -7,15 +7,18 @@ use tracing::info;
 use transfer::Level;
 use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
-use types::{ByteSize, NodeId};
+use types::{ByteSize, Code, NodeId};
 
 use super::file::{NO_TARGETS, SETUPS, setups_within};
 use super::pipeline::{FileFacts, FinishedBlock, Pipeline, PipelineError};
-use super::spares::AllocatedBlock;
+use super::spares::{AllocatedBlock, allocate_one};
 use crate::directory_policy::Copies;
 use crate::error::Fault;
 use crate::store::Client;
 use crate::wire;
+
+/// Fills many packets of the network, and needs a file of its own on the datanode.
+const PROBE_LENGTH: usize = 256 << 10;
 
 /// A block that is complete on its datanodes and waits for its place in a file. Dropped without one, it is given back.
 #[derive(Debug)]
@@ -77,6 +80,32 @@ pub(crate) async fn store(client: &Client, data: Bytes, copies: Copies, level: L
                 }
             }
         }
+    }
+}
+
+/// Stores a test block durably on a datanode other than `exclude`, and gives it back. Returns the reason of a failure.
+///
+/// It succeeds without a write if the leader has no target, which is reported otherwise.
+pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), String> {
+    let taken = match allocate_one(client, exclude).await {
+        Ok(Some(taken)) => taken,
+        Err(fault) if fault.code() != Code::NoDatanodes => return Err(fault.to_string()),
+        Ok(None) | Err(_) => return Ok(()),
+    };
+    let (inode, session) = (taken.new.block.inode(), taken.session);
+    let facts = FileFacts {
+        inode,
+        session,
+        level: Level::Close,
+        block_size: MAX_BLOCK,
+        replicas: 1,
+        min_replicas: 1,
+        once: true,
+    };
+    match write(Pipeline::start(client.clone(), facts, taken.new.clone()), vec![0xa5; PROBE_LENGTH].into()).await {
+        Ok(_) => Ok(()),
+        Err(PipelineError::Fault(fault)) => Err(fault.to_string()),
+        Err(PipelineError::Setup { failed, .. }) => Err(failed.to_string()),
     }
 }
 

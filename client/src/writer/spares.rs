@@ -204,31 +204,42 @@ fn give_back_later(client: &Client) {
     });
 }
 
+/// Allocates a block with one replica, on none of the nodes in `exclude`. It does not wait for datanodes.
+pub(super) async fn allocate_one(client: &Client, exclude: &[NodeId]) -> Result<Option<AllocatedBlock>, Fault> {
+    let exclude: Vec<u64> = exclude.iter().map(|node| node.get()).collect();
+    let spares = request(client, 1, Copies { replication: 1, spread: None }, &exclude).await?;
+    Ok(spares.into_iter().next().map(|spare| spare.take(client)))
+}
+
 /// Asks for blocks. A leader that has just begun may not have heard of the datanodes yet.
 async fn allocate(client: &Client, count: usize, copies: Copies, exclude: &[NodeId]) -> Result<Vec<Spare>, Fault> {
     let deadline = Instant::now() + TARGETS_WITHIN;
     let mut exclude: Vec<u64> = exclude.iter().map(|node| node.get()).collect();
     loop {
-        let allocate = v1::AllocateBlocks {
-            count: u32::try_from(count).expect("few are asked for"),
-            replication: copies.replication.into(),
-            spread: directory_policy::to_wire(copies.spread).into(),
-            exclude: exclude.clone(),
-            client_host: client.0.config.host.clone(),
-        };
-        match client.0.metadata.call(Op::AllocateBlocks(allocate), Scope::Update).await {
-            Ok((v1::reply::Result::Blocks(v1::NewBlocks { blocks }), session)) => {
-                let since = Instant::now();
-                let spare = |wire| Ok(Spare { new: wire::new_block(wire)?, session, copies, since });
-                return blocks.into_iter().map(spare).collect();
-            }
-            Ok((other, _)) => return Err(Metadata::unexpected(&other)),
+        match request(client, count, copies, &exclude).await {
             Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
                 // Where there are too few others, those that failed here before are taken too.
                 exclude.clear();
                 tokio::time::sleep(NO_TARGETS).await;
             }
-            Err(fault) => return Err(fault),
+            answer => return answer,
         }
+    }
+}
+
+async fn request(client: &Client, count: usize, copies: Copies, exclude: &[u64]) -> Result<Vec<Spare>, Fault> {
+    let allocate = v1::AllocateBlocks {
+        count: u32::try_from(count).expect("few are asked for"),
+        replication: copies.replication.into(),
+        spread: directory_policy::to_wire(copies.spread).into(),
+        exclude: exclude.to_vec(),
+        client_host: client.0.config.host.clone(),
+    };
+    match client.0.metadata.call(Op::AllocateBlocks(allocate), Scope::Update).await? {
+        (v1::reply::Result::Blocks(v1::NewBlocks { blocks }), session) => {
+            let since = Instant::now();
+            blocks.into_iter().map(|wire| Ok(Spare { new: wire::new_block(wire)?, session, copies, since })).collect()
+        }
+        (other, _) => Err(Metadata::unexpected(&other)),
     }
 }

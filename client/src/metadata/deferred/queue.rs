@@ -61,6 +61,10 @@ pub(super) struct Queue {
     /// Inodes whose removal is queued.
     removed: HashSet<InodeId>,
     losses: BTreeMap<InodeId, Arc<Fault>>,
+    /// The last loss, until a sync of any inode has reported it.
+    unreported: Option<Arc<Fault>>,
+    /// The numbers of lost changes by delegated directory, until they are taken.
+    untaken: BTreeMap<InodeId, usize>,
     lost: usize,
 }
 
@@ -158,6 +162,12 @@ impl Queue {
         }
         self.losses.extend(changed.flatten().map(|inode| (*inode, fault.clone())));
         self.lost += count;
+        if count > 0 {
+            self.unreported = Some(fault);
+            if self.untaken.len() < LOSSES {
+                *self.untaken.entry(InodeId::new(directory)).or_default() += count;
+            }
+        }
         Some((InodeId::new(directory), count))
     }
 
@@ -169,8 +179,14 @@ impl Queue {
         }
     }
 
+    /// Returns a loss of this inode, or else any loss that no sync has reported.
     pub(super) fn take_loss(&mut self, inode: InodeId) -> Option<Fault> {
-        self.losses.remove(&inode).map(Fault::ChangeLost)
+        let unreported = self.unreported.take();
+        self.losses.remove(&inode).or(unreported).map(Fault::ChangeLost)
+    }
+
+    pub(super) fn take_lost_changes(&mut self) -> Vec<(InodeId, usize)> {
+        std::mem::take(&mut self.untaken).into_iter().collect()
     }
 
     pub(super) fn uncommitted(&self) -> usize {

@@ -3,31 +3,32 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use client::{BrokenLink, Liveness};
+use crate::{BrokenLink, Liveness};
 use types::NodeId;
 
-use super::{Cause, Chart, Finding, name};
+use super::{Assessment, Cause, HealthFinding, name};
 
-impl Chart<'_> {
+impl Assessment {
     /// Whether the heartbeats of a datanode reach some namenodes and not others.
     pub(super) fn is_blocked(&self, node: NodeId) -> bool {
-        let reports = || self.network.iter().map(|(_, report)| report);
+        let reports = || self.network.values();
         reports().any(|report| report.heard_datanodes.contains(&node))
             && reports().any(|report| report.silent_datanodes.contains(&node))
     }
 
     /// Finds namenodes that answer this machine, but not all nodes that run.
-    pub(super) fn look_at_links_to_namenodes(&self, found: &mut Vec<Finding>) {
-        for (address, report) in self.network {
+    pub(super) fn check_links_to_namenodes(&self, found: &mut Vec<HealthFinding>) {
+        for (address, report) in &self.network {
             let members = self.network.iter().filter(|(_, other)| other.unreachable_members.contains(address));
             let is_missed = |node| report.silent_datanodes.contains(&node) && self.is_blocked(node);
-            let datanodes = self.datanodes().filter(|datanode| is_missed(datanode.node)).map(name);
+            let serves = |datanode: &&crate::DatanodeReport| datanode.service != crate::Service::Decommissioned;
+            let datanodes = self.datanodes().filter(serves).filter(|datanode| is_missed(datanode.node)).map(name);
             let from: Vec<_> = members.map(|(other, _)| format!("namenode {other}")).chain(datanodes).collect();
             if !from.is_empty() {
                 let what = format!("namenode {address} runs, but is not reached by {}", from.join(", "));
                 let way_out =
                     "open that port in the firewalls between them, and check that its address is right on their hosts";
-                let mut finding = Finding::new(Cause::BlockedConnection, what, way_out);
+                let mut finding = HealthFinding::degraded(Cause::BlockedConnection, what, way_out);
                 finding.explains.push("it takes them for lost when it leads".to_owned());
                 found.push(finding);
             }
@@ -35,7 +36,7 @@ impl Chart<'_> {
     }
 
     /// A datanode that is alive but not reached has a firewall before it, or gives out a wrong address.
-    pub(super) fn look_at_links(&self, found: &mut Vec<Finding>) {
+    pub(super) fn check_links(&self, found: &mut Vec<HealthFinding>) {
         let mut links: BTreeMap<SocketAddr, Vec<&BrokenLink>> = BTreeMap::new();
         // What a datanode said before it was lost or removed is of no use.
         let is_heard = |node| self.datanodes().any(|other| other.node == node && other.liveness == Liveness::Alive);
@@ -43,8 +44,8 @@ impl Chart<'_> {
             links.entry(link.to).or_default().push(link);
         }
         for (address, links) in links {
-            let is_alive = |datanode: &&client::DatanodeReport| datanode.liveness == Liveness::Alive;
-            let there = |datanode: &&client::DatanodeReport| datanode.transfer == address.to_string();
+            let is_alive = |datanode: &&crate::DatanodeReport| datanode.liveness == Liveness::Alive;
+            let there = |datanode: &&crate::DatanodeReport| datanode.transfer == address.to_string();
             let Some(datanode) = self.datanodes().find(there).filter(is_alive) else { continue };
             let sender = |link: &&BrokenLink| match link.from {
                 None => "this machine".to_owned(),
@@ -58,7 +59,7 @@ impl Chart<'_> {
             let what = format!("{who} is alive, but {address} does not answer {from}: {reason}");
             let way_out = "open that port in the firewalls between them; if it is not the address of the datanode on this network, \
                            set `advertise` in its configuration and restart it";
-            let mut finding = Finding::new(Cause::BlockedConnection, what, way_out);
+            let mut finding = HealthFinding::degraded(Cause::BlockedConnection, what, way_out);
             finding.explains.push("blocks are neither written nor copied nor read over this connection".to_owned());
             found.push(finding);
         }

@@ -1,19 +1,17 @@
 //! Files that nobody can write.
 
-use std::time::Duration;
+use super::{Assessment, Cause, HealthFinding, seconds};
+use types::shell_word;
 
-use super::{Cause, Chart, Finding};
-use crate::cluster::quoted;
-
-impl Chart<'_> {
-    pub(super) fn look_at_files(&self, found: &mut Vec<Finding>) {
+impl Assessment {
+    pub(super) fn check_files(&self, found: &mut Vec<HealthFinding>) {
         for file in self.observer().into_iter().flat_map(|observer| &observer.stuck) {
             let path = if file.path.is_empty() {
                 format!("inode {}", file.inode.get())
             } else {
                 String::from_utf8_lossy(&file.path).into_owned()
             };
-            let since = humantime::format_duration(Duration::from_secs(file.since.as_secs()));
+            let since = seconds(file.since);
             let nodes: Vec<String> = file.nodes.iter().map(|node| node.get().to_string()).collect();
             let (what, way_out) = if file.recovering {
                 let what = format!(
@@ -25,9 +23,9 @@ impl Chart<'_> {
                 let what = format!("{path} is held by a writer that is silent since {since}: {}", file.writer);
                 (what, "it is taken from the writer by itself after a while, or at once with this command".to_owned())
             };
-            let mut finding = Finding::new(Cause::StuckFile, what, way_out);
+            let mut finding = HealthFinding::notice(Cause::StuckFile, what, way_out);
             if !file.recovering && !file.path.is_empty() {
-                finding = finding.run(format!("ashlar fs recover -f {}", quoted(&path)));
+                finding = finding.run(format!("ashlar fs recover -f {}", shell_word(&path)));
             }
             finding.explains.push("nobody else can write it, and what was written last is not visible yet".to_owned());
             found.push(finding);

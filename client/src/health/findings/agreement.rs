@@ -3,18 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::Liveness;
+use crate::Liveness;
 
-use super::{Cause, Chart, Finding, name};
+use super::{Assessment, Cause, HealthFinding, name};
 
 /// Clocks that are further apart than this make times of files and of leases wrong.
 const SKEW: Duration = Duration::from_secs(2);
 
-impl Chart<'_> {
+impl Assessment {
     /// Everybody is compared with the middle one, so that the odd one is found whoever leads.
-    pub(super) fn look_at_clocks(&self, found: &mut Vec<Finding>) {
-        let members = self.cluster.facts.namenodes.iter().filter_map(|answer| {
-            let examined = self.examined.get(&answer.address)?.as_ref().ok()?;
+    pub(super) fn check_clocks(&self, found: &mut Vec<HealthFinding>) {
+        let members = self.facts.namenodes.iter().filter_map(|answer| {
+            let examined = self.examined.get(&answer.address)?;
             Some((format!("namenode {}", answer.address), examined.skew, examined.took / 2))
         });
         let observed = self.observer().map(|observer| observer.skew);
@@ -34,7 +34,7 @@ impl Chart<'_> {
                 let apart = humantime::format_duration(Duration::from_secs_f64(apart.as_secs_f64().round()));
                 let what = format!("the clock of {who} is {apart} {way} the others");
                 let mut finding =
-                    Finding::new(Cause::ClockSkew, what, "have its clock set by NTP, as on the other hosts");
+                    HealthFinding::notice(Cause::ClockSkew, what, "have its clock set by NTP, as on the other hosts");
                 if who.starts_with("namenode") {
                     finding
                         .explains
@@ -45,9 +45,9 @@ impl Chart<'_> {
         }
     }
 
-    pub(super) fn look_at_versions(&self, found: &mut Vec<Finding>) {
-        let members = self.cluster.facts.namenodes.iter().filter_map(|answer| {
-            let examined = self.examined.get(&answer.address)?.as_ref().ok()?;
+    pub(super) fn check_versions(&self, found: &mut Vec<HealthFinding>) {
+        let members = self.facts.namenodes.iter().filter_map(|answer| {
+            let examined = self.examined.get(&answer.address)?;
             Some((format!("namenode {}", answer.address), examined.version.clone()))
         });
         let datanodes = self
@@ -69,17 +69,16 @@ impl Chart<'_> {
                 who.join(", "),
                 if who.len() == 1 { "runs" } else { "run" }
             );
-            found.push(Finding::new(Cause::VersionSkew, what, "bring all to one version"));
+            found.push(HealthFinding::notice(Cause::VersionSkew, what, "bring all to one version"));
         }
     }
 
     /// Another leader would have other rules.
-    pub(super) fn look_at_settings(&self, found: &mut Vec<Finding>) {
-        let names: BTreeSet<&String> =
-            self.cluster.namenodes.values().flat_map(|details| details.settings.keys()).collect();
+    pub(super) fn check_settings(&self, found: &mut Vec<HealthFinding>) {
+        let names: BTreeSet<&String> = self.namenodes.values().flat_map(|details| details.settings.keys()).collect();
         for name in names {
             let mut values: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-            for (address, details) in &self.cluster.namenodes {
+            for (address, details) in &self.namenodes {
                 let value = match details.settings.get(name) {
                     // Each may have a copy of its own.
                     Some(_) if name == "rack_map" => "set",
@@ -92,7 +91,7 @@ impl Chart<'_> {
                 let what = format!("namenodes differ in {name}: {}", values.collect::<Vec<_>>().join("; "));
                 let way_out =
                     "the value of the leader holds: give all the same in [namenode], and restart them one by one";
-                found.push(Finding::new(Cause::DifferentSettings, what, way_out));
+                found.push(HealthFinding::notice(Cause::DifferentSettings, what, way_out));
             }
         }
     }

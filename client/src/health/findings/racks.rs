@@ -2,29 +2,33 @@
 
 use std::collections::BTreeMap;
 
-use client::{DatanodeReport, Service};
+use crate::{DatanodeReport, Service};
 
-use super::{Cause, Chart, Finding, name};
-use crate::output::count;
+use super::{Assessment, Cause, HealthFinding, name};
+use types::count;
 
 /// The rack of those that were told of none.
 const NO_RACK: &str = "/default";
 
-impl Chart<'_> {
-    pub(super) fn look_at_racks(&self, found: &mut Vec<Finding>) {
-        for (address, details) in &self.cluster.namenodes {
+impl Assessment {
+    pub(super) fn check_racks(&self, found: &mut Vec<HealthFinding>) {
+        for (address, details) in &self.namenodes {
             if let Some(problem) = &details.rack_map_problem {
                 let what = format!("namenode {address} uses its last valid rack map: {problem}");
-                found.push(Finding::new(Cause::WrongRackMap, what, "correct the file; it is read again by itself"));
+                found.push(HealthFinding::notice(
+                    Cause::WrongRackMap,
+                    what,
+                    "correct the file; it is read again by itself",
+                ));
             }
         }
-        let crowded: u64 = self.cluster.namenodes.values().map(|details| details.crowded_blocks).sum();
+        let crowded: u64 = self.namenodes.values().map(|details| details.crowded_blocks).sum();
         if crowded > 0 {
             let blocks = count(crowded, "block is", "blocks are");
             let what = format!("{blocks} in fewer racks than their policy says");
             let way_out = "add datanodes in other racks, and replicas move there by themselves; new files below a directory need \
                            fewer racks after this command";
-            let finding = Finding::new(Cause::TooFewRacks, what, way_out);
+            let finding = HealthFinding::notice(Cause::TooFewRacks, what, way_out);
             found.push(finding.run("ashlar admin policy set spread two-racks --path DIR"));
         }
         let mut racks: BTreeMap<&str, Vec<&DatanodeReport>> = BTreeMap::new();
@@ -37,7 +41,8 @@ impl Chart<'_> {
             let who: Vec<String> = lost.iter().map(|datanode| name(datanode)).collect();
             let stand = if who.len() == 1 { "stands" } else { "stand" };
             let what = format!("{} {stand} in no rack ({NO_RACK}), while others have one", who.join(", "));
-            let mut finding = Finding::new(Cause::WrongRackMap, what, "say where they are, with `rack` in [datanode]");
+            let mut finding =
+                HealthFinding::notice(Cause::WrongRackMap, what, "say where they are, with `rack` in [datanode]");
             finding.explains.push("the loss of one rack may take more replicas than it seems".to_owned());
             found.push(finding);
         }
@@ -46,7 +51,11 @@ impl Chart<'_> {
                 let racks: Vec<&str> = nodes.iter().map(|datanode| datanode.rack.as_str()).collect();
                 let what =
                     format!("the datanodes of host {host} say that it is in several racks: {}", racks.join(", "));
-                found.push(Finding::new(Cause::WrongRackMap, what, "give all datanodes of a host the same `rack`"));
+                found.push(HealthFinding::notice(
+                    Cause::WrongRackMap,
+                    what,
+                    "give all datanodes of a host the same `rack`",
+                ));
             }
         }
     }

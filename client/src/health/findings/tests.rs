@@ -1,14 +1,16 @@
-use std::time::Duration;
-
-use client::health::sample::healthy;
-use client::health::{Answer, Facts};
-use client::{Liveness, NamenodeDetails, ScrubPass, Service, StuckFile, Tally};
+use proptest::prelude::*;
 use types::{ByteSize, InodeId};
 
 use super::*;
+use crate::health::sample::healthy;
+use crate::health::{Absence, AddressOrigin, Answer, Facts};
+use crate::{
+    BackgroundTask, BrokenLink, NamenodeDetails, RemovedSpace, ScrubPass, StuckFile, Tally, TaskPause, Writable,
+    WriteRefusal,
+};
 
 /// What each namenode sees.
-type Seen = BTreeMap<String, Result<Examined, String>>;
+type Seen = BTreeMap<String, Examined>;
 
 const HOUR: i64 = 3_600_000_000_000;
 
@@ -27,25 +29,19 @@ fn seen(facts: &Facts) -> Seen {
         datanodes: signs.collect(),
         stuck: Vec::new(),
     };
-    facts.namenodes.iter().map(|answer| (answer.address.clone(), Ok(examined.clone()))).collect()
-}
-
-fn chart<'a>(cluster: &'a Assessment, examined: &'a Seen) -> Chart<'a> {
-    static SOURCE: Source = Source { file: None, flags: String::new() };
-    Chart { cluster, examined, links: &[], network: &[], tasks: &[], source: &SOURCE }
+    facts.namenodes.iter().map(|answer| (answer.address.clone(), examined.clone())).collect()
 }
 
 /// What is found when something is done to a healthy cluster.
-fn found(change: impl Fn(&mut Facts, &mut Seen)) -> Vec<Finding> {
+fn found(change: impl Fn(&mut Facts, &mut Seen)) -> Vec<HealthFinding> {
     let mut facts = healthy();
     let mut examined = seen(&facts);
     change(&mut facts, &mut examined);
-    let cluster = Assessment::from(facts);
-    chart(&cluster, &examined).diagnose()
+    Assessment { examined, ..facts.into() }.findings()
 }
 
 fn all(examined: &mut Seen, change: impl Fn(&mut Examined)) {
-    examined.values_mut().for_each(|examined| change(examined.as_mut().expect("it answers")));
+    examined.values_mut().for_each(change);
 }
 
 fn datanode(facts: &mut Facts, at: usize) -> &mut DatanodeReport {
@@ -68,24 +64,22 @@ fn what_follows_from_a_cause_is_told_with_it() {
         datanode(facts, 0).storages[0].failed = true;
         short(facts);
     });
-    let [Finding { cause: Cause::DeadDisk, what, explains, .. }] = &found_[..] else { panic!("{found_:?}") };
+    let [HealthFinding { cause: Cause::DeadDisk, what, explains, .. }] = &found_[..] else { panic!("{found_:?}") };
     assert!(what.contains("of datanode 1 (dn1) is out of service"), "{what}");
     assert_eq!(explains[..], ["4 blocks with too few replicas"]);
     let alone = found(|facts, _| short(facts));
-    assert!(matches!(&alone[..], [Finding { cause: Cause::TooFewReplicas, .. }]), "{alone:?}");
+    assert!(matches!(&alone[..], [HealthFinding { cause: Cause::TooFewReplicas, .. }]), "{alone:?}");
 }
 
 #[test]
 fn a_datanode_behind_a_firewall_is_named_with_those_that_it_does_not_answer() {
-    let facts = healthy();
-    let examined = seen(&facts);
-    let cluster = Assessment::from(facts);
+    let cluster = Assessment::from(healthy());
     let to =
         cluster.facts.datanodes.iter().flatten().next().expect("there is one").transfer.parse().expect("an address");
     let link = |from| BrokenLink::new(from, to, "no answer within 1.5s".to_owned());
-    let links = [link(Some(NodeId::new(2))), link(None)];
-    let found = Chart { links: &links, ..chart(&cluster, &examined) }.diagnose();
-    let [Finding { cause: Cause::BlockedConnection, what, .. }] = &found[..] else { panic!("{found:?}") };
+    let links = vec![link(Some(NodeId::new(2))), link(None)];
+    let found = Assessment { links, ..cluster }.findings();
+    let [HealthFinding { cause: Cause::BlockedConnection, what, .. }] = &found[..] else { panic!("{found:?}") };
     assert!(what.starts_with("datanode 1 (dn1) is alive, but "), "{what}");
     assert!(what.ends_with(" does not answer datanode 2 (dn2), this machine: no answer within 1.5s"), "{what}");
 }
@@ -98,14 +92,14 @@ fn each_trouble_has_its_name() {
     assert_eq!(
         causes(&|facts, examined| {
             facts.namenodes[2].status = Err("refused".to_owned());
-            examined.insert(facts.namenodes[2].address.clone(), Err("refused".to_owned()));
+            examined.remove(&facts.namenodes[2].address);
         }),
         [Cause::LostNamenode]
     );
     assert_eq!(
         causes(&|facts, _| {
             let leader = facts.namenodes[1].status.as_mut().expect("it leads");
-            leader.safe_mode = Some(client::SafeMode { since: None, by: None });
+            leader.safe_mode = Some(crate::SafeMode { since: None, by: None });
             short(facts);
         }),
         [Cause::SafeMode]
@@ -137,7 +131,7 @@ fn each_trouble_has_its_name() {
         datanode(facts, 2).liveness = Liveness::Suspect;
         all(examined, |seen| seen.datanodes[2].returns = 9);
     };
-    assert_eq!(causes(&returns), [Cause::FlappingDatanode], "that it is silent now follows");
+    assert_eq!(causes(&returns), [Cause::LostDatanode, Cause::FlappingDatanode]);
     assert_eq!(
         causes(&|_, examined| all(examined, |seen| seen.datanodes[1].pause = Duration::from_secs(4))),
         [Cause::SlowDatanode]
@@ -159,18 +153,18 @@ fn each_trouble_has_its_name() {
 fn the_odd_clock_is_named_whoever_leads() {
     let datanode = found(|_, examined| all(examined, |seen| seen.datanodes[0].skew = Some(HOUR)));
     assert!(
-        matches!(&datanode[..], [Finding { cause: Cause::ClockSkew, what, .. }]
+        matches!(&datanode[..], [HealthFinding { cause: Cause::ClockSkew, what, .. }]
         if what == "the clock of datanode 1 (dn1) is 1h ahead of the others"),
         "{datanode:?}"
     );
     // The leader is off: all datanodes seem to be off to it.
     let leader = found(|_, examined| {
-        let seen = examined.get_mut("127.0.0.1:8021").expect("it is there").as_mut().expect("it answers");
+        let seen = examined.get_mut("127.0.0.1:8021").expect("it is there");
         seen.skew += HOUR;
         seen.datanodes.iter_mut().for_each(|signs| signs.skew = Some(-HOUR));
     });
     assert!(
-        matches!(&leader[..], [Finding { cause: Cause::ClockSkew, what, .. }]
+        matches!(&leader[..], [HealthFinding { cause: Cause::ClockSkew, what, .. }]
         if what.starts_with("the clock of namenode 127.0.0.1:8021 is 1h ahead")),
         "{leader:?}"
     );
@@ -205,17 +199,16 @@ fn files_that_nobody_can_write_are_named() {
 #[test]
 fn namenodes_with_other_settings_or_a_full_disk_are_named() {
     let mut cluster = Assessment::from(healthy());
-    let examined = seen(&cluster.facts);
     let mut details = NamenodeDetails::default();
     details.settings.insert("dead_after".to_owned(), "\"30s\"".to_owned());
     (details.capacity, details.free) = (ByteSize::gib(100), ByteSize::gib(50));
     cluster.namenodes = ["nn1", "nn2", "nn3"].map(|address| (address.to_owned(), details.clone())).into();
-    assert_eq!(chart(&cluster, &examined).diagnose(), []);
+    assert_eq!(cluster.findings(), []);
     let odd = cluster.namenodes.get_mut("nn3").expect("it is there");
     odd.settings.insert("dead_after".to_owned(), "\"10s\"".to_owned());
     odd.free = ByteSize::gib(4);
     odd.rack_map_problem = Some("rack_map /etc/racks:1: no rack".to_owned());
-    let found = chart(&cluster, &examined).diagnose();
+    let found = cluster.findings();
     let causes: Vec<(Cause, &str)> = found.iter().map(|finding| (finding.cause, finding.what.as_str())).collect();
     let wanted = [
         (Cause::FullNamenode, "the disk of namenode nn3 has 4.00GiB of 100GiB left"),
@@ -228,10 +221,10 @@ fn namenodes_with_other_settings_or_a_full_disk_are_named() {
 #[test]
 fn addresses_without_a_namenode_come_with_the_right_ones() {
     let mut cluster = Assessment::from(healthy());
+    cluster.origin = AddressOrigin::CommandLine;
     cluster.strangers = vec![Answer { address: "127.0.0.1:9".to_owned(), status: Err("refused".to_owned()) }];
-    let examined = seen(&cluster.facts);
-    let found = chart(&cluster, &examined).diagnose();
-    let [Finding { cause: Cause::WrongAddress, what, way_out, .. }] = &found[..] else { panic!("{found:?}") };
+    let found = cluster.findings();
+    let [HealthFinding { cause: Cause::WrongAddress, what, way_out, .. }] = &found[..] else { panic!("{found:?}") };
     assert!(what.contains("names 127.0.0.1:9 (refused), where no namenode"), "{what}");
     assert_eq!(way_out, "write there: --cluster 127.0.0.1:8020,127.0.0.1:8021,127.0.0.1:8022");
 }
@@ -244,8 +237,117 @@ fn a_datanode_that_cannot_leave_is_named_with_the_reason() {
             datanode(facts, 1).tally = Some(tally);
         })
     };
-    assert_eq!(leaves(Tally { waiting: 9, ..Tally::default() }), [], "it is on its way");
+    assert!(matches!(
+        &leaves(Tally { waiting: 9, ..Tally::default() })[..],
+        [HealthFinding { cause: Cause::TooFewDatanodes, .. }]
+    ));
     let stuck = leaves(Tally { no_target: 2, ..Tally::default() });
     assert_eq!(stuck[0].what, "datanode 2 (dn2) cannot leave: 2 blocks that no other datanode in service can take");
     assert_eq!(stuck[0].commands, ["ashlar admin job ls", "ashlar admin recommission 2"]);
+}
+
+fn paused(name: &str) -> BackgroundTask {
+    let pause = Some(TaskPause { by: "ann".to_owned(), since: types::Timestamp::EPOCH });
+    BackgroundTask { name: name.to_owned(), unit: String::new(), done: 0, failed: 0, left: 0, pause }
+}
+
+fn refusing(is_full: bool) -> Writable {
+    let refusal = Some(WriteRefusal { is_full, reason: "no host".to_owned() });
+    Writable { replication: 3, capacity: ByteSize::ZERO, free: ByteSize::ZERO, refusal, is_safe_mode: false }
+}
+
+#[test]
+fn only_a_paused_repair_explains_too_few_replicas() {
+    let causes = |task: &str| {
+        let mut cluster = Assessment { tasks: vec![paused(task)], ..healthy().into() };
+        short(&mut cluster.facts);
+        cluster.findings().iter().map(|finding| (finding.cause, finding.severity)).collect::<Vec<_>>()
+    };
+    assert_eq!(causes("repair"), [(Cause::PausedTask, Severity::Degraded)]);
+    assert_eq!(
+        causes("compaction"),
+        [(Cause::TooFewReplicas, Severity::Degraded), (Cause::PausedTask, Severity::Notice)]
+    );
+}
+
+#[test]
+fn maintenance_that_stops_writes_is_named_with_its_remedy() {
+    let mut cluster = Assessment { writable: Some(refusing(false)), ..healthy().into() };
+    for at in [0, 1] {
+        datanode(&mut cluster.facts, at).service = Service::Maintenance { until: types::Timestamp::EPOCH };
+    }
+    let [finding] = &cluster.findings()[..] else { panic!("{:?}", cluster.findings()) };
+    assert_eq!((finding.cause, finding.severity), (Cause::TooFewDatanodes, Severity::Unavailable));
+    assert_eq!(finding.explains, ["writes are refused: no host"]);
+    assert_eq!(finding.commands, ["ashlar admin recommission 1", "ashlar admin recommission 2"]);
+}
+
+#[test]
+fn a_refused_datanode_is_not_called_lost() {
+    let mut cluster = Assessment::from(healthy());
+    datanode(&mut cluster.facts, 0).liveness = Liveness::Dead;
+    cluster.absences.insert(NodeId::new(1), Absence::Refused("upgrade it".to_owned()));
+    let found = cluster.findings();
+    assert_eq!((found.len(), found[0].what.as_str()), (1, "datanode 1 (dn1) is refused: upgrade it"));
+}
+
+#[test]
+fn the_trash_is_emptied_only_if_that_makes_room() {
+    let commands = |used: u64, trash: u64, deleted: u64| {
+        let removed =
+            RemovedSpace { trash: ByteSize::gib(trash), deleted: ByteSize::gib(deleted), ..RemovedSpace::default() };
+        let mut cluster = Assessment { removed: Some(removed), ..healthy().into() };
+        let volume = &mut datanode(&mut cluster.facts, 0).storages[0];
+        (volume.used, volume.free) = (ByteSize::gib(used), ByteSize::ZERO);
+        cluster.findings().into_iter().flat_map(|finding| finding.commands).collect::<Vec<_>>()
+    };
+    assert_eq!([commands(1, 50, 0), commands(90, 1, 0)], [[""; 0]; 2], "other files fill it, or the trash is small");
+    assert_eq!(commands(90, 50, 1), ["ashlar admin reclaim"]);
+    assert_eq!(commands(90, 50, 20), ["ashlar admin reclaim --keep-trash"]);
+}
+
+#[test]
+fn an_isolated_namenode_degrades_the_cluster_and_is_no_part_of_a_majority() {
+    let mut cluster = Assessment::from(healthy());
+    let stop = |cluster: &Assessment, node| cluster.lost_majority(&[NodeId::new(node)]);
+    assert_eq!(stop(&cluster, 1), None);
+    let details = NamenodeDetails { silent_members: vec![NodeId::new(3)], ..NamenodeDetails::default() };
+    cluster.namenodes.insert("127.0.0.1:8021".to_owned(), details);
+    assert_eq!((cluster.health().0, cluster.findings()[0].cause), (Health::Degraded, Cause::IsolatedNamenode));
+    assert_eq!(stop(&cluster, 1).as_deref(), Some("1 of 3 namenodes would be left, which is no majority"));
+    assert_eq!(stop(&cluster, 3), None);
+}
+
+/// Applies a fault, and returns whether it takes function or redundancy away.
+fn inject(cluster: &mut Assessment, fault: u8, at: usize) -> bool {
+    match fault {
+        0 => cluster.facts.namenodes[at].status = Err("refused".to_owned()),
+        1 => datanode(&mut cluster.facts, at).liveness = Liveness::Dead,
+        2 => datanode(&mut cluster.facts, at).storages[0].failed = true,
+        3 => datanode(&mut cluster.facts, at).storages[0].free = ByteSize::ZERO,
+        4 => datanode(&mut cluster.facts, at).service = Service::Maintenance { until: types::Timestamp::EPOCH },
+        5 => cluster.writable = Some(refusing(at == 0)),
+        6 if cluster.facts.namenodes[1].status.is_ok() => short(&mut cluster.facts),
+        _ => {
+            cluster.tasks.push(paused(["repair", "trash", "compaction"][at]));
+            return false;
+        }
+    }
+    true
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(4000))]
+
+    #[test]
+    fn health_is_the_worst_finding_and_no_reason_is_dropped(faults in prop::collection::vec((0_u8..8, 0_usize..3), 0..6)) {
+        let mut cluster = Assessment::from(healthy());
+        let harmful = faults.into_iter().filter(|(fault, at)| inject(&mut cluster, *fault, *at)).count();
+        let ((health, reasons), findings) = (cluster.health(), cluster.findings());
+        prop_assert_eq!(health == Health::Healthy, harmful == 0);
+        prop_assert_eq!(health, findings.iter().map(|finding| finding.severity.into()).max().unwrap_or(Health::Healthy));
+        for reason in reasons {
+            prop_assert!(findings.iter().any(|finding| finding.what == reason || finding.explains.contains(&reason)), "{reason}");
+        }
+    }
 }

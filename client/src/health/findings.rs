@@ -1,0 +1,142 @@
+//! The one judgement of a cluster: a pure function from an [`Assessment`] to findings.
+//!
+//! `status`, `doctor`, `/healthz`, the web page and the metrics all show its result, so they cannot disagree.
+
+mod agreement;
+mod datanodes;
+mod files;
+mod incidents;
+mod links;
+mod namenodes;
+mod racks;
+mod space;
+mod symptoms;
+mod volumes;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use types::NodeId;
+
+use super::{Assessment, Cause, Health, HealthFinding, Severity, moment};
+use crate::examine::{DatanodeSigns, Examined};
+use crate::object::{DatanodeReport, Liveness, MemberStatus, Service};
+
+/// A disk with a smaller share of free space counts as full.
+const LOW_PERCENT: u64 = 5;
+
+impl Assessment {
+    /// Returns the health, which is that of the worst finding, and the evidence of all findings above a notice, the worst first.
+    pub fn health(&self) -> (Health, Vec<String>) {
+        let mut found = self.causes_and_symptoms();
+        found.retain(|finding| finding.severity > Severity::Notice);
+        found.sort_by_key(|finding| Reverse(finding.severity));
+        let worst = found.first().map_or(Health::Healthy, |finding| finding.severity.into());
+        (worst, found.into_iter().map(|finding| finding.what).collect())
+    }
+
+    /// Returns all findings: causes before their consequences, and notices last. A symptom is listed with the finding that explains it, if there is one.
+    pub fn findings(&self) -> Vec<HealthFinding> {
+        let mut found: Vec<HealthFinding> = Vec::new();
+        for finding in self.causes_and_symptoms() {
+            match finding.caused_by.iter().find_map(|cause| found.iter().position(|other| other.cause == *cause)) {
+                Some(at) => {
+                    found[at].severity = found[at].severity.max(finding.severity);
+                    found[at].explains.push(finding.what);
+                }
+                None => found.push(finding),
+            }
+        }
+        found.sort_by_key(|finding| finding.severity == Severity::Notice);
+        found
+    }
+
+    fn causes_and_symptoms(&self) -> Vec<HealthFinding> {
+        let mut found = Vec::new();
+        self.check_namenodes(&mut found);
+        self.check_addresses(&mut found);
+        self.check_orders(&mut found);
+        self.check_clocks(&mut found);
+        self.check_versions(&mut found);
+        self.check_settings(&mut found);
+        for datanode in self.datanodes() {
+            self.check_datanode(datanode, &mut found);
+        }
+        self.check_number_of_datanodes(&mut found);
+        self.check_refused_hosts(&mut found);
+        self.check_links(&mut found);
+        self.check_links_to_namenodes(&mut found);
+        self.check_certificates(&mut found);
+        self.check_space(&mut found);
+        self.check_racks(&mut found);
+        self.check_files(&mut found);
+        self.check_incidents(&mut found);
+        self.check_writes(&mut found);
+        self.check_blocks(&mut found);
+        found.sort_by_key(|finding| finding.cause);
+        found
+    }
+
+    pub(super) fn datanodes(&self) -> impl Iterator<Item = &DatanodeReport> {
+        self.facts.datanodes.iter().flatten()
+    }
+
+    /// Returns the namenodes that answered, with their addresses.
+    fn members(&self) -> impl Iterator<Item = (&str, &MemberStatus)> {
+        self.facts.namenodes.iter().filter_map(|answer| Some((answer.address.as_str(), answer.status.as_ref().ok()?)))
+    }
+
+    /// Returns the view of the leader, or of another member while there is none.
+    fn observer(&self) -> Option<&Examined> {
+        let leader = self.facts.leader_address().and_then(|leader| self.examined.get(&leader));
+        leader.or_else(|| self.examined.values().next())
+    }
+
+    fn signs(&self, node: NodeId) -> Option<&DatanodeSigns> {
+        self.observer()?.datanodes.iter().find(|signs| signs.node == node)
+    }
+
+    /// Finds the orders of operators that keep the cluster from its work.
+    fn check_orders(&self, found: &mut Vec<HealthFinding>) {
+        if let Some(safe_mode) = self.facts.state().and_then(|member| member.safe_mode.as_ref()) {
+            let what = format!("{safe_mode}: nothing is changed or repaired; ashlar admin safemode leave ends it");
+            found.push(
+                HealthFinding::degraded(Cause::SafeMode, what, "leave it when it has served its purpose")
+                    .run("ashlar admin safemode leave"),
+            );
+        }
+        for task in &self.tasks {
+            if let Some(pause) = &task.pause {
+                let what = format!("{} is paused since {} by {}", task.name, moment(pause.since), pause.by);
+                let finding =
+                    HealthFinding::notice(Cause::PausedTask, what, "resume it when the pause has served its purpose");
+                found.push(finding.run(format!("ashlar admin job resume {}", task.name)));
+            }
+        }
+    }
+
+    fn check_certificates(&self, found: &mut Vec<HealthFinding>) {
+        let warnings: BTreeMap<_, _> = self.network.values().flat_map(|report| &report.certificates).collect();
+        for (server, problem) in warnings {
+            let way_out = "replace the files of the certificate and its key; the server needs no restart";
+            found.push(HealthFinding::notice(Cause::Certificate, format!("{server}: {problem}"), way_out));
+        }
+    }
+}
+
+fn name(datanode: &DatanodeReport) -> String {
+    format!("datanode {} ({})", datanode.node.get(), datanode.host)
+}
+
+/// Returns whether a datanode gets new blocks.
+pub(crate) fn is_serving(datanode: &DatanodeReport) -> bool {
+    datanode.liveness == Liveness::Alive && datanode.service == Service::InService
+}
+
+fn seconds(time: Duration) -> humantime::FormattedDuration {
+    humantime::format_duration(Duration::from_secs(time.as_secs()))
+}
+
+#[cfg(test)]
+mod tests;

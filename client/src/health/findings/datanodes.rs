@@ -1,0 +1,188 @@
+//! Datanodes that are lost, refused, slow or copied, cannot leave, or are too few.
+
+use std::time::Duration;
+
+use types::count;
+
+use super::{Assessment, Cause, HealthFinding, is_serving, name, seconds};
+use crate::health::Absence;
+use crate::object::{DatanodeReport, Held, Liveness, Service};
+
+/// A datanode that returns so often in ten minutes is flapping.
+const RETURNS: u32 = 3;
+/// Heartbeats come once a second. A longer pause than this is no accident.
+const PAUSE: Duration = Duration::from_millis(2500);
+/// The remedy for a datanode whose key the cluster does not accept.
+const READMIT: &str = "if its key is unknown or revoked and it is to return, admit it again as the runbook describes";
+
+impl Assessment {
+    pub(super) fn check_datanode(&self, datanode: &DatanodeReport, found: &mut Vec<HealthFinding>) {
+        if let Some(finding) = self.replaced_datanode(datanode) {
+            return found.push(finding);
+        }
+        for duplicate in self.duplicates.iter().filter(|duplicate| duplicate.node == datanode.node) {
+            let (name, address, transfer) = (name(datanode), &duplicate.address, &datanode.transfer);
+            let what = format!("the process at {address} has the identity of {name}, which runs at {transfer}");
+            let way_out = "one of the two has a copy of the other's disk or key: stop that one, and give it its own";
+            found.push(HealthFinding::notice(Cause::CopiedDatanode, what, way_out));
+        }
+        if datanode.service == Service::Decommissioned {
+            return;
+        }
+        self.check_volumes(datanode, found);
+        check_departure(datanode, found);
+        if !matches!(datanode.service, Service::Maintenance { .. }) {
+            found.extend(self.absence(datanode).into_iter().chain(self.instability(datanode)));
+        }
+    }
+
+    fn absence(&self, datanode: &DatanodeReport) -> Option<HealthFinding> {
+        if datanode.liveness == Liveness::Alive || self.is_blocked(datanode.node) {
+            return None;
+        }
+        let (name, silent) = (name(datanode), seconds(datanode.last_heartbeat));
+        let state = if datanode.liveness == Liveness::Dead { "is dead" } else { "is silent" };
+        let what = match self.absences.get(&datanode.node) {
+            Some(Absence::Refused(reason)) => {
+                let way_out = format!(
+                    "correct that on its host, and restart it; {READMIT}; if it was expelled, remove it from the lists"
+                );
+                let what = format!("{name} is refused: {reason}");
+                return Some(remove(HealthFinding::degraded(Cause::RefusedDatanode, what, way_out), datanode));
+            }
+            Some(Absence::Stopped) => format!("{name} {state}: it was stopped {silent} ago"),
+            None if datanode.liveness == Liveness::Dead => format!("{name} is dead: it is silent since {silent}"),
+            None => format!("{name} is silent since {silent}"),
+        };
+        let way_out = "start it again, after ending a process that hangs; if it will not return, have its replicas copied elsewhere and \
+                       remove it from the lists";
+        Some(remove(HealthFinding::degraded(Cause::LostDatanode, what, way_out), datanode))
+    }
+
+    fn instability(&self, datanode: &DatanodeReport) -> Option<HealthFinding> {
+        let (name, signs) = (name(datanode), self.signs(datanode.node));
+        let way_out = "its log has the reason why it stops; until that is fixed, take it out of service";
+        let flapping = if let Some(Held { left, returns }) = datanode.held {
+            let what = format!(
+                "{name} came back {returns} times within an hour; it gets nothing new for {}s",
+                left.as_secs().max(1)
+            );
+            HealthFinding::degraded(Cause::FlappingDatanode, what, way_out)
+        } else if let Some(signs) = signs.filter(|signs| signs.returns >= RETURNS) {
+            let what = format!("{name} came back {} times in ten minutes, after silences or crashes", signs.returns);
+            HealthFinding::notice(Cause::FlappingDatanode, what, way_out)
+        } else {
+            let pause = signs.filter(|signs| signs.pause > PAUSE && datanode.liveness == Liveness::Alive)?.pause;
+            let what = format!("{name} stops for up to {:.1} s between two heartbeats", pause.as_secs_f64());
+            let finding = HealthFinding::notice(
+                Cause::SlowDatanode,
+                what,
+                "check the load, the memory and the network of its host",
+            );
+            return Some(finding.so("writes and reads that go through it are slow"));
+        };
+        Some(flapping.run(format!("ashlar admin maintenance {} --for 2h", datanode.node.get())))
+    }
+
+    /// A datanode that was started with new volumes has a new id, and the old one is still missing.
+    fn replaced_datanode(&self, old: &DatanodeReport) -> Option<HealthFinding> {
+        if old.liveness == Liveness::Alive || old.service == Service::Decommissioned {
+            return None;
+        }
+        let new = self.datanodes().find(|other| other.liveness == Liveness::Alive && other.transfer == old.transfer)?;
+        let what = format!("{} is gone with its volumes; {} runs in its place with new ones", name(old), name(new));
+        let way_out = "have its replicas copied elsewhere, and remove it from the lists";
+        Some(remove(HealthFinding::degraded(Cause::LostDatanode, what, way_out), old))
+    }
+
+    pub(super) fn check_number_of_datanodes(&self, found: &mut Vec<HealthFinding>) {
+        let Ok(datanodes) = &self.facts.datanodes else { return };
+        let serving = datanodes.iter().filter(|datanode| is_serving(datanode)).count() as u64;
+        let is_out = |datanode: &&DatanodeReport| {
+            matches!(datanode.service, Service::Maintenance { .. } | Service::Decommissioning)
+        };
+        let out: Vec<&DatanodeReport> = datanodes.iter().filter(is_out).collect();
+        let names: Vec<String> = out.iter().map(|datanode| name(datanode)).collect();
+        let (evidence, way_out) = match out.is_empty() {
+            true => (String::new(), "start or add datanodes, or lower the replication"),
+            false => (
+                format!("; out of service: {}", names.join(", ")),
+                "start these if they are stopped, and return them to service",
+            ),
+        };
+        let exposed: u64 = self.namenodes.values().map(|details| details.exposed_blocks).sum();
+        let finding = match self.facts.replication.filter(|replication| serving < u64::from(*replication)) {
+            _ if serving == 0 => HealthFinding::unavailable(
+                Cause::TooFewDatanodes,
+                format!("no datanode is alive and in service{evidence}"),
+                way_out,
+            ),
+            Some(replication) => {
+                let serving = count(serving, "datanode is alive", "datanodes are alive");
+                HealthFinding::degraded(
+                    Cause::TooFewDatanodes,
+                    format!("{serving}, files want {replication} replicas{evidence}"),
+                    way_out,
+                )
+            }
+            None if exposed > 0 && !out.is_empty() => {
+                let what = format!(
+                    "{} at most one replica outside of maintenance{evidence}",
+                    count(exposed, "block has", "blocks have")
+                );
+                HealthFinding::degraded(Cause::TooFewDatanodes, what, way_out)
+            }
+            None => return,
+        };
+        let recommission = |finding: HealthFinding, datanode: &&DatanodeReport| {
+            finding.run(format!("ashlar admin recommission {}", datanode.node.get()))
+        };
+        let causes: &[Cause] = match out.is_empty() {
+            true => &[Cause::DeadDisk, Cause::RefusedDatanode, Cause::LostDatanode, Cause::BlockedConnection],
+            false => &[Cause::StuckDecommission],
+        };
+        found.push(out.iter().fold(finding, recommission).caused_by(causes));
+    }
+
+    /// Finds hosts with no datanode in the state, such as one that joined after the backup from which the cluster was restored.
+    pub(super) fn check_refused_hosts(&self, found: &mut Vec<HealthFinding>) {
+        let is_reported =
+            |reason: &String| self.absences.values().any(|absence| *absence == Absence::Refused(reason.clone()));
+        for (host, reason) in self.refused_hosts.iter().filter(|(_, reason)| !is_reported(reason)) {
+            let what = format!("connections from {host} are refused repeatedly: {reason}");
+            let way_out = format!("stop the program there, or correct its keys; a datanode: {READMIT}");
+            found.push(HealthFinding::notice(Cause::RefusedHost, what, way_out));
+        }
+    }
+}
+
+/// Finds the blocks that keep a datanode from leaving until an operator acts.
+fn check_departure(datanode: &DatanodeReport, found: &mut Vec<HealthFinding>) {
+    let Some(tally) = datanode.tally.filter(|_| datanode.service == Service::Decommissioning) else { return };
+    let written = if tally.waiting == 0 { tally.written } else { 0 };
+    for (blocks, obstacle, way_out) in [
+        (
+            tally.no_target,
+            "no other datanode in service can take",
+            "add a datanode, lower the replication of the files, or let it stay",
+        ),
+        (tally.no_source, "cannot be read anywhere now", "bring back the datanodes that have them, or let it stay"),
+        (written, "writers have open", "wait until the files are closed, end their writers, or let it stay"),
+    ] {
+        if blocks > 0 {
+            let what =
+                format!("{} cannot leave: {} {obstacle}", name(datanode), count(blocks, "block that", "blocks that"));
+            let finding =
+                HealthFinding::notice(Cause::StuckDecommission, what, format!("{way_out}; the jobs name the files"));
+            found.push(
+                finding.run("ashlar admin job ls").run(format!("ashlar admin recommission {}", datanode.node.get())),
+            );
+        }
+    }
+}
+
+/// Adds the commands for a datanode that does not return.
+fn remove(finding: HealthFinding, datanode: &DatanodeReport) -> HealthFinding {
+    let node = datanode.node.get();
+    finding.run(format!("ashlar admin decommission {node}")).run(format!("ashlar admin forget {node}"))
+}

@@ -1,0 +1,143 @@
+//! Namenodes that are lost or in trouble, and addresses where none listens.
+
+use crate::health::{AddressOrigin, Answer};
+use crate::object::MemberStatus;
+
+use super::{Assessment, Cause, HealthFinding, LOW_PERCENT};
+use types::count;
+
+/// A member that is further behind cannot keep up.
+const MAX_LAG: u64 = 10_000;
+
+impl Assessment {
+    pub(super) fn check_namenodes(&self, found: &mut Vec<HealthFinding>) {
+        let (all, answering) = (self.facts.namenodes.len(), self.members().count());
+        if answering == 0 {
+            return found.push(self.no_answer());
+        }
+        let leads = self.facts.leader().is_some();
+        for answer in &self.facts.namenodes {
+            if let Err(reason) = &answer.status {
+                let mut finding = self.lost_namenode(&answer.address, reason);
+                finding.explains.extend(leads.then(|| match answering.saturating_sub(all / 2 + 1) {
+                    0 => "one more lost namenode stops the cluster".to_owned(),
+                    spare => format!("the cluster survives the loss of {spare} more"),
+                }));
+                found.push(finding);
+            }
+        }
+        if !leads {
+            let what = format!("no leader: {answering} of {} answer", count(all as u64, "namenode", "namenodes"));
+            let way_out = "start the others until a majority runs; if a majority has lost its directories, continue with the metadata that is \
+                           left: copy BACKUP to the host of a lost namenode, run the second command there with its configuration FILE, and do \
+                           what it prints";
+            let finding = HealthFinding::unavailable(Cause::NoMajority, what, way_out)
+                .so("nothing can be written, and nothing is repaired")
+                .run("ashlar admin backup --without-leader BACKUP")
+                .run("ashlar restore -c FILE BACKUP");
+            found.push(finding);
+        }
+        if let Err(reason) = &self.facts.datanodes {
+            let what = format!("datanodes are not known: {reason}");
+            found.push(HealthFinding::unavailable(Cause::NoAnswer, what, "try again, and read the log of the leader"));
+        }
+        for (address, details) in &self.namenodes {
+            let (free, capacity) = (details.free, details.capacity);
+            if free.get() < capacity.get() / 100 * LOW_PERCENT {
+                let what = format!("the disk of namenode {address} has {} of {} left", free.human(), capacity.human());
+                let way_out =
+                    "remove other files from it, or put `dir` on a disk of its own; the namenode stops when it is full";
+                found.push(HealthFinding::degraded(Cause::FullNamenode, what, way_out));
+            }
+        }
+        found.extend(self.members().filter_map(|(address, member)| self.raft_problem(address, member)));
+    }
+
+    /// Returns why a namenode that answers would not help to form a majority, if so.
+    pub(in crate::health) fn raft_problem(&self, address: &str, member: &MemberStatus) -> Option<HealthFinding> {
+        let name = format!("namenode {} ({address})", member.node.get());
+        if member.stalled {
+            let what = format!("{name} has a write to its disk that does not finish");
+            return Some(HealthFinding::degraded(
+                Cause::StalledNamenode,
+                what,
+                "check its disk; it does not lead meanwhile",
+            ));
+        }
+        // A removed namenode may still run, and so may one that is not added yet.
+        let leader =
+            self.facts.leader().filter(|leader| leader.members.iter().any(|other| other.node == member.node))?;
+        let is_silent = self.namenodes.values().any(|details| details.silent_members.contains(&member.node));
+        if is_silent || member.leader != Some(leader.node) {
+            let what = format!("{name} runs, but has no contact with the leader");
+            let way_out = "open the ports of the namenodes in the firewalls between them, and check that they have the same cluster key";
+            return Some(HealthFinding::degraded(Cause::IsolatedNamenode, what, way_out).so("it cannot vote"));
+        }
+        let lag = leader.commit.saturating_sub(member.applied);
+        (lag > MAX_LAG).then(|| {
+            let what = format!("{name} is {} behind", count(lag, "entry", "entries"));
+            HealthFinding::degraded(
+                Cause::StalledNamenode,
+                what,
+                "if it does not catch up, check the load of its disk and its CPU",
+            )
+        })
+    }
+
+    /// Either all of them are down, or this is the wrong place to ask.
+    fn no_answer(&self) -> HealthFinding {
+        let silent = self.facts.namenodes.iter().map(|Answer { address, status }| {
+            let reason = status.as_ref().err().map_or("", String::as_str);
+            format!("{address}: {reason}")
+        });
+        let what = format!("no namenode answers: {}", silent.collect::<Vec<_>>().join(", "));
+        let way_out = format!(
+            "compare the addresses in {} with `listen` or `namenodes` in the configuration of a namenode; if they are right, \
+             start the namenodes",
+            self.origin
+        );
+        HealthFinding::unavailable(Cause::NoAnswer, what, way_out)
+    }
+
+    fn lost_namenode(&self, address: &str, reason: &str) -> HealthFinding {
+        let mut what = format!("namenode {address} does not answer: {reason}");
+        if let Some(notice) = self.stop_notice(address) {
+            what = format!("{what}; {notice}");
+        }
+        // Without a leader nothing can be replaced.
+        let leader = self.facts.leader().zip(self.facts.leader_address());
+        let member = leader.and_then(|(leader, seed)| {
+            let member = leader.members.iter().find(|member| member.address == address)?;
+            Some((member.node.get(), seed))
+        });
+        let Some((node, seed)) = member else {
+            return HealthFinding::degraded(Cause::LostNamenode, what, "start it again");
+        };
+        let way_out = "start it again; if its directory is lost or quarantined, replace it: make a namenode with a new \
+                       directory, do what that command prints, and remove the old one";
+        HealthFinding::degraded(Cause::LostNamenode, what, way_out)
+            .run(format!("ashlar init NEWDIR --join {seed}"))
+            .run(format!("ashlar admin raft remove {node}"))
+    }
+
+    /// Addresses that are configured here and belong to no member.
+    pub(super) fn check_addresses(&self, found: &mut Vec<HealthFinding>) {
+        let Some(leader) = self.facts.leader().filter(|_| !self.strangers.is_empty()) else { return };
+        let strangers = self.strangers.iter().map(|Answer { address, status }| match status {
+            Ok(_) => address.clone(),
+            Err(reason) => format!("{address} ({reason})"),
+        });
+        let strangers = strangers.collect::<Vec<_>>().join(", ");
+        let what = format!("{} names {strangers}, where no namenode of this cluster listens", self.origin);
+        let members: Vec<&str> = leader.members.iter().map(|member| member.address.as_str()).collect();
+        let way_out = match self.origin {
+            AddressOrigin::CommandLine => format!("write there: --cluster {}", members.join(",")),
+            AddressOrigin::Configuration | AddressOrigin::File(_) => format!("write there: namenodes = {members:?}"),
+        };
+        let mut finding = HealthFinding::notice(Cause::WrongAddress, what, way_out);
+        finding
+            .explains
+            .push("clients with these addresses find the cluster only while the other ones answer".to_owned());
+        found.push(finding);
+    }
+}

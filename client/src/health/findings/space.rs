@@ -1,0 +1,55 @@
+//! Removed files and incomplete uploads that take the space of full volumes.
+
+use types::ByteSize;
+
+use super::{Assessment, Cause, HealthFinding, LOW_PERCENT, is_serving};
+use crate::object::StorageReport;
+use crate::space::RemovedSpace;
+
+/// Blocks that fit on a volume which is not full.
+const BLOCKS: u64 = 2;
+
+impl Assessment {
+    /// Advises to delete data only if that can make room on a full volume.
+    pub(super) fn check_space(&self, found: &mut Vec<HealthFinding>) {
+        let Some(RemovedSpace { trash, deleted, uploads, .. }) = self.removed else { return };
+        let block = self.defaults.as_ref().map_or(0, |defaults| defaults.block_size.get());
+        let volumes =
+            || self.datanodes().filter(|datanode| is_serving(datanode)).flat_map(|datanode| &datanode.storages);
+        let all_used: u128 = volumes().map(|volume| u128::from(volume.used.get())).sum();
+        // Where the replicas are is not known. A volume is taken to have its share of them.
+        let makes_room = |bytes: u64| {
+            volumes().filter(|volume| self.can_store(volume)).any(|volume| {
+                let needed = (volume.capacity.get() / 100 * LOW_PERCENT).max(block.saturating_mul(BLOCKS));
+                let share = u128::from(bytes).min(all_used) * u128::from(volume.used.get()) / all_used.max(1);
+                (1..=share).contains(&needed.saturating_sub(volume.free.get()).into())
+            })
+        };
+        let removed = |what: String, way_out| {
+            HealthFinding::notice(
+                Cause::RemovedFiles,
+                format!("removed files still take space on full disks: {what}"),
+                way_out,
+            )
+        };
+        if makes_room(deleted.get()) {
+            let finding = removed(format!("{} wait for their deletion", deleted.human()), "free it at once");
+            found.push(finding.run("ashlar admin reclaim --keep-trash"));
+        } else if makes_room(trash.get().saturating_add(deleted.get())) {
+            let what = format!("{} in the trash, and {} wait for their deletion", trash.human(), deleted.human());
+            found.push(
+                removed(what, "free it at once, which also empties the trash of all users").run("ashlar admin reclaim"),
+            );
+        }
+        if uploads > ByteSize::ZERO && makes_room(uploads.get()) {
+            let what = format!("incomplete uploads take {} on full disks", uploads.human());
+            let way_out = "list them with `ashlar object multipart ls BUCKET`, and abort those that are abandoned";
+            found.push(HealthFinding::notice(Cause::Uploads, what, way_out));
+        }
+    }
+
+    /// Returns whether only the free space decides if a volume gets new replicas.
+    fn can_store(&self, volume: &StorageReport) -> bool {
+        !volume.failed && self.details(volume).is_none_or(|details| details.obstacle.is_none())
+    }
+}

@@ -1,0 +1,74 @@
+//! Refused writes and blocks without their replicas, each with the causes that can produce it.
+
+use types::count;
+
+use super::{Assessment, Cause, HealthFinding, name};
+
+/// Causes that take replicas away.
+const LOSSES: [Cause; 4] = [Cause::DeadDisk, Cause::RefusedDatanode, Cause::LostDatanode, Cause::BlockedConnection];
+/// Causes that leave no space for new replicas.
+const NO_SPACE: [Cause; 4] = [Cause::StuckDisk, Cause::RemovedFiles, Cause::Uploads, Cause::FullVolume];
+
+impl Assessment {
+    pub(super) fn check_writes(&self, found: &mut Vec<HealthFinding>) {
+        if let Some(refusal) = self.writable.as_ref().and_then(|writable| writable.refusal.as_ref()) {
+            let what = format!("writes are refused: {}", refusal.reason);
+            let way_out = match refusal.is_full {
+                true => "add a datanode, remove data, or lower `block_size`",
+                false => "start or add datanodes on other hosts, or lower `min_replicas`",
+            };
+            let finding = HealthFinding::unavailable(Cause::WritesRefused, what, way_out);
+            found.push(match refusal.is_full {
+                true => finding.caused_by(&NO_SPACE),
+                false => finding.caused_by(&LOSSES).caused_by(&[Cause::TooFewDatanodes, Cause::StuckDecommission]),
+            });
+        }
+        for datanode in self.datanodes() {
+            if let Some(reason) = self.failed_writes.get(&datanode.node) {
+                let what = format!("a test write from this machine to {} failed: {reason}", name(datanode));
+                let way_out = "read its log; if it has no error, check that the network passes large packets (MTU)";
+                found.push(HealthFinding::degraded(Cause::FailedWrite, what, way_out));
+            }
+        }
+    }
+
+    pub(super) fn check_blocks(&self, found: &mut Vec<HealthFinding>) {
+        let Some(redundancy) = self.facts.leader().and_then(|leader| leader.redundancy) else { return };
+        let symptom =
+            |what, way_out| HealthFinding::degraded(Cause::TooFewReplicas, what, way_out).run("ashlar admin fsck");
+        if redundancy.missing > 0 {
+            let what = format!(
+                "{} without any good replica: their files cannot be read",
+                count(redundancy.missing, "block", "blocks")
+            );
+            let finding = symptom(
+                what,
+                "bring back the datanodes that had them; the command names the files, also those in the trash",
+            );
+            found.push(finding.caused_by(&LOSSES).caused_by(&[
+                Cause::Restored,
+                Cause::DamagedReplicas,
+                Cause::TooFewDatanodes,
+            ]));
+        }
+        // Repair is the first task, and so is its finding.
+        let is_repair_paused = self.tasks.iter().any(|task| task.name == "repair" && task.pause.is_some());
+        let mut held = vec![Cause::SafeMode];
+        held.extend(is_repair_paused.then_some(Cause::PausedTask));
+        let way_out = "repair copies them by itself; the command names the files";
+        if redundancy.corrupt_replicas > 0 {
+            let replicas = count(redundancy.corrupt_replicas, "damaged replica", "damaged replicas");
+            let finding = symptom(format!("{replicas}, kept until good ones replace them"), way_out);
+            found.push(finding.caused_by(&[Cause::DamagedReplicas]).caused_by(&held));
+        }
+        if redundancy.under_replicated > 0 {
+            let finding = symptom(
+                format!("{} with too few replicas", count(redundancy.under_replicated, "block", "blocks")),
+                way_out,
+            );
+            let others =
+                [Cause::StuckDecommission, Cause::TooFewDatanodes, Cause::FlappingDatanode, Cause::DamagedReplicas];
+            found.push(finding.caused_by(&LOSSES).caused_by(&NO_SPACE).caused_by(&others).caused_by(&held));
+        }
+    }
+}

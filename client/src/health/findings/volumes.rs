@@ -1,0 +1,103 @@
+//! Volumes that have failed, store nothing, are full, or lose replicas.
+
+use types::{ByteSize, count, shell_word};
+
+use super::{Assessment, Cause, HealthFinding, LOW_PERCENT, moment, name};
+use crate::incidents::IncidentKind;
+use crate::object::{DatanodeReport, Liveness, StorageReport};
+use crate::volumes::VolumeDetails;
+
+impl Assessment {
+    pub(super) fn check_volumes(&self, datanode: &DatanodeReport, found: &mut Vec<HealthFinding>) {
+        let unopened = self.volumes.iter().filter(|volume| volume.node == datanode.node && volume.storage.is_none());
+        found.extend(
+            unopened.map(|volume| dead_disk(datanode, &volume.path.display().to_string(), volume.failure.as_deref())),
+        );
+        for volume in &datanode.storages {
+            if volume.failed {
+                let failure = self.details(volume).and_then(|details| details.failure.as_deref());
+                found.push(dead_disk(datanode, &self.path_of(volume), failure));
+                continue;
+            }
+            // The last report of a datanode that is away may be outdated.
+            if datanode.liveness == Liveness::Alive {
+                found.extend(self.stuck_disk(datanode, volume).or_else(|| self.full_volume(datanode, volume)));
+            }
+            found.extend(self.damage(datanode, volume));
+        }
+    }
+
+    fn stuck_disk(&self, datanode: &DatanodeReport, volume: &StorageReport) -> Option<HealthFinding> {
+        let details = self.details(volume)?;
+        let (problem, way_out) = match &details.obstacle {
+            Some(obstacle) => {
+                (obstacle.as_str(), "correct that on its file system; the volume is used again by itself")
+            }
+            None if details.stalled => (
+                "a test write does not finish",
+                "check the disk and the kernel log, and whether its file system is frozen",
+            ),
+            None => return None,
+        };
+        let what = format!("volume {} of {} stores no new replicas: {problem}", self.path_of(volume), name(datanode));
+        Some(HealthFinding::degraded(Cause::StuckDisk, what, way_out))
+    }
+
+    fn full_volume(&self, datanode: &DatanodeReport, volume: &StorageReport) -> Option<HealthFinding> {
+        let StorageReport { capacity, used, free, .. } = *volume;
+        if free.get() >= capacity.get() / 100 * LOW_PERCENT {
+            return None;
+        }
+        let others = ByteSize::new(capacity.get().saturating_sub(free.get()).saturating_sub(used.get()));
+        let what = format!(
+            "volume {} of {} has {} of {} left: {} are replicas, {} other files and the reserve",
+            self.path_of(volume),
+            name(datanode),
+            free.human(),
+            capacity.human(),
+            used.human(),
+            others.human()
+        );
+        let way_out = match others > used {
+            true => "remove the other files from that disk",
+            false => "ashlar admin balance, if others have room; else add a datanode, or remove something",
+        };
+        Some(HealthFinding::degraded(Cause::FullVolume, what, way_out))
+    }
+
+    /// Before cluster level 3 there are no incidents, and only the result of a requested scrub is known.
+    fn damage(&self, datanode: &DatanodeReport, volume: &StorageReport) -> Option<HealthFinding> {
+        let storage = volume.storage.to_string();
+        let incident = self
+            .incidents
+            .iter()
+            .find(|incident| incident.kind == IncidentKind::LostReplicas && incident.subject == storage);
+        let (lost, when) = match incident {
+            Some(incident) => (incident.count, format!(", the last at {}", moment(incident.last))),
+            None => (volume.scrub.filter(|pass| pass.bad > 0)?.bad, String::new()),
+        };
+        let replicas = count(lost, "damaged replica", "damaged replicas");
+        let what = format!("{} found {replicas} on volume {}{when}", name(datanode), self.path_of(volume));
+        let way_out = "they are replaced from good ones; check that disk and the memory of its host, and scrub it";
+        let finding = HealthFinding::notice(Cause::DamagedReplicas, what, way_out);
+        Some(finding.run(format!("ashlar admin scrub {}", datanode.node.get())).run("ashlar admin acknowledge"))
+    }
+
+    pub(in crate::health) fn details(&self, volume: &StorageReport) -> Option<&VolumeDetails> {
+        self.volumes.iter().find(|details| details.storage == Some(volume.storage))
+    }
+
+    /// Returns its directory if that is known, else its id.
+    fn path_of(&self, volume: &StorageReport) -> String {
+        self.details(volume).map_or_else(|| volume.storage.to_string(), |details| details.path.display().to_string())
+    }
+}
+
+fn dead_disk(datanode: &DatanodeReport, path: &str, failure: Option<&str>) -> HealthFinding {
+    let failure = failure.unwrap_or("its log has the reason");
+    let what = format!("volume {path} of {} is out of service: {failure}", name(datanode));
+    let way_out = "if the disk is healthy, mount it writable and restart the datanode; make a new one a volume before \
+                   that, where FILE is the configuration of the datanode";
+    HealthFinding::degraded(Cause::DeadDisk, what, way_out)
+        .run(format!("ashlar datanode -c FILE format {}", shell_word(path)))
+}

@@ -1,0 +1,63 @@
+//! Active tests from this machine: connections to all nodes, and a write to each datanode.
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, stream};
+use types::NodeId;
+
+use super::assessment::successes;
+use super::{Assessment, Health, is_serving};
+use crate::admin::Admin;
+use crate::config::Config;
+use crate::examine;
+use crate::store::Client;
+use crate::writer;
+
+/// Longer than `slow_hop_after` is by default.
+const WRITE_DEADLINE: Duration = Duration::from_secs(15);
+const WRITES_AT_ONCE: usize = 32;
+
+impl Assessment {
+    /// Adds the results of tests that no namenode can make for this machine.
+    ///
+    /// It connects to each datanode, has the namenodes connect to each other, and stores a block on each datanode in service. These blocks belong
+    /// to no file, and are deleted afterwards.
+    pub async fn probe(&mut self, config: &Config) {
+        let config = self.responding(config);
+        let addresses: Vec<_> = self.datanodes().filter_map(|datanode| datanode.transfer.parse().ok()).collect();
+        let admin = Admin::unconnected(&config);
+        let (links, network) = tokio::join!(examine::links_from_here(&addresses), admin.network_reports(false));
+        self.links.extend(links);
+        self.network.extend(successes(network));
+        let is_safe_mode = self.facts.state().is_some_and(|member| member.safe_mode.is_some());
+        if !is_safe_mode && self.health().0 != Health::Unavailable {
+            self.probe_writes(config).await;
+        }
+    }
+
+    async fn probe_writes(&mut self, config: Config) {
+        let all: Vec<NodeId> = self.datanodes().map(|datanode| datanode.node).collect();
+        // A failure that another finding explains is not worth its timeout.
+        let is_unreachable =
+            |address: &str| self.links.iter().any(|link| link.from.is_none() && link.to.to_string() == address);
+        let is_stalled = |node: NodeId| self.volumes.iter().any(|volume| volume.node == node && volume.stalled);
+        let targets = self.datanodes().filter(|datanode| is_serving(datanode) && !is_unreachable(&datanode.transfer));
+        let targets: Vec<NodeId> = targets.map(|datanode| datanode.node).filter(|node| !is_stalled(*node)).collect();
+        let client = match Client::connect(config).await {
+            Ok(client) => client,
+            Err(error) => return self.failed_writes.extend(targets.first().map(|node| (*node, error.to_string()))),
+        };
+        let write = async |node: NodeId| {
+            let others: Vec<NodeId> = all.iter().copied().filter(|other| *other != node).collect();
+            match tokio::time::timeout(WRITE_DEADLINE, writer::probe(&client, &others)).await {
+                Ok(written) => written.err().map(|reason| (node, reason)),
+                Err(_) => Some((node, format!("it took longer than {WRITE_DEADLINE:?}"))),
+            }
+        };
+        let failures: Vec<_> = stream::iter(targets).map(&write).buffer_unordered(WRITES_AT_ONCE).collect().await;
+        self.failed_writes.extend(failures.into_iter().flatten());
+        if let Err(error) = client.close().await {
+            tracing::debug!(%error, "the session was not closed in order");
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Whether nodes can be stopped without making data or the cluster unavailable.
+
+use proto::v1;
+use types::{Code, NodeId, count};
+
+use super::Assessment;
+use crate::admin::Admin;
+use crate::config::Config;
+use crate::error::{Error, Fault};
+use crate::object::{Liveness, Service};
+
+/// The leader reads all blocks.
+const PATIENCE: std::time::Duration = std::time::Duration::from_secs(600);
+
+impl Assessment {
+    /// Returns what would fail without these nodes and those that are out already. They may be stopped if that is nothing.
+    ///
+    /// A datanode in maintenance counts as out.
+    ///
+    /// # Errors
+    /// If no leader answers, or the caller is not a superuser.
+    pub async fn obstacles_to_stopping(
+        &self,
+        config: &Config,
+        namenodes: &[NodeId],
+        datanodes: &[NodeId],
+    ) -> Result<Vec<String>, Error> {
+        let mut obstacles = Vec::from_iter(self.lost_majority(namenodes));
+        if datanodes.is_empty() {
+            return Ok(obstacles);
+        }
+        let request = v1::CheckStopRequest { datanodes: datanodes.iter().map(|node| node.get()).collect() };
+        let admin = Admin::unconnected(config);
+        let reply = admin.ask_leader_within(PATIENCE, |mut leader| {
+            let request = request.clone();
+            async move { leader.check_stop(request).await }
+        });
+        let reply = match reply.await {
+            Err(fault) if fault.code() == Code::NotSupported => self.check_with_last_scan(datanodes),
+            reply => reply.map(tonic::Response::into_inner),
+        };
+        let v1::CheckStopReply { unreadable_blocks, refusal } =
+            reply.map_err(|fault| Error::new("check the stop of", "datanodes", fault))?;
+        if unreadable_blocks > 0 {
+            obstacles.push(format!(
+                "{} no other replica that can be read",
+                count(unreadable_blocks, "block has", "blocks have")
+            ));
+        }
+        let mut stopping = self.datanodes().filter(|datanode| datanodes.contains(&datanode.node));
+        if stopping.any(|datanode| datanode.liveness == Liveness::Alive && datanode.service != Service::Decommissioned)
+        {
+            obstacles.extend(refusal.map(|refusal| format!("writes would be refused: {}", refusal.reason)));
+        }
+        Ok(obstacles)
+    }
+
+    /// Leaders before version 0.3.0 know only the blocks that depend on a single datanode.
+    fn check_with_last_scan(&self, datanodes: &[NodeId]) -> Result<v1::CheckStopReply, Fault> {
+        let datanode = self.datanodes().find(|datanode| [datanode.node] == datanodes);
+        let message = "the leader runs an older version, which checks only one datanode, and only after its first scan"
+            .to_owned();
+        let tally =
+            datanode.and_then(|datanode| datanode.tally).ok_or(Fault::Refused { code: Code::NotSupported, message })?;
+        Ok(v1::CheckStopReply { unreadable_blocks: tally.last, refusal: None })
+    }
+
+    pub(super) fn lost_majority(&self, stopping: &[NodeId]) -> Option<String> {
+        if stopping.is_empty() {
+            return None;
+        }
+        let Some(leader) = self.facts.leader() else { return Some("the namenodes have no leader".to_owned()) };
+        let voters = || leader.members.iter().filter(|member| member.voter).map(|member| member.node);
+        let works = |node: &NodeId| {
+            self.facts.namenodes.iter().any(|answer| {
+                answer
+                    .status
+                    .as_ref()
+                    .is_ok_and(|member| member.node == *node && self.raft_problem(&answer.address, member).is_none())
+            })
+        };
+        let (all, left) = (voters().count(), voters().filter(|node| !stopping.contains(node)).filter(works).count());
+        (left <= all / 2).then(|| format!("{left} of {all} namenodes would be left, which is no majority"))
+    }
+}
