@@ -5,7 +5,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
+use client::health::AddressOrigin;
 use client::{Client, ReadFrom};
+use types::shell_word;
 
 use crate::config;
 use crate::exit::Failure;
@@ -49,30 +51,14 @@ impl Source {
         SOURCE.get().unwrap_or(&NONE)
     }
 
-    /// These addresses, as they are to be written there.
-    pub(crate) fn setting(&self, addresses: &[&str]) -> String {
-        match self.file {
-            Some(_) => format!("namenodes = {addresses:?}"),
-            None => format!("--cluster {}", addresses.join(",")),
-        }
+    pub(crate) fn origin(&self) -> AddressOrigin {
+        self.file.clone().map_or(AddressOrigin::CommandLine, AddressOrigin::File)
     }
 }
 
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.file {
-            Some(path) => path.display().fmt(f),
-            None => f.write_str("--cluster (or ASHLAR_CLUSTER)"),
-        }
-    }
-}
-
-/// A word as a shell takes it.
-pub(crate) fn quoted(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:,=@%+".contains(letter);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
+        self.origin().fmt(f)
     }
 }
 
@@ -116,7 +102,7 @@ impl ClusterArgs {
             [("--cluster", "ASHLAR_CLUSTER", &cluster), ("--config", "ASHLAR_CONFIG", &file.clone().map(Into::into))];
         let flags = values.into_iter().filter_map(|(flag, variable, value)| {
             let value = value.as_ref().filter(|value| std::env::var_os(variable).as_ref() != Some(value))?;
-            Some(format!(" {flag} {}", quoted(&value.to_string_lossy())))
+            Some(format!(" {flag} {}", shell_word(&value.to_string_lossy())))
         });
         Source { flags: flags.collect(), file: file.filter(|_| cluster.is_none()) }
     }
@@ -215,17 +201,14 @@ mod tests {
     }
 
     #[test]
-    fn the_source_tells_how_to_reach_the_cluster_again_and_what_to_write_there() {
+    fn the_source_tells_how_to_reach_the_cluster_again() {
         let by_file = args(None, Some("/a b/client.toml".into())).source();
         assert_eq!(
             (by_file.to_string().as_str(), by_file.flags.as_str()),
             ("/a b/client.toml", " --config '/a b/client.toml'")
         );
-        assert_eq!(by_file.setting(&["a:1", "b:2"]), r#"namenodes = ["a:1", "b:2"]"#);
         let by_flag = args(Some("a:1"), None).source();
         assert_eq!((by_flag.file.as_ref(), by_flag.flags.as_str()), (None, " --cluster a:1"));
-        assert_eq!(by_flag.setting(&["a:1", "b:2"]), "--cluster a:1,b:2");
-        assert_eq!(quoted("it's"), r"'it'\''s'");
     }
 
     #[test]

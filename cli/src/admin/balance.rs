@@ -88,7 +88,8 @@ pub(crate) async fn run(config: Config, args: BalanceArgs) -> Result<(), Failure
         }
         if said.elapsed() >= LINE {
             said = Instant::now();
-            complain(&format!("{}: {}", progress(&job), job.note));
+            let parts = [progress(&job), job.note.clone()];
+            complain(&parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": "));
         }
     }
     if args.json {

@@ -8,7 +8,7 @@ use client::health::Assessment;
 use client::{Admin, Config, KeyPair, PublicKey};
 use tls::key_file;
 
-use crate::cluster::{ClusterArgs, quoted};
+use crate::cluster::ClusterArgs;
 use crate::config::{ConfigEditor, ConfigError, write_key_like};
 use crate::exit::Failure;
 use crate::output::Output;
@@ -84,7 +84,7 @@ fn install(path: &Path, public: PublicKey, pair: Option<&KeyPair>) -> Result<(),
     if credentials.key_pair.public() == credentials.cluster_key {
         let pair = pair.ok_or_else(|| failed("needs the secret half of the new key; name its file"))?;
         if editor.file.old_key()?.is_some_and(|old| old != *pair) {
-            let file = quoted(&path.display().to_string());
+            let file = types::shell_word(&path.display().to_string());
             return Err(failed(&format!("has two keys already; run first: ashlar admin cluster-key retire {file}")));
         }
         let old = editor.file.credentials.key_file.as_ref();

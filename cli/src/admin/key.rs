@@ -12,7 +12,7 @@ use client::{Client, Config, KeyOwner, KeyPair, User};
 use serde::Serialize;
 
 use self::client_file::ClientFile;
-use crate::cluster::quoted;
+
 use crate::exit::Failure;
 use crate::output::{Align, Output, Table, local_minutes, rfc3339};
 use crate::session;
@@ -61,6 +61,9 @@ struct CreateArgs {
     /// The file with the key that seals secrets [default: secrets.key next to the configuration file]
     #[arg(long, value_name = "FILE", env = "ASHLAR_SECRETS_KEY", hide_env_values = true)]
     secrets_key: Option<PathBuf>,
+    /// Use that file although it opens none of the existing secrets, as after replacing it
+    #[arg(long)]
+    new_secrets_key: bool,
     /// One JSON object
     #[arg(long)]
     json: bool,
@@ -142,14 +145,30 @@ async fn order(client: &Client, file: Option<PathBuf>, command: Command) -> Resu
     }
 }
 
+/// Refuses a key that has sealed none of the cluster's secrets: no gateway could open a new one.
+async fn check_sealing_key(client: &Client, sealing: &SealingKey, path: &Path) -> Result<(), Failure> {
+    let keys = client.objects().access_keys().await?;
+    if keys.is_empty() || keys.iter().any(|key| sealing.open(&key.id, &key.sealed).is_ok()) {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!(
+        "{} opens none of the secrets in this cluster; use the secrets.key of its gateways, or add --new-secrets-key if you have replaced that",
+        path.display()
+    )))
+}
+
 async fn create(client: &Client, file: Option<&Path>, args: CreateArgs) -> Result<(), Failure> {
-    let CreateArgs { user, access_key, secret_key_stdin: _, client_file, acts_for, secrets_key, json } = args;
+    let CreateArgs { user, access_key, secret_key_stdin: _, client_file, acts_for, secrets_key, new_secrets_key, json } =
+        args;
     let beside = file.and_then(|file| file.parent().map(|dir| dir.join("secrets.key")));
     let path = secrets_key.or(beside).ok_or_else(|| {
         Failure::Usage("where the key is that seals secrets is not known; say it with --secrets-key".to_owned())
     })?;
     let failed = |error: access_keys::SecretError| Failure::Failed(error.to_string());
     let sealing = SealingKey::load(&path).map_err(failed)?;
+    if !new_secrets_key {
+        check_sealing_key(client, &sealing, &path).await?;
+    }
     let followed = client.user(&user).await?;
     let (owner, name) = match followed {
         Some(followed) => (followed.user, Some(followed.name)),
@@ -188,7 +207,7 @@ async fn create(client: &Client, file: Option<&Path>, args: CreateArgs) -> Resul
         out.line("the secret is not shown again")?;
     }
     if let Some(path) = client_file {
-        let path = quoted(&path.display().to_string());
+        let path = types::shell_word(&path.display().to_string());
         let whose = name.unwrap_or_else(|| format!("uid {}", owner.uid));
         out.line(format!(
             "{path} has the key pair of {whose}, and nobody else has it; whoever is given the file uses it so:"

@@ -1,5 +1,6 @@
 //! `ashlar admin`: how the cluster is.
 
+mod acknowledge;
 mod backup;
 mod balance;
 mod check_config;
@@ -10,6 +11,8 @@ mod fsck;
 mod invite;
 mod job;
 mod key;
+mod nodes;
+mod ok_to_stop;
 mod policy;
 mod raft;
 mod reclaim;
@@ -17,12 +20,14 @@ mod report;
 mod safemode;
 mod scrub;
 mod service;
+mod sessions;
 mod status;
 mod supergroup;
 mod top;
 mod undelete;
 mod upgrade;
 mod user;
+mod wait;
 
 use client::{Admin, Config};
 
@@ -46,6 +51,14 @@ enum Command {
     Top(top::TopArgs),
     /// Say what is wrong with the cluster, causes before symptoms, and what to do; exit code 3 if anything is
     Doctor(doctor::DoctorArgs),
+    /// Clear the incidents that `doctor` reports: damaged replicas, lost writes and restores
+    Acknowledge,
+    /// Check whether nodes can be stopped without making anything unavailable; exit code 3 if not
+    OkToStop(ok_to_stop::OkToStopArgs),
+    /// Wait until the cluster is healthy; exit code 3 after a timeout
+    Wait(wait::WaitArgs),
+    /// List the sessions of clients with their locks, or end one
+    Session(sessions::SessionArgs),
     /// List the datanodes with their state and space
     Report(report::ReportArgs),
     /// Have datanodes read and check every replica now, and wait until they have; exit code 3 if one is dead
@@ -132,6 +145,10 @@ async fn without_session(config: Config, command: Command) -> Result<(), Failure
     match command {
         Command::Status(args) => status::run(config, args).await,
         Command::Doctor(args) => doctor::run(config, args).await,
+        Command::Acknowledge => acknowledge::run(config).await,
+        Command::OkToStop(args) => ok_to_stop::run(config, args).await,
+        Command::Wait(args) => wait::run(config, args).await,
+        Command::Session(args) => sessions::run(config, args).await,
         Command::Top(args) => top::run(config, args).await,
         Command::Report(args) => report::run(config, args).await,
         Command::Scrub(args) => scrub::run(config, args).await,

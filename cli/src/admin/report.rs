@@ -1,6 +1,6 @@
 //! `ashlar admin report`
 
-use client::health::{Facts, Occupancy, leader_first};
+use client::health::{Assessment, Occupancy};
 use client::{Admin, Config, DatanodeReport, Liveness, Service};
 use serde::Serialize;
 
@@ -19,11 +19,13 @@ pub(crate) struct ReportArgs {
 }
 
 pub(crate) async fn run(config: Config, args: ReportArgs) -> Result<(), Failure> {
-    let mut facts = Facts::ask_namenodes(&config).await;
-    let admin = Admin::unconnected(&leader_first(&config, facts.leader_address()));
-    let report = admin.report().await?;
-    facts.datanodes = Ok(report.clone());
-    let occupancy = Occupancy::of(&facts, admin.removed_space().await?);
+    let cluster = Assessment::ask(&config).await;
+    let occupancy = cluster.detailed_overview().occupancy;
+    let report = match cluster.facts.datanodes {
+        Ok(report) => report,
+        // Asked again for the complete error.
+        Err(_) => Admin::unconnected(&config).report().await?,
+    };
     let mut out = Output::stdout();
     if args.json {
         out.json(&Report { datanodes: report.iter().map(Datanode::of).collect(), occupancy })?;

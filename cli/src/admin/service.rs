@@ -3,18 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use client::health::{Facts, leader_first};
-use client::{Config, DatanodeReport, HeldBlock, Job, JobPlan, Service, Tally};
+use client::health::{Assessment, Facts, leader_first};
+use client::{Config, DatanodeReport, Job, JobPlan, Liveness, Service};
 use types::NodeId;
 
 use super::admin;
+use super::nodes::choose_datanode;
 use crate::exit::Failure;
 use crate::output::{Output, count, local_minutes};
 
 /// Between two looks at what is left.
 const LOOK: Duration = Duration::from_secs(1);
-/// A new leader looks at all blocks before it knows what depends on a datanode.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -28,7 +27,7 @@ pub(crate) struct DecommissionArgs {
     /// Do not wait until it has left
     #[arg(long)]
     no_wait: bool,
-    /// Do not ask, also where it has the only copies of something
+    /// Do not ask, even if data or writes would be unavailable without it
     #[arg(short, long)]
     yes: bool,
 }
@@ -52,7 +51,7 @@ pub(crate) struct MaintenanceArgs {
     /// How long, such as 30min or 2h; at most 30 days
     #[arg(long = "for", value_name = "TIME", value_parser = types::duration::parse)]
     time: Duration,
-    /// Do not ask, also where it has the only copies of something
+    /// Do not ask, even if data or writes would be unavailable without it
     #[arg(short, long)]
     yes: bool,
 }
@@ -72,9 +71,7 @@ pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Resu
     let datanode = find(&config, &args.node).await?;
     if datanode.service != Service::Decommissioned {
         if !args.yes {
-            let last = last_copies(&config, datanode.node).await?;
-            let text = "are nowhere else until they are copied: do not stop it before it is decommissioned";
-            confirm(&datanode, last, text)?;
+            confirm_absence(&config, &datanode, "; do not stop it before it is decommissioned").await?;
         }
         admin(&config).decommission(datanode.node).await?;
     }
@@ -103,9 +100,13 @@ pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Resu
             out.flush()?;
             said = line;
         }
-        // What only waits for its turn is counted; what does not end by itself is named, once.
-        for held in held_back(&config, now.node).await?.iter().filter(|held| !held.reason.passes()) {
-            let line = super::job::held_line(held);
+        // Obstacles that do not end by themselves are named, once.
+        let Some(job) = drain_job(&config, now.node).await? else {
+            tokio::time::sleep(LOOK).await;
+            continue;
+        };
+        let held = job.held.iter().filter(|held| !held.reason.passes()).map(super::job::held_line);
+        for line in held.chain(Some(job.note.clone()).filter(|note| note.starts_with("waits "))) {
             if named.insert(line.clone()) {
                 out.line(line)?;
                 out.flush()?;
@@ -120,7 +121,15 @@ pub(crate) async fn recommission(config: Config, args: RecommissionArgs) -> Resu
     let datanode = find(&config, &args.node).await?;
     admin(&config).recommission(datanode.node).await?;
     let mut out = Output::stdout();
-    out.line(format!("{} is in service", name(&datanode)))?;
+    match datanode.liveness {
+        Liveness::Alive => out.line(format!("{} is in service", name(&datanode)))?,
+        Liveness::Suspect | Liveness::Dead => {
+            out.line(format!(
+                "{} is in service, but sends no heartbeats; ashlar admin doctor shows why",
+                name(&datanode)
+            ))?;
+        }
+    }
     out.flush()
 }
 
@@ -137,8 +146,7 @@ pub(crate) async fn maintenance(config: Config, args: MaintenanceArgs) -> Result
     let config = leading(config).await;
     let datanode = find(&config, &args.node).await?;
     if !args.yes {
-        let last = last_copies(&config, datanode.node).await?;
-        confirm(&datanode, last, "cannot be read while it is away")?;
+        confirm_absence(&config, &datanode, "").await?;
     }
     admin(&config).maintenance(datanode.node, args.time).await?;
     let now = find(&config, &datanode.node.get().to_string()).await?;
@@ -155,11 +163,10 @@ pub(crate) async fn maintenance(config: Config, args: MaintenanceArgs) -> Result
     out.flush()
 }
 
-/// Blocks that keep a datanode from leaving, as many as the leader names.
-async fn held_back(config: &Config, node: NodeId) -> Result<Vec<HeldBlock>, Failure> {
+/// Returns the job of a datanode that leaves.
+async fn drain_job(config: &Config, node: NodeId) -> Result<Option<Job>, Failure> {
     let jobs = admin(&leading(config.clone()).await).jobs().await?;
-    let leaves = |job: &Job| job.plan == JobPlan::Decommission { node } && !job.state.has_ended();
-    Ok(jobs.into_iter().find(leaves).map(|job| job.held).unwrap_or_default())
+    Ok(jobs.into_iter().find(|job| job.plan == JobPlan::Decommission { node } && !job.state.has_ended()))
 }
 
 /// The configuration with the leader in front, which knows what depends on a datanode.
@@ -175,48 +182,20 @@ fn name(datanode: &DatanodeReport) -> String {
 /// The datanode of this number, or else the only one on this host.
 pub(super) async fn find(config: &Config, wanted: &str) -> Result<DatanodeReport, Failure> {
     let report = admin(&leading(config.clone()).await).report().await?;
-    choose(report, wanted).map_err(Failure::Failed)
+    choose_datanode(report, wanted).map_err(Failure::Failed)
 }
 
-fn choose(report: Vec<DatanodeReport>, wanted: &str) -> Result<DatanodeReport, String> {
-    let number = wanted.parse().ok().map(NodeId::new);
-    let (by_number, others): (Vec<_>, Vec<_>) = report.into_iter().partition(|datanode| Some(datanode.node) == number);
-    if let Some(found) = by_number.into_iter().next() {
-        return Ok(found);
-    }
-    let mut on_host = others.into_iter().filter(|datanode| datanode.host == wanted);
-    match (on_host.next(), on_host.next()) {
-        (Some(found), None) => Ok(found),
-        (Some(_), Some(_)) => Err(format!("{wanted}: several datanodes are there; name one by its number")),
-        (None, _) => Err(format!("there is no datanode {wanted}; see ashlar admin report")),
-    }
-}
-
-/// Blocks of which no other datanode has a good copy, as soon as a leader knows.
-async fn last_copies(config: &Config, node: NodeId) -> Result<u64, Failure> {
-    let known = async {
-        loop {
-            if let Some(Tally { last, .. }) = find(config, &node.get().to_string()).await?.tally {
-                return Ok(last);
-            }
-            tokio::time::sleep(LOOK).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, known).await.unwrap_or_else(|_| {
-        let text = "no leader has looked at all blocks yet, so nobody knows what only this datanode has; \
-                    try again, or add --yes";
-        Err(Failure::Failed(text.to_owned()))
-    })
-}
-
-/// Asks where the only copies of something are at stake.
-fn confirm(datanode: &DatanodeReport, last: u64, what: &str) -> Result<(), Failure> {
-    if last == 0 {
+/// Asks the operator if data or writes would be unavailable without a datanode.
+async fn confirm_absence(config: &Config, datanode: &DatanodeReport, advice: &str) -> Result<(), Failure> {
+    let obstacles = Assessment::ask(config).await.obstacles_to_stopping(config, &[], &[datanode.node]).await;
+    let obstacles = obstacles.map_err(|error| Failure::Failed(format!("{error}; try again, or add --yes")))?;
+    if obstacles.is_empty() {
         return Ok(());
     }
-    let blocks = count(last, "block", "blocks");
-    let text = format!("{} has the only good copy of {blocks}, which {what}", name(datanode));
-    crate::confirm::confirm(&text, "nothing was changed")
+    crate::confirm::confirm(
+        &format!("without {}, {}{advice}", name(datanode), obstacles.join(", and ")),
+        "nothing was changed",
+    )
 }
 
 /// What is left of a datanode that leaves, and why.
@@ -242,17 +221,18 @@ fn standing(datanode: &DatanodeReport) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use client::Tally;
     use client::health::sample::healthy;
 
     #[test]
     fn datanodes_are_named_by_number_or_host() {
         let report = || healthy().datanodes.expect("they are known");
-        let chosen = |wanted: &str| choose(report(), wanted).map(|found| found.node.get());
+        let chosen = |wanted: &str| choose_datanode(report(), wanted).map(|found| found.node.get());
         assert_eq!((chosen("2"), chosen("dn3")), (Ok(2), Ok(3)));
         assert!(chosen("9").expect_err("unknown").contains("there is no datanode 9"));
         let mut twins = report();
         twins[0].host = "dn2".to_owned();
-        assert!(choose(twins, "dn2").expect_err("two of them").contains("several datanodes"));
+        assert!(choose_datanode(twins, "dn2").expect_err("two of them").contains("several datanodes"));
     }
 
     #[test]

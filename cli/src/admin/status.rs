@@ -1,9 +1,10 @@
 //! `ashlar admin status`
 
 use client::Config;
-use client::health::{Assessment, Datanodes, DetailedOverview, Health, Overview, Space};
+use client::health::{Assessment, Datanodes, DetailedOverview, Health, Overview, Severity, Space};
 
 use super::{reclaim, upgrade};
+use crate::cluster::Source;
 use crate::exit::Failure;
 use crate::output::{Align, Output, Sizes, Table, count, thousands};
 
@@ -18,7 +19,9 @@ pub(crate) struct StatusArgs {
 }
 
 pub(crate) async fn run(config: Config, args: StatusArgs) -> Result<(), Failure> {
-    let status = Assessment::ask(&config).await.detailed_overview();
+    let mut cluster = Assessment::ask(&config).await;
+    cluster.origin = Source::of_process().origin();
+    let status = cluster.detailed_overview();
     let mut out = Output::stdout();
     if args.json {
         out.json(&status)?;
@@ -35,9 +38,14 @@ pub(crate) async fn run(config: Config, args: StatusArgs) -> Result<(), Failure>
     }
 }
 
-fn lines(DetailedOverview { overview, occupancy, .. }: &DetailedOverview, sizes: Sizes) -> Vec<String> {
+fn lines(
+    DetailedOverview { overview, occupancy, writable, findings, .. }: &DetailedOverview,
+    sizes: Sizes,
+) -> Vec<String> {
     let mut lines = vec![overview.health.word().to_owned()];
     lines.extend(overview.reasons.iter().map(|reason| format!("  - {reason}")));
+    let notices = findings.iter().filter(|finding| finding.severity == Severity::Notice);
+    lines.extend(notices.map(|notice| format!("  - notice: {}", notice.what)));
     let mut row = |name: &str, value: String| lines.push(format!("{name:<12}{value}"));
     let none = || "not known".to_owned();
     row("cluster", overview.cluster.clone().unwrap_or_else(none));
@@ -66,9 +74,15 @@ fn lines(DetailedOverview { overview, occupancy, .. }: &DetailedOverview, sizes:
     );
     if let Some(occupancy) = occupancy {
         row("", format!("{} taken by other files and the reserve", sizes.show(occupancy.others)));
+        if occupancy.uploads > 0 {
+            row("uploads", format!("{} in parts of incomplete uploads", sizes.show(occupancy.uploads)));
+        }
         if let Some(held) = reclaim::held(occupancy) {
             row("removed", format!("{held}; at once: ashlar admin reclaim"));
         }
+    }
+    if let Some(writable) = writable {
+        row("writable", format!("{} of new files", sizes.show(*writable)));
     }
     row(
         "files",
@@ -137,7 +151,7 @@ mod tests {
             lines(&cluster.detailed_overview(), Sizes::Human),
             [
                 "degraded",
-                "  - namenode 127.0.0.1:8022 does not answer",
+                "  - namenode 127.0.0.1:8022 does not answer: it is silent",
                 "cluster     abababababababababababababababab",
                 "leader      nn2, term 4",
                 "namenodes   nn1  127.0.0.1:8020  follower     applied 99",

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use client::health::{Facts, leader_first};
+use client::health::{Assessment, Facts, Health, leader_first};
 use client::{Admin, Config, DatanodeReport, Job, Liveness, MemberStatus};
 use serde::Serialize;
 
@@ -33,11 +33,12 @@ pub(crate) async fn run(config: Config, args: TopArgs) -> Result<(), Failure> {
     // Rates need two looks: the first one shows none.
     while args.count.is_none_or(|count| looks <= count) {
         let begun = Instant::now();
-        let facts = Facts::ask(&config).await;
+        let cluster = Assessment::ask(&config).await;
+        let (health, facts) = (cluster.health().0, cluster.facts);
         let admin = Admin::unconnected(&leader_first(&config, facts.leader_address()));
         let jobs = admin.jobs().await.unwrap_or_default();
         let now = Sample::of(&facts, begun);
-        let screen = Screen::of(&facts, &jobs, &now, before.as_ref());
+        let screen = Screen::of(health, &facts, &jobs, &now, before.as_ref());
         if before.is_some() || args.count.is_none() {
             if args.json {
                 out.json(&screen)?;
@@ -119,7 +120,7 @@ fn rate(before: u64, now: u64, time: Duration) -> Option<f64> {
 }
 
 impl Screen {
-    fn of(facts: &Facts, jobs: &[Job], now: &Sample, before: Option<&Sample>) -> Self {
+    fn of(health: Health, facts: &Facts, jobs: &[Job], now: &Sample, before: Option<&Sample>) -> Self {
         let leader: Option<&MemberStatus> = facts.leader();
         let same = before.filter(|before| before.leader == now.leader && now.leader.is_some());
         let of = |count: fn(&Sample) -> u64| same.and_then(|then| rate(count(then), count(now), now.at - then.at));
@@ -135,7 +136,7 @@ impl Screen {
         });
         let running = jobs.iter().filter(|job| !job.state.has_ended());
         Self {
-            health: facts.health().0.word(),
+            health: health.word(),
             leader: now.leader,
             sessions: leader.map_or(0, |leader| leader.sessions),
             files: leader.map_or(0, |leader| leader.files),
@@ -210,14 +211,18 @@ mod tests {
         leader.log.commands += 500;
         facts.datanodes.as_mut().expect("they are known")[0].storages[0].used = ByteSize::mib(1004);
         let now = Sample::of(&facts, start + Duration::from_secs(2));
-        let screen = Screen::of(&facts, &[], &now, Some(&before));
+        let screen = Screen::of(Health::Healthy, &facts, &[], &now, Some(&before));
         assert_eq!((screen.commands, screen.syncs), (Some(250.0), Some(0.0)));
         assert_eq!(screen.datanodes[0].growth, Some(-10.0 * f64::from(1 << 20)));
         assert_eq!(screen.datanodes[1].growth, Some(0.0));
-        assert_eq!(Screen::of(&facts, &[], &now, None).commands, None, "the first look");
+        assert_eq!(Screen::of(Health::Healthy, &facts, &[], &now, None).commands, None, "the first look");
         let other = Sample { leader: Some(9), ..before.clone() };
-        assert_eq!(Screen::of(&facts, &[], &now, Some(&other)).commands, None, "another leader");
+        assert_eq!(Screen::of(Health::Healthy, &facts, &[], &now, Some(&other)).commands, None, "another leader");
         let restarted = Sample { commands: u64::MAX, ..before };
-        assert_eq!(Screen::of(&facts, &[], &now, Some(&restarted)).commands, None, "the same one, started again");
+        assert_eq!(
+            Screen::of(Health::Healthy, &facts, &[], &now, Some(&restarted)).commands,
+            None,
+            "the same one, started again"
+        );
     }
 }

@@ -8,7 +8,7 @@ use namenode::Config;
 
 use super::{ServerArgs, addresses};
 use crate::exit::Failure;
-use crate::output::Output;
+use crate::output::{Output, local_exact};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -37,9 +37,15 @@ pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(
     let (node, dir) = (settings.member.node, settings.member.dir.clone());
     let work = move || namenode::restore(&Config { cluster, namenodes, credentials, old_key: None, settings }, source);
     let restored = tokio::task::spawn_blocking(work).await.map_err(|error| Failure::Failed(error.to_string()))?;
-    restored.map_err(|error| Failure::Failed(format!("{}: {error}", backup.display())))?;
+    let restored = restored.map_err(|error| Failure::Failed(format!("{}: {error}", backup.display())))?;
     let mut out = Output::stdout();
-    out.line(format!("namenode {node} has the metadata of the backup"))?;
+    out.line(format!("namenode {node} has the metadata as of {}", local_exact(restored.time)))?;
+    out.line(
+        "Access that was revoked after that time is granted again. Review these, and revoke them again if necessary:",
+    )?;
+    for (what, names) in [("access keys", &restored.access_keys), ("nodes with keys", &restored.nodes)] {
+        out.line(format!("  {what}: {}", if names.is_empty() { "none".to_owned() } else { names.join(" ") }))?;
+    }
     if rustix::process::geteuid().is_root() {
         out.line(format!("if it runs as another user, such as ashlar: chown -R ashlar: {}", dir.display()))?;
     }
@@ -48,6 +54,7 @@ pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(
     out.line("The cluster is in safe mode. When every datanode is back, see what is missing, and let it go on:")?;
     out.line("  ashlar admin fsck")?;
     out.line("  ashlar admin safemode leave")?;
+    out.line("  ashlar admin acknowledge")?;
     out.line("Replicas of files that are newer than the backup are deleted after that.")?;
     out.flush()
 }

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use client::{KeyPair, PublicKey, User};
 
-use crate::cluster::quoted;
 use crate::config;
 use crate::exit::Failure;
 use crate::fs::NewFile;
@@ -47,7 +46,7 @@ impl ClientFile {
         }
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         // A comment ends with its line.
-        let name = if name.chars().any(char::is_control) { "FILE".to_owned() } else { quoted(&name) };
+        let name = if name.chars().any(char::is_control) { "FILE".to_owned() } else { types::shell_word(&name) };
         let User { uid, gid, groups } = user;
         let text = format!(
             "# Whoever has this file acts as uid {uid}: keep it secret. Its key ends with: ashlar admin key rm {access_key}\n\

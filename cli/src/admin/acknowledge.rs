@@ -1,0 +1,36 @@
+//! `ashlar admin acknowledge`
+
+use client::{Config, Incident, IncidentKind};
+
+use super::admin;
+use crate::exit::Failure;
+use crate::output::{Output, count, local_minutes};
+
+pub(crate) async fn run(config: Config) -> Result<(), Failure> {
+    let admin = admin(&config);
+    let incidents = admin.incidents().await?;
+    let mut out = Output::stdout();
+    let Some(until) = incidents.iter().map(|incident| incident.last).max() else {
+        out.line("there are no incidents")?;
+        return out.flush();
+    };
+    let volumes = admin.volumes().await?;
+    admin.acknowledge(until).await?;
+    for Incident { kind, subject, detail, count: events, first, last, .. } in &incidents {
+        let what = match kind {
+            IncidentKind::LostReplicas => {
+                let volume =
+                    volumes.iter().find(|volume| volume.storage.is_some_and(|storage| storage.to_string() == *subject));
+                let volume = volume.map_or_else(
+                    || subject.clone(),
+                    |volume| format!("{} of datanode {}", volume.path.display(), volume.node.get()),
+                );
+                format!("{} on volume {volume}", count(*events, "damaged replica", "damaged replicas"))
+            }
+            IncidentKind::Restore => format!("restore from a backup of {}", local_minutes(*first)),
+            _ => format!("{} of {subject}: {detail}", count(*events, "lost write", "lost writes")),
+        };
+        out.line(format!("acknowledged: {}  {what}", local_minutes(*last)))?;
+    }
+    out.flush()
+}

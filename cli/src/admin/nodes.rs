@@ -1,0 +1,51 @@
+//! Nodes as operators name them.
+
+use client::DatanodeReport;
+use client::health::Assessment;
+use types::NodeId;
+
+use crate::exit::Failure;
+
+/// Nodes of both kinds.
+#[derive(Debug, Default)]
+pub(super) struct Nodes {
+    pub(super) namenodes: Vec<NodeId>,
+    pub(super) datanodes: Vec<NodeId>,
+}
+
+impl Nodes {
+    /// A datanode is named by its number or host; a namenode by its number, such as `2` or `nn2`, or its address.
+    pub(super) fn find(cluster: &Assessment, names: &[String]) -> Result<Self, Failure> {
+        let members = cluster.facts.state().map_or(&[][..], |state| &state.members);
+        let mut nodes = Self::default();
+        for name in names {
+            let number = name.strip_prefix("nn").unwrap_or(name).parse().ok().map(NodeId::new);
+            let member = members.iter().find(|member| Some(member.node) == number || member.address == *name);
+            let report = cluster.facts.datanodes.clone().map_err(Failure::Failed)?;
+            match (member, choose_datanode(report, name)) {
+                (Some(member), datanode) => {
+                    nodes.namenodes.push(member.node);
+                    // A host of that name runs both.
+                    nodes.datanodes.extend(datanode.ok().map(|datanode| datanode.node));
+                }
+                (None, datanode) => nodes.datanodes.push(datanode.map_err(Failure::Failed)?.node),
+            }
+        }
+        Ok(nodes)
+    }
+}
+
+/// Returns the datanode with this number, or else the only one on this host.
+pub(super) fn choose_datanode(report: Vec<DatanodeReport>, wanted: &str) -> Result<DatanodeReport, String> {
+    let number = wanted.parse().ok().map(NodeId::new);
+    let (by_number, others): (Vec<_>, Vec<_>) = report.into_iter().partition(|datanode| Some(datanode.node) == number);
+    if let Some(found) = by_number.into_iter().next() {
+        return Ok(found);
+    }
+    let mut on_host = others.into_iter().filter(|datanode| datanode.host == wanted);
+    match (on_host.next(), on_host.next()) {
+        (Some(found), None) => Ok(found),
+        (Some(_), Some(_)) => Err(format!("{wanted}: several datanodes are there; name one by its number")),
+        (None, _) => Err(format!("there is no datanode {wanted}; see ashlar admin report")),
+    }
+}

@@ -1,0 +1,45 @@
+//! `ashlar admin ok-to-stop`
+
+use client::Config;
+use client::health::Assessment;
+use serde::Serialize;
+
+use super::nodes::Nodes;
+use crate::exit::Failure;
+use crate::output::Output;
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Checks that all data stays readable, writes stay possible and the namenodes keep their majority, without these nodes and \
+those that are silent or in maintenance. Exit code 3 if not. It changes nothing."
+)]
+pub(crate) struct OkToStopArgs {
+    /// Datanodes by number or host, and namenodes by name (nn2) or address
+    #[arg(value_name = "NODE", required = true)]
+    nodes: Vec<String>,
+    /// One JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+/// The keys are an interface.
+#[derive(Debug, Serialize)]
+struct StopVerdict<'a> {
+    ok: bool,
+    obstacles: &'a [String],
+}
+
+pub(crate) async fn run(config: Config, args: OkToStopArgs) -> Result<(), Failure> {
+    let cluster = Assessment::ask(&config).await;
+    let nodes = Nodes::find(&cluster, &args.nodes)?;
+    let obstacles = cluster.obstacles_to_stopping(&config, &nodes.namenodes, &nodes.datanodes).await?;
+    let (mut out, ok) = (Output::stdout(), obstacles.is_empty());
+    if args.json {
+        out.json(&StopVerdict { ok, obstacles: &obstacles })?;
+    } else {
+        out.line(format!("{} to stop {}", if ok { "ok" } else { "not ok" }, args.nodes.join(", ")))?;
+        obstacles.iter().try_for_each(|obstacle| out.line(format!("  - {obstacle}")))?;
+    }
+    out.flush()?;
+    if ok { Ok(()) } else { Err(Failure::Unhealthy) }
+}

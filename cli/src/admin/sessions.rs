@@ -1,0 +1,110 @@
+//! `ashlar admin session`: the sessions of clients, and their locks.
+
+use std::time::Duration;
+
+use client::{ClientSession, Config, SessionId};
+use serde::Serialize;
+
+use super::admin;
+use crate::confirm::confirm;
+use crate::exit::Failure;
+use crate::output::{Align, Output, Table, local_minutes, rfc3339, shown};
+
+/// A client that runs sends four keep-alives in `session_timeout`, a minute by default.
+const LIKELY_GONE: Duration = Duration::from_secs(30);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct SessionArgs {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// List the sessions, with the files that they have locked
+    Ls {
+        /// One JSON array
+        #[arg(long)]
+        json: bool,
+    },
+    /// End a session now, which releases its locks, leases and delegations
+    End {
+        /// Its number, as `session ls` shows it
+        session: u64,
+        /// Do not ask, even if its client may still run
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+/// The keys are an interface.
+#[derive(Debug, Serialize)]
+struct SessionJson<'a> {
+    session: u64,
+    client: &'a str,
+    opened: String,
+    silent_ms: u128,
+    open_files: u32,
+    locks: u32,
+    locked: Vec<String>,
+}
+
+impl<'a> From<&'a ClientSession> for SessionJson<'a> {
+    fn from(session: &'a ClientSession) -> Self {
+        Self {
+            session: session.id.get(),
+            client: &session.client,
+            opened: rfc3339(session.opened),
+            silent_ms: session.silent.as_millis(),
+            open_files: session.open_files,
+            locks: session.locks,
+            locked: session.locked.iter().map(|path| String::from_utf8_lossy(path).into_owned()).collect(),
+        }
+    }
+}
+
+pub(crate) async fn run(config: Config, args: SessionArgs) -> Result<(), Failure> {
+    let (admin, mut out) = (admin(&config), Output::stdout());
+    let sessions = admin.sessions().await?;
+    match args.command {
+        Command::Ls { json: true } => out.json(&sessions.iter().map(SessionJson::from).collect::<Vec<_>>())?,
+        Command::Ls { json: false } => print(&sessions, &mut out)?,
+        Command::End { session, yes } => {
+            let found = sessions.iter().find(|found| found.id == SessionId::new(session));
+            let found = found.ok_or_else(|| {
+                Failure::Failed(format!("there is no session {session}; see ashlar admin session ls"))
+            })?;
+            if !yes && found.silent < LIKELY_GONE {
+                let (client, silent) = (&found.client, found.silent.as_secs());
+                confirm(
+                    &format!(
+                        "{client} was active {silent} s ago, and loses its locks and uncommitted changes if it still runs"
+                    ),
+                    "nothing was changed",
+                )?;
+            }
+            admin.end_session(found.id).await?;
+            out.line(format!("session {session} has ended"))?;
+        }
+    }
+    out.flush()
+}
+
+fn print(sessions: &[ClientSession], out: &mut Output) -> Result<(), Failure> {
+    let mut table =
+        Table::new(&[Align::Right, Align::Left, Align::Left, Align::Right, Align::Right, Align::Right, Align::Left]);
+    table.row(["SESSION", "CLIENT", "OPENED", "SILENT", "FILES", "LOCKS", "LOCKED"]);
+    for session in sessions {
+        let locked = shown(&session.locked.join(&b", "[..]), out.is_terminal());
+        table.row([
+            session.id.get().to_string(),
+            session.client.clone(),
+            local_minutes(session.opened),
+            format!("{}s", session.silent.as_secs()),
+            session.open_files.to_string(),
+            session.locks.to_string(),
+            String::from_utf8_lossy(&locked).into_owned(),
+        ]);
+    }
+    table.print(out)
+}

@@ -1,0 +1,59 @@
+//! `ashlar admin wait`
+
+use std::time::{Duration, Instant};
+
+use client::Config;
+use client::health::Assessment;
+
+use super::nodes::Nodes;
+use crate::exit::Failure;
+use crate::output::Output;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Exit code 0 as soon as the cluster is healthy; 3, with the reasons, after the timeout.")]
+pub(crate) struct WaitArgs {
+    /// Also wait for a sign of life from this node that is newer than this command
+    #[arg(long, value_name = "NODE")]
+    restarted: Vec<String>,
+    /// How long to wait, such as 90s or 10min
+    #[arg(long, value_name = "TIME", default_value = "5min", value_parser = types::duration::parse)]
+    timeout: Duration,
+}
+
+pub(crate) async fn run(config: Config, args: WaitArgs) -> Result<(), Failure> {
+    let (started, mut out) = (Instant::now(), Output::stdout());
+    loop {
+        let waited = started.elapsed();
+        let cluster = Assessment::ask(&config).await;
+        let (health, mut reasons) = cluster.health();
+        // Without a leader, names cannot be checked yet.
+        if cluster.facts.leader().is_some() && cluster.facts.datanodes.is_ok() {
+            reasons.extend(unconfirmed(&cluster, &Nodes::find(&cluster, &args.restarted)?, waited));
+        }
+        if reasons.is_empty() {
+            out.line(health.word())?;
+            return out.flush();
+        }
+        if started.elapsed() >= args.timeout {
+            out.line(format!("not ready after {}", humantime::format_duration(args.timeout)))?;
+            reasons.iter().try_for_each(|reason| out.line(format!("  - {reason}")))?;
+            out.flush()?;
+            return Err(Failure::Unhealthy);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Describes the restarted datanodes whose last heartbeat may be one of the old process. Namenodes are queried directly.
+fn unconfirmed(cluster: &Assessment, restarted: &Nodes, waited: Duration) -> Vec<String> {
+    let datanodes =
+        cluster.facts.datanodes.iter().flatten().filter(|datanode| restarted.datanodes.contains(&datanode.node));
+    let old =
+        datanodes.filter(|datanode| datanode.last_heartbeat >= waited || datanode.liveness != client::Liveness::Alive);
+    old.map(|datanode| {
+        format!("datanode {} ({}) has sent no heartbeat since its restart", datanode.node.get(), datanode.host)
+    })
+    .collect()
+}
