@@ -60,7 +60,7 @@ impl Site {
 }
 
 pub(super) async fn status(State(site): State<Arc<Site>>, _: Caller) -> Response {
-    answer(site.assess().await.map(|cluster| cluster.detailed_overview()))
+    answer(site.assess().await.map(|cluster| crate::cluster::public_overview(&cluster)))
 }
 
 pub(super) async fn datanodes(State(site): State<Arc<Site>>, _: Caller) -> Response {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::State;
 use axum::response::Response;
-use client::health::{DetailedOverview, Occupancy};
+use client::health::{DetailedOverview, Occupancy, Severity};
 use types::{count, thousands};
 
 use super::Site;
@@ -21,6 +21,8 @@ struct Page {
     word: &'static str,
     tone: &'static str,
     reasons: Vec<String>,
+    notices: Vec<String>,
+    writable: Option<String>,
     cluster: Option<String>,
     leader: Option<String>,
     term: u64,
@@ -80,7 +82,7 @@ fn removed(occupancy: &Occupancy) -> Vec<String> {
 
 pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Response {
     let Some(cluster) = site.cluster.assess().await else { return Failure::stopping().page(&session) };
-    let DetailedOverview { overview, occupancy, .. } = cluster.detailed_overview();
+    let DetailedOverview { overview, occupancy, writable, findings, .. } = crate::cluster::public_overview(&cluster);
     let members = overview.members.iter().map(|member| Member {
         name: member.node.map_or_else(|| "?".to_owned(), |node| format!("nn{node}")),
         address: member.address.clone(),
@@ -145,6 +147,12 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
         sessions: thousands(overview.sessions),
         cluster: overview.cluster,
         reasons: overview.reasons,
+        notices: findings
+            .into_iter()
+            .filter(|finding| finding.severity == Severity::Notice)
+            .map(|notice| notice.what)
+            .collect(),
+        writable: writable.map(size),
         nodes,
         content,
         space,

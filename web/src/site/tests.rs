@@ -144,7 +144,7 @@ async fn a_cluster_that_nobody_reaches_is_shown_as_that() {
     let (status, response) = ask(&site, "GET", "/", Some(&cookie), "").await;
     let page = text(response).await;
     assert_eq!(status, StatusCode::OK);
-    assert!(page.contains("unavailable") && page.contains("no leader: 0 of 1 namenode answer"), "{page}");
+    assert!(page.contains("unavailable") && page.contains("no namenode answers"), "{page}");
     let (status, _) = ask(&site, "GET", "/namenodes", Some(&cookie), "").await;
     assert_eq!(status, StatusCode::OK);
 }
