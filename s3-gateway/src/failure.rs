@@ -14,6 +14,7 @@ const PARENT_IS_FILE: &str = "ObjectParentIsFile";
 /// The error of an operation on an object or a bucket.
 pub(crate) fn of(error: Error) -> S3Error {
     let code = match error.code() {
+        _ if error.is_safe_mode() => S3ErrorCode::ServiceUnavailable,
         Code::NotFound => S3ErrorCode::NoSuchKey,
         Code::NoSuchBucket => S3ErrorCode::NoSuchBucket,
         Code::NoSuchUpload => S3ErrorCode::NoSuchUpload,
