@@ -54,9 +54,14 @@ impl Failure {
         matches!(self, Self::Cluster(error) if error.kind() == ErrorKind::Retry)
     }
 
+    pub(crate) fn is_safe_mode(&self) -> bool {
+        matches!(self, Self::Cluster(error) if error.is_safe_mode())
+    }
+
     pub(crate) fn errno(&self) -> Errno {
         match self {
             Self::Errno(errno) => *errno,
+            Self::Cluster(error) if error.is_safe_mode() => Errno::EROFS,
             // The others that are EAGAIN are for those who ask the namenode, not for programs.
             Self::Cluster(error) if error.code() == Code::LockConflict => Errno::EAGAIN,
             Self::Cluster(error) => named(error.code().errno_name()),

@@ -408,6 +408,10 @@ impl File {
         self.lock().seen().length.get()
     }
 
+    pub(crate) fn replication(&self) -> u8 {
+        self.lock().attributes.replication
+    }
+
     pub(crate) fn dirty_since(&self) -> Option<Instant> {
         self.lock().dirty_since
     }
@@ -455,13 +459,13 @@ impl File {
         }
     }
 
-    /// Records a failure to store data. Programs get the first one (invariant 4); a lost lock is reported to its holder alone.
+    /// Records a failure to store data. Programs get the first one (invariant 4); a lost lock does not fail the file for other writers.
     pub(crate) fn fail(&self, state: &mut State, failure: &Failure, session: Option<SessionId>) {
         if session.is_some() && failure.is_fenced() {
-            self.write_back.lost();
+            self.write_back.lost(self.inode, failure);
         } else if state.failed.is_none() {
             state.failed = Some(failure.errno());
-            self.write_back.lost();
+            self.write_back.lost(self.inode, failure);
         }
     }
 

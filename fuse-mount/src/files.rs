@@ -9,6 +9,7 @@ use fuser::{Errno, FileHandle};
 use types::{InodeId, WATCHED_NAMES};
 
 use crate::accesses::Accesses;
+use crate::admission::Admission;
 use crate::closed_files::ClosedFiles;
 use crate::coherence::{Coherence, Ticket};
 use crate::errno::Failure;
@@ -18,7 +19,6 @@ use crate::io::Flags;
 use crate::locks::Locks;
 use crate::options::{AccessTimes, Options};
 use crate::outage::Outage;
-use crate::quotas::Quotas;
 use crate::users::Actor;
 use crate::write_back::{FOREVER, WriteBack};
 
@@ -88,19 +88,20 @@ pub(crate) struct Files {
     pub(crate) holds: Arc<Holds>,
     pub(crate) accesses: Arc<Accesses>,
     pub(crate) locks: Arc<Locks>,
-    pub(super) quotas: Quotas,
+    pub(super) admission: Admission,
 }
 
 impl Files {
     pub(crate) fn new(client: Client, coherence: Arc<Coherence>, options: &Options) -> Self {
         let outage = Outage::new(&client);
+        let write_back = WriteBack::new(&client, outage.clone(), options.write_memory, options.timeout);
         Self {
             holds: Holds::new(client.with_op_timeout(FOREVER), coherence.clone()),
             closed: ClosedFiles::default(),
             accesses: Accesses::new(client.clone(), options.access_times == AccessTimes::Strict),
-            quotas: Quotas::new(coherence.clone(), outage.clone()),
+            admission: Admission::new(client.clone(), coherence.clone(), outage.clone(), write_back.clone()),
             locks: Locks::new(client.clone(), coherence.clone()),
-            write_back: WriteBack::new(&client, outage.clone(), options.write_memory, options.timeout),
+            write_back,
             client,
             coherence,
             outage,
@@ -186,6 +187,9 @@ impl Files {
         }
         let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
         let bounds = if flags.writes() { self.coherence.bounded_by(place) } else { Vec::new() };
+        if flags.writes() {
+            self.admission.opened(&bounds);
+        }
         let notes = self.notes && !flags.unnoted();
         let open = Arc::new(OpenFile { file, actor, direct: flags.direct(), synchronous: flags.sync(), notes, bounds });
         self.open.lock().unwrap_or_else(PoisonError::into_inner).insert(handle, open);

@@ -302,8 +302,8 @@ impl fuser::Filesystem for Mounted {
     }
 
     fn fsyncdir(&self, request: &Request, inode: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        let (client, inode) = (self.files.client.clone(), self.names.numbers.of_kernel(inode));
-        self.empty(("fsyncdir", request), reply, async move { Ok(client.sync_changes(inode).await?) });
+        let (files, inode) = (self.files.clone(), self.names.numbers.of_kernel(inode));
+        self.empty(("fsyncdir", request), reply, async move { files.barrier(inode).await });
     }
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {

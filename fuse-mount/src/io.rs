@@ -106,6 +106,9 @@ impl Files {
         (flags, clear_suid): (Flags, bool),
         ticket: Ticket,
     ) -> Result<FileHandle, Failure> {
+        if flags.writes() {
+            self.admission.check_writable().await?;
+        }
         self.settle(inode).await?;
         let client = actor.client(&self.client);
         let (attributes, known) = if flags.truncate() {
@@ -220,6 +223,20 @@ impl Files {
             return Err(Errno::EFBIG.into());
         }
         let data = &data[..data.len().min(room)];
+        // No program gets the result of writing mapped pages.
+        if terms.from_pages {
+            self.accept(handle, offset, data, terms).await?;
+        } else {
+            self.admission.check_writable().await?;
+            let accepted = self.accept(handle, offset, data, terms).await;
+            accepted.inspect_err(|_| self.write_back.losses.reported_to_writer(open.file.inode))?;
+        }
+        Ok(u32::try_from(data.len()).expect("the kernel writes at most MAX_IO"))
+    }
+
+    /// Takes in the data of a write, and stores it if it may not wait in memory.
+    async fn accept(&self, handle: FileHandle, offset: u64, data: &[u8], terms: WriteTerms) -> Result<(), Failure> {
+        let open = self.handle(handle)?;
         let session = self.locks.check(open.file.inode, handle.0).await?;
         let writer = Writer { clear_suid: terms.clear_suid, session };
         if terms.flags.append() && !terms.from_pages {
@@ -232,14 +249,13 @@ impl Files {
             open.file.write(offset, data, writer).await?;
         }
         // What a program may not keep it loses with the write, on every machine, as on a local disk.
-        if self.synchronous
-            || terms.flags.sync()
-            || self.quotas.are_scarce(&open.bounds).await
-            || (terms.clear_suid && open.file.has_privileges())
-        {
-            self.sync(handle).await?;
+        if self.synchronous || terms.flags.sync() || (terms.clear_suid && open.file.has_privileges()) {
+            self.sync(handle).await
+        } else if self.admission.may_buffer(&open.bounds, data.len() as u64, open.file.replication().into()).await {
+            Ok(())
+        } else {
+            self.store(handle).await
         }
-        Ok(u32::try_from(data.len()).expect("the kernel writes at most MAX_IO"))
     }
 
     /// A descriptor of the handle is closed: everything is written, and then what its process had locked is free.
@@ -257,8 +273,13 @@ impl Files {
     pub(crate) async fn sync(&self, handle: FileHandle) -> Result<(), Failure> {
         let stored = self.store(handle).await;
         // First: its failure is the cause of the other.
-        self.client.sync_changes(self.handle(handle)?.file.inode).await?;
-        stored
+        self.barrier(self.handle(handle)?.file.inode).await.and(stored)
+    }
+
+    /// Commits all deferred changes. Fails if anything was lost that no barrier has reported.
+    pub(crate) async fn barrier(&self, inode: InodeId) -> Result<(), Failure> {
+        let committed = self.client.sync_changes(inode).await.map_err(Failure::from);
+        committed.and(self.write_back.losses.barrier())
     }
 
     /// Makes what was written visible to all clients.

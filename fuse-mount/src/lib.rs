@@ -1,6 +1,7 @@
 //! The POSIX interface: a directory of the namespace as a file system of this machine.
 
 mod accesses;
+mod admission;
 mod answer;
 mod append;
 mod attributes;
@@ -17,11 +18,11 @@ mod holds;
 mod io;
 mod last_known;
 mod locks;
+mod losses;
 mod names;
 mod options;
 mod outage;
 mod personal;
-mod quotas;
 mod read_ahead;
 mod room;
 mod session;

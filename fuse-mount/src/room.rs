@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use client::{Attributes, Client, Liveness, Quota, Usage};
+use client::{Attributes, Client, Quota, Usage};
 use futures::future::try_join_all;
 use types::InodeId;
 
@@ -88,29 +88,24 @@ impl RoomCache {
     }
 }
 
-/// What can be written is what the live disks have, divided by the number of copies that each byte gets.
+/// Queries the space for files with the replication of the first of these inodes: its own, or that of its policy.
 async fn ask(client: &Client, above: &[InodeId], unit: u64) -> Result<FreeSpace, Failure> {
-    let copies = u64::from(client.defaults().replication.max(1));
-    let (mut capacity, mut free) = (0, 0);
-    for datanode in client.admin().report().await? {
-        if datanode.liveness == Liveness::Alive {
-            for storage in datanode.storages.iter().filter(|storage| !storage.failed) {
-                capacity += storage.capacity.get();
-                free += storage.free.get();
-            }
+    let places = try_join_all(above.iter().map(|place| client.lstat(*place))).await?;
+    let replication = match places.first() {
+        Some(directory) if directory.is_directory() => {
+            // A user without the right to search the directory creates no files in it.
+            let policy = client.directory_policy(directory.inode).await.ok();
+            policy.and_then(|policy| policy.replication).map(|(replication, _)| replication)
         }
-    }
+        other => other.map(|file| file.replication).filter(|replication| *replication > 0),
+    };
+    let writable = client.admin().writable(replication).await?;
     let usage = client.stat(InodeId::ROOT).await?.usage.unwrap_or_default();
     let files = usage.files + usage.directories;
-    let in_units = |bytes: u64| bytes / copies / unit;
-    let room = FreeSpace {
-        blocks: in_units(capacity),
-        free: in_units(free),
-        files: files + FILES_FREE,
-        files_free: FILES_FREE,
-    };
-    let directories = try_join_all(above.iter().map(|directory| client.lstat(*directory))).await?;
-    let quotas = directories.into_iter().filter_map(|Attributes { quota, usage, .. }| quota.zip(usage));
+    let (blocks, free) = (writable.capacity.get() / unit, writable.free.get() / unit);
+    let room = FreeSpace { blocks, free, files: files + FILES_FREE, files_free: FILES_FREE };
+    let copies = u64::from(writable.replication.max(1));
+    let quotas = places.into_iter().filter_map(|Attributes { quota, usage, .. }| quota.zip(usage));
     Ok(quotas.fold(room, |room, (quota, usage)| room.within(quota, usage, copies, unit)))
 }
 

@@ -16,6 +16,7 @@ use crate::attributes::Numbers;
 use crate::coherence::Coherence;
 use crate::files::Files;
 use crate::filesystem::Mounted;
+use crate::losses::Losses;
 use crate::names::Names;
 use crate::options::{Durability, Options, Refused};
 use crate::personal::PersonalIds;
@@ -25,6 +26,8 @@ use crate::write_back::WriteBack;
 
 /// How long programs that use files of a mount keep it from ending.
 pub const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a mount that ends tries to report its losses.
+const LAST_REPORT: Duration = Duration::from_secs(2);
 /// What mounts and unmounts for users other than root.
 const HELPER: &str = "fusermount3";
 
@@ -36,6 +39,8 @@ pub enum MountError {
     NotDirectory(types::Path),
     #[error("there is no /dev/fuse; load it with `modprobe fuse`, or give the container this device")]
     NoDevice,
+    #[error("cannot open /dev/fuse: {0}; it needs the mode 0666, or this user in its group")]
+    Device(io::Error),
     #[error("only root may mount without fusermount3; install the package fuse3")]
     NoHelper,
     #[error("cannot mount on {}: {source}", point.display())]
@@ -48,6 +53,9 @@ pub struct Mount {
     point: PathBuf,
     write_back: Arc<WriteBack>,
     accesses: Arc<Accesses>,
+    client: Client,
+    /// Names this mount in reports to the leader.
+    description: Arc<str>,
     /// The threads that take requests have ended.
     ended: oneshot::Receiver<io::Result<()>>,
 }
@@ -82,7 +90,7 @@ impl Mount {
         let (coherence, notices) = Coherence::new(&client, users.clone(), (numbers, above), options.attr_timeout);
         let files = Arc::new(Files::new(client.clone(), coherence.clone(), &options));
         let (write_back, accesses) = (files.write_back.clone(), files.accesses.clone());
-        let names = Names::new(client, files.clone(), (root, numbers), users);
+        let names = Names::new(client.clone(), files.clone(), (root, numbers), users);
         let filesystem = Mounted::new(names, files);
         let at = point.to_owned();
         let session = tokio::task::spawn_blocking(move || Session::new(filesystem, at, &config));
@@ -94,7 +102,14 @@ impl Mount {
         let (sender, ended) = oneshot::channel();
         let run = move || drop(sender.send(session.run()));
         std::thread::Builder::new().name("fuse".to_owned()).spawn(run).map_err(failed)?;
-        Ok(Self { point: point.to_owned(), ended, write_back, accesses })
+        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let description: Arc<str> = format!("the mount on {host}:{}", point.display()).into();
+        tokio::spawn(Losses::publish_periodically(
+            Arc::downgrade(&write_back.losses),
+            client.clone(),
+            description.clone(),
+        ));
+        Ok(Self { point: point.to_owned(), ended, write_back, accesses, client, description })
     }
 
     pub fn point(&self) -> &Path {
@@ -108,6 +123,9 @@ impl Mount {
         // Written data is stored even if serving the kernel failed.
         self.accesses.tell().await;
         let lost = self.write_back.drain().await;
+        // The log and the exit code have them in any case.
+        let _ =
+            tokio::time::timeout(LAST_REPORT, self.write_back.losses.publish(&self.client, &self.description)).await;
         served.map(|()| lost)
     }
 
@@ -133,6 +151,7 @@ fn may_mount() -> Result<(), MountError> {
     if !Path::new("/dev/fuse").exists() {
         return Err(MountError::NoDevice);
     }
+    std::fs::File::options().read(true).write(true).open("/dev/fuse").map_err(MountError::Device)?;
     let paths = std::env::var_os("PATH").unwrap_or_default();
     let has_helper = || std::env::split_paths(&paths).any(|directory| directory.join(HELPER).exists());
     if !rustix::process::geteuid().is_root() && !has_helper() {

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use client::{Client, DatanodeReport, Liveness, Service};
+use client::Client;
 use fuser::Errno;
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
@@ -20,6 +20,7 @@ use types::{ByteSize, Code, InodeId, SessionId};
 
 use crate::errno::Failure;
 use crate::file::File;
+use crate::losses::Losses;
 use crate::outage::Outage;
 
 /// Batches that are uploaded at the same time.
@@ -46,6 +47,7 @@ pub(crate) struct WriteBack {
     progress: Mutex<Instant>,
     /// One permit a byte.
     memory: Semaphore,
+    permits: usize,
     uploads: Semaphore,
     /// Includes files that no program has open any more.
     dirty: Mutex<HashMap<InodeId, Arc<File>>>,
@@ -54,24 +56,27 @@ pub(crate) struct WriteBack {
     tasks: TaskTracker,
     /// The number of files that lost written data.
     lost: AtomicUsize,
+    pub(crate) losses: Arc<Losses>,
 }
 
 impl WriteBack {
     /// Must be called on a runtime.
     pub(crate) fn new(client: &Client, outage: Arc<Outage>, memory: ByteSize, patience: Duration) -> Arc<Self> {
-        let permits = usize::try_from(memory.max(LEAST_MEMORY).get()).unwrap_or(Semaphore::MAX_PERMITS);
+        let permits = usize::try_from(memory.max(LEAST_MEMORY).get()).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
         let write_back = Arc::new(Self {
             client: client.with_op_timeout(FOREVER),
             under_lock: Mutex::default(),
             outage,
             patience,
             progress: Mutex::new(Instant::now()),
-            memory: Semaphore::new(permits.min(Semaphore::MAX_PERMITS)),
+            memory: Semaphore::new(permits),
+            permits,
             uploads: Semaphore::new(UPLOADS),
             dirty: Mutex::default(),
             pressed: Notify::new(),
             tasks: TaskTracker::new(),
             lost: AtomicUsize::new(0),
+            losses: Arc::default(),
         });
         tokio::spawn(Self::flusher(Arc::downgrade(&write_back)));
         write_back
@@ -94,6 +99,11 @@ impl WriteBack {
 
     pub(crate) fn give_back(&self, bytes: u64) {
         self.memory.add_permits(usize::try_from(bytes).expect("it was in memory"));
+    }
+
+    /// Returns the bytes of all files that are written and not stored.
+    pub(crate) fn dirty_bytes(&self) -> u64 {
+        self.permits.saturating_sub(self.memory.available_permits()) as u64
     }
 
     /// Waits until another batch may be uploaded.
@@ -145,8 +155,12 @@ impl WriteBack {
         let mut storing = pin!(async {
             loop {
                 match attempt().await {
-                    Err(failure) if self.may_pass(&failure, session).await => {
+                    Err(failure) if self.may_pass(file, &failure, session).await => {
                         debug!(inode = %file.inode, ?failure, "written data is not stored yet");
+                        // Safe mode may last for hours. Programs do not wait for its end.
+                        if failure.is_safe_mode() {
+                            file.stall(failure.errno());
+                        }
                         tokio::time::sleep(PAUSE).await;
                     }
                     done => return done,
@@ -165,35 +179,25 @@ impl WriteBack {
     }
 
     /// Whether a later attempt may succeed.
-    async fn may_pass(&self, failure: &Failure, session: Option<SessionId>) -> bool {
+    async fn may_pass(&self, file: &File, failure: &Failure, session: Option<SessionId>) -> bool {
         let Failure::Cluster(error) = failure else { return false };
         match error.code() {
+            _ if error.is_safe_mode() => true,
             // Blocks that a session held expire with it and are uploaded again, unless the session had the lock of the writer.
             Code::SessionExpired => match session {
                 Some(session) => self.client.confirm_session(session).await.is_ok(),
                 None => true,
             },
             Code::Unknown | Code::TimedOut | Code::Busy | Code::NoSuchBlock => true,
-            Code::NoDatanodes => !self.is_full().await,
+            Code::NoDatanodes => !self.is_full(file.replication()).await,
             _ => false,
         }
     }
 
-    /// Whether only space is missing: enough datanodes serve, and too few of them have room for a block. A leader that has just begun does
-    /// not know their volumes yet.
-    async fn is_full(&self) -> bool {
-        let defaults = self.client.defaults();
-        let wanted = usize::from(defaults.min_replicas.max(1));
-        let Ok(report) = self.client.admin().report().await else { return false };
-        let serves = |datanode: &&DatanodeReport| {
-            let is_known = datanode.liveness == Liveness::Alive && !datanode.storages.is_empty();
-            is_known && datanode.service == Service::InService
-        };
-        let has_room = |datanode: &&DatanodeReport| {
-            datanode.storages.iter().any(|volume| !volume.failed && volume.free >= defaults.block_size)
-        };
-        let serving = || report.iter().filter(serves);
-        serving().count() >= wanted && serving().filter(has_room).count() < wanted
+    /// Returns whether only space is missing for a block with this replication.
+    async fn is_full(&self, replication: u8) -> bool {
+        let writable = self.client.admin().writable(Some(replication)).await;
+        writable.is_ok_and(|writable| writable.refusal.is_some_and(|refusal| refusal.is_full))
     }
 
     fn dirty(&self) -> MutexGuard<'_, HashMap<InodeId, Arc<File>>> {
@@ -247,9 +251,13 @@ impl WriteBack {
         join_all(self.dirty_files().iter().map(File::flush)).await;
     }
 
-    /// Counts a file that lost written data.
-    pub(crate) fn lost(&self) {
+    /// Records that a file lost written data.
+    pub(crate) fn lost(&self, inode: InodeId, failure: &Failure) {
         self.lost.fetch_add(1, Ordering::Relaxed);
+        // A file that another client has removed has nothing to lose.
+        if !matches!(failure, Failure::Cluster(error) if error.code() == Code::NotFound) {
+            self.losses.add(inode, failure.errno());
+        }
     }
 
     /// Stores all dirty data, unless that times out. Returns the number of files that lost written data since the mount, or still have some

@@ -1,0 +1,113 @@
+//! Written data that the cluster has refused after write(2) had returned.
+//!
+//! A loss fails the next `fsync` of any file or directory, because a program may use that as a barrier for all earlier changes. It is also reported
+//! to the leader, where `admin doctor` finds it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use client::Client;
+use fuser::Errno;
+use tracing::debug;
+use types::InodeId;
+
+use crate::errno::Failure;
+
+/// The time between two reports to the leader.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+/// Files that are remembered. Any one of them fails a barrier.
+const MAX_FILES: usize = 1024;
+/// Files that a report names.
+const NAMED: usize = 5;
+
+#[derive(Debug, Default)]
+pub(crate) struct Losses(Mutex<LossRecord>);
+
+#[derive(Debug, Default)]
+struct LossRecord {
+    /// No `fsync` or `write` has returned these.
+    unsynced: BTreeMap<InodeId, Errno>,
+    /// The numbers of losses that the leader has not got, by file or directory.
+    unpublished: BTreeMap<InodeId, u64>,
+}
+
+impl LossRecord {
+    fn add_unpublished(&mut self, inode: InodeId, count: u64) {
+        if self.unpublished.len() < MAX_FILES {
+            *self.unpublished.entry(inode).or_default() += count;
+        }
+    }
+}
+
+impl Losses {
+    fn record(&self) -> MutexGuard<'_, LossRecord> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn add(&self, inode: InodeId, errno: Errno) {
+        let mut record = self.record();
+        if record.unsynced.len() < MAX_FILES {
+            record.unsynced.insert(inode, errno);
+        }
+        record.add_unpublished(inode, 1);
+    }
+
+    /// Forgets the loss of a file whose writer has got the error from write(2).
+    pub(crate) fn reported_to_writer(&self, inode: InodeId) {
+        let mut record = self.record();
+        record.unsynced.remove(&inode);
+        record.unpublished.remove(&inode);
+    }
+
+    /// Fails, once, if data was lost since the last barrier.
+    pub(crate) fn barrier(&self) -> Result<(), Failure> {
+        std::mem::take(&mut self.record().unsynced).pop_first().map_or(Ok(()), |(_, errno)| Err(errno.into()))
+    }
+
+    /// Reports these losses and those of deferred changes to the leader. After a failure they are kept for the next attempt.
+    pub(crate) async fn publish(&self, client: &Client, mount: &str) {
+        let losses = {
+            let mut record = self.record();
+            client
+                .take_lost_changes()
+                .into_iter()
+                .for_each(|(directory, count)| record.add_unpublished(directory, count as u64));
+            std::mem::take(&mut record.unpublished)
+        };
+        if losses.is_empty() {
+            return;
+        }
+        let inodes: Vec<InodeId> = losses.keys().copied().take(NAMED).collect();
+        if let Err(error) = client.admin().report_lost_writes(mount, losses.values().sum(), &inodes).await {
+            debug!(%error, "lost writes are not reported yet");
+            let mut record = self.record();
+            losses.into_iter().for_each(|(inode, count)| record.add_unpublished(inode, count));
+        }
+    }
+
+    /// Publishes losses for as long as the mount exists.
+    pub(crate) async fn publish_periodically(losses: Weak<Self>, client: Client, mount: Arc<str>) {
+        loop {
+            tokio::time::sleep(REPORT_INTERVAL).await;
+            let Some(losses) = losses.upgrade() else { return };
+            losses.publish(&client, &mount).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loss_fails_one_barrier_unless_its_writer_got_the_error() {
+        let (losses, inode) = (Losses::default(), InodeId::new(7));
+        losses.add(inode, Errno::EDQUOT);
+        assert_eq!(losses.barrier().map_err(|failure| failure.errno()), Err(Errno::EDQUOT));
+        assert!(losses.barrier().is_ok());
+        losses.add(inode, Errno::EDQUOT);
+        losses.reported_to_writer(inode);
+        assert!(losses.barrier().is_ok() && losses.record().unpublished.is_empty());
+    }
+}
