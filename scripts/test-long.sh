@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Searches for faults for hours: `make test-long`. LONG_SECONDS scales the searches; the default of 3600 gives about four hours.
+# Searches for faults for hours: `make test-long`. LONG_SECONDS scales the searches; the default of 3600 gives about five hours.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
@@ -13,6 +13,14 @@ export ASHLAR=$CARGO_TARGET_DIR/tested/ashlar
 # search VARIABLE=VALUE BINARY FILTER: runs the tests of an integration test binary with a setting that extends them.
 search() { env "$1" cargo test "${workspace[@]}" --test "$2" -- --nocapture "$3"; }
 
+# Each seed makes another cluster.
+search_operations() {
+    local run
+    for run in 0 1 2 3 4 5; do
+        ASHLAR_THRASHER_SEED=$((first_seed + run)) search "ASHLAR_THRASHER_SECONDS=$((seconds / 6))" operator_thrasher "" || return
+    done
+}
+
 step "tools" scripts/tools.sh nextest cluster mount
 step "build" scripts/binary.sh
 [ "$step_status" -eq 0 ] || finish_steps
@@ -20,6 +28,7 @@ step "build" scripts/binary.sh
 # Another range of seeds in each run. A failure prints its seed.
 first_seed=$((RANDOM * 100000))
 step "thrasher" search "ASHLAR_THRASHER_SECONDS=$seconds" thrasher ""
+step "operator thrasher" search_operations
 step "simulation" cargo run "${sim[@]}" -- --seeds "$first_seed..$((first_seed + 3 * seconds))"
 step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" cluster what_clients_see
 step "deferred changes" search "ASHLAR_DEFERRED_HISTORIES=$seconds" cluster deferred_changes_have_the_results

@@ -19,6 +19,12 @@ fn options() -> Options {
     Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair().with("ASHLAR_DATANODE__RESERVE", "4MiB")
 }
 
+/// Equal disks get equal shares of the blocks.
+fn on_small_disks(options: Options) -> Options {
+    let options = options.with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB");
+    ["dn1", "dn2", "dn3", "dn4"][..options.datanodes].iter().fold(options, |options, name| options.on_disk(name, 64))
+}
+
 fn path(file: u64) -> Path {
     Path::parse(format!("/f{file}").as_bytes()).expect("a plain name")
 }
@@ -62,7 +68,7 @@ async fn a_disk_that_fails_is_taken_out_and_its_blocks_are_made_anew() -> Result
         return Ok(());
     }
     // Every write, sync and rename on it is refused from one moment to the next.
-    let cluster = Cluster::start(options().on_disk(BAD, 64)).await?;
+    let cluster = Cluster::start(on_small_disks(options())).await?;
     survives(cluster, async |cluster| cluster.disk(BAD)?.cut_power()).await
 }
 
@@ -71,7 +77,7 @@ async fn a_disk_that_becomes_read_only_is_taken_out_and_its_blocks_are_made_anew
     if skipped("a_disk_that_becomes_read_only_is_taken_out_and_its_blocks_are_made_anew", &[no_disks_here()]) {
         return Ok(());
     }
-    let cluster = Cluster::start(options().on_disk(BAD, 64)).await?;
+    let cluster = Cluster::start(on_small_disks(options())).await?;
     survives(cluster, async |cluster| {
         // While the last replica is being completed the kernel refuses.
         until("nobody writes", async || Ok(cluster.disk(BAD)?.make_read_only().is_ok())).await
@@ -84,7 +90,7 @@ async fn a_disk_that_is_gone_is_taken_out_and_its_mount_point_is_not_written_to(
     if skipped("a_disk_that_is_gone_is_taken_out_and_its_mount_point_is_not_written_to", &[no_disks_here()]) {
         return Ok(());
     }
-    let cluster = Cluster::start(options().on_disk(BAD, 64)).await?;
+    let cluster = Cluster::start(on_small_disks(options())).await?;
     let point = cluster.root().join(BAD);
     survives(cluster, async |cluster| {
         cluster.disk(BAD)?.take_away()?;
@@ -147,7 +153,7 @@ async fn a_full_disk_gets_no_more_blocks_and_takes_them_again_when_there_is_room
         return Ok(());
     }
     // Three datanodes, so that the full one is missed.
-    let options = Options { datanodes: 3, ..options() }.on_disk(BAD, 64);
+    let options = on_small_disks(Options { datanodes: 3, ..options() });
     let cluster = Cluster::start(options).await?;
     let client = cluster.client().await?;
     put(&client, 0..2).await?;

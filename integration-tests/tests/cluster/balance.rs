@@ -38,6 +38,7 @@ async fn an_empty_datanode_in_a_full_cluster_gets_its_share() -> Result<()> {
     }
     let options = Options { namenodes: 3, datanodes: 4, ..Options::default() }
         .fast_repair()
+        .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
         .with("ASHLAR_DATANODE__RESERVE", "4MiB");
     let mut cluster = Cluster::start(options).await?;
     let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3", "dn4"], "96m").await?;

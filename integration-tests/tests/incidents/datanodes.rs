@@ -26,7 +26,7 @@ async fn datanodes() -> Result<()> {
 async fn killed(cluster: &mut Cluster) -> Result<()> {
     cluster.kill("dn1")?;
     let finding = diagnosis(cluster, "lost-datanode").await?;
-    ensure!(finding.what.contains("(dn1) is silent since"), "{}", finding.what);
+    ensure!(finding.what.contains("(dn1) is ") && finding.what.contains("silent since"), "{}", finding.what);
     ensure!(finding.way_out.starts_with("start it again"), "{}", finding.way_out);
     cluster.spawn("dn1")?;
     well(cluster).await
@@ -35,7 +35,7 @@ async fn killed(cluster: &mut Cluster) -> Result<()> {
 async fn hanging(cluster: &Cluster) -> Result<()> {
     cluster.pause("dn1")?;
     let finding = diagnosis(cluster, "lost-datanode").await?;
-    ensure!(finding.what.contains("(dn1) is silent since"), "{}", finding.what);
+    ensure!(finding.what.contains("(dn1) is ") && finding.what.contains("silent since"), "{}", finding.what);
     cluster.resume("dn1")?;
     well(cluster).await
 }

@@ -57,12 +57,15 @@ async fn damaged_replica(cluster: &Cluster) -> Result<()> {
     well(cluster).await
 }
 
-/// Nobody has to do anything but look.
+/// It is replaced, and reported like a damaged one.
 async fn missing_replica(cluster: &Cluster) -> Result<()> {
-    let (_, lost) = any_replica(cluster)?;
+    let (datanode, lost) = any_replica(cluster)?;
     fs::remove_file(&lost)?;
     cluster.ashlar(&["admin", "scrub"])?;
+    let finding = diagnosis(cluster, "damaged-replicas").await?;
+    ensure!(finding.what.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.what);
     until("it is made anew", async || Ok(cluster.is_redundant()? && cluster.is_whole())).await?;
+    cluster.shell("ashlar admin acknowledge")?;
     well(cluster).await
 }
 

@@ -83,7 +83,8 @@ impl Upgrade<'_> {
                 self.cluster.install(name, self.program);
                 self.cluster.spawn(name)?;
             }
-            None => succeeds(self.cluster, self.program, command)?,
+            // The page has the commands of this version, also for going back.
+            None => succeeds(self.cluster, binary(), command)?,
         }
         self.load.progress().await.with_context(|| format!("after: {command}"))
     }

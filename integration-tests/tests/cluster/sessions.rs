@@ -1,0 +1,26 @@
+//! `admin session`.
+
+use anyhow::{Context, Result, ensure};
+use client::{AppendOptions, Code};
+use integration_tests::{Cluster, Options};
+use serde_json::Value;
+use types::Path;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ending_a_session_releases_its_files() -> Result<()> {
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    cluster.shell("echo first | ashlar fs put - /held")?;
+    let (holder, other, path) = (cluster.client().await?, cluster.client().await?, Path::parse(b"/held")?);
+    let _writer = holder.append(&path, AppendOptions::default()).await?;
+    let sessions: Value = serde_json::from_str(&cluster.ashlar(&["admin", "session", "ls", "--json"])?)?;
+    let session = sessions.as_array().and_then(|sessions| sessions.last()).context("a session")?["session"].to_string();
+    let refused = other.append(&path, AppendOptions::default()).await.map(drop);
+    ensure!(refused.is_err_and(|error| error.code() == Code::LeaseHeld));
+    let asked = cluster.ashlar(&["admin", "session", "end", &session]).expect_err("its client is active").to_string();
+    ensure!(asked.contains("add --yes"), "{asked}");
+    cluster.ashlar(&["admin", "session", "end", &session, "--yes"])?;
+    other.append(&path, AppendOptions::default()).await?.close().await?;
+    let unknown = cluster.ashlar(&["admin", "session", "end", &session]).expect_err("it has ended").to_string();
+    ensure!(unknown.contains("there is no session"), "{unknown}");
+    cluster.finish(&[]).await
+}

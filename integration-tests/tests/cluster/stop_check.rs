@@ -1,0 +1,44 @@
+//! `admin ok-to-stop` and `admin wait`.
+
+use anyhow::{Result, ensure};
+use integration_tests::{Cluster, Options};
+
+fn verdict(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, String) {
+    let output = cluster.ashlar_raw(&[&["admin"], arguments].concat());
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ok_to_stop_counts_nodes_that_are_out_already() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.shell("head -c 300000 /dev/zero | ashlar fs put - /file")?;
+    ensure!(cluster.ashlar(&["admin", "ok-to-stop", "dn1", "nn1"])? == "ok to stop dn1, nn1\n");
+    cluster.ashlar(&["admin", "maintenance", "dn1", "--for", "1h"])?;
+    cluster.stop("nn3").await?;
+    cluster.leader().await?;
+    for (nodes, code, text) in [
+        (&["dn2"][..], 3, "writes would be refused: 1 host can take a block, and a write needs 2"),
+        (&["dn2", "dn3"], 3, "1 block has no other replica"),
+        (&["nn1"], 3, "1 of 3 namenodes would be left"),
+        (&["nn3", "dn1"], 0, "ok to stop"),
+        (&["dn9"], 1, "there is no datanode dn9"),
+    ] {
+        let found = verdict(&cluster, &[&["ok-to-stop"], nodes].concat());
+        ensure!(found.0 == Some(code) && found.1.contains(text), "{nodes:?}: {found:?}");
+    }
+    let refused = verdict(&cluster, &["maintenance", "dn2", "--for", "1h"]);
+    ensure!(refused.0 == Some(1) && refused.1.contains("add --yes"), "{refused:?}");
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_needs_a_heartbeat_of_the_new_process() -> Result<()> {
+    let options = Options { namenodes: 1, ..Options::default() }.with("ASHLAR_NAMENODE__SUSPECT_AFTER", "25s");
+    let mut cluster = Cluster::start(options).await?;
+    cluster.kill("dn1")?;
+    let found = verdict(&cluster, &["wait", "--restarted", "dn1", "--timeout", "2s"]);
+    ensure!(found.0 == Some(3) && found.1.contains("(dn1) has sent no heartbeat since its restart"), "{found:?}");
+    cluster.spawn("dn1")?;
+    ensure!(cluster.ashlar(&["admin", "wait", "--restarted", "dn1", "--timeout", "80s"])? == "healthy\n");
+    cluster.finish(&[]).await
+}

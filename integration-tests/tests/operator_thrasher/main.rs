@@ -1,0 +1,81 @@
+//! Checks the statements of a cluster while faults and operators act on it: its health, its findings, its free space and its acknowledgements.
+//!
+//! docs/robustness/operator-thrasher.md describes the checks and the variables that control a run.
+
+mod checks;
+mod faults;
+mod operations;
+mod world;
+mod writers;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use integration_tests::{no_disks_here, no_mounts_here, skipped};
+
+use world::World;
+
+const SEED: u64 = 1;
+const DURATION: Duration = Duration::from_secs(120);
+
+macro_rules! episodes {
+    ($($module:ident::$name:ident,)+) => {
+        const EPISODES: &[&str] = &[$(stringify!($name),)+];
+
+        async fn play(episode: &str, world: &mut World) -> Result<()> {
+            match episode {
+                $(stringify!($name) => Box::pin($module::$name(world)).await,)+
+                _ => bail!("there is no episode {episode}; there are {EPISODES:?}"),
+            }
+        }
+    };
+}
+
+episodes! {
+    faults::lose_datanode,
+    faults::lose_namenode,
+    faults::fill_disk,
+    faults::exhaust_inodes,
+    faults::freeze_disk,
+    faults::damage_replica,
+    operations::maintenance,
+    operations::forced_maintenance,
+    operations::decommission,
+    operations::lower_replication,
+    operations::balance,
+    writers::safe_mode,
+    writers::fill_quota,
+    writers::fill_cluster,
+    writers::suspend_mount,
+}
+
+fn number(variable: &str) -> Result<Option<u64>> {
+    let Ok(text) = std::env::var(variable) else { return Ok(None) };
+    Ok(Some(text.parse().with_context(|| format!("{variable}={text}"))?))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(clippy::print_stdout, reason = "the seed and the episodes are needed to repeat a failure")]
+async fn statements_stay_true_under_faults_and_operations() -> Result<()> {
+    if skipped("the operator thrasher", &[no_disks_here(), no_mounts_here()]) {
+        return Ok(());
+    }
+    let seed = number("ASHLAR_THRASHER_SEED")?.unwrap_or(SEED);
+    let duration = number("ASHLAR_THRASHER_SECONDS")?.map_or(DURATION, Duration::from_secs);
+    let chosen = std::env::var("ASHLAR_THRASHER_EPISODES").ok();
+    let episodes = chosen.as_ref().map_or_else(|| EPISODES.to_vec(), |names| names.split(',').collect());
+    let mut world = World::start(seed).await?;
+    println!("ASHLAR_THRASHER_SEED={seed}: {world}");
+    let (start, mut deck) = (Instant::now(), Vec::new());
+    while start.elapsed() < duration {
+        // Each episode has its turn before one is repeated.
+        if deck.is_empty() {
+            deck.clone_from(&episodes);
+        }
+        let episode = deck.swap_remove(world.rng.roll(deck.len() as u64) as usize);
+        println!("{:>5} s  {episode}", start.elapsed().as_secs());
+        play(episode, &mut world).await.with_context(|| format!("seed {seed}, in {episode}"))?;
+        checks::recovered(&world).await.with_context(|| format!("seed {seed}, after {episode}"))?;
+    }
+    world.finish().await
+}

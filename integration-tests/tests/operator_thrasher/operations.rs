@@ -1,0 +1,92 @@
+//! Episodes in which an operator gives up redundancy or moves replicas.
+
+use anyhow::{Context, Result};
+
+use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
+use crate::world::World;
+
+const HARMLESS: &str = "check 6: a command without --yes keeps files readable and writes possible";
+
+async fn is_usable(world: &World) -> Result<()> {
+    settled(HARMLESS, async || world.try_write().and_then(|()| world.try_read_all())).await
+}
+
+/// Datanodes are put into maintenance, and stopped, for as long as the command does not object.
+pub(crate) async fn maintenance(world: &mut World) -> Result<()> {
+    for datanode in world.shuffled_datanodes() {
+        if world.cluster.ashlar(&["admin", "maintenance", datanode, "--for", "1h"]).is_ok() {
+            world.out.insert(datanode);
+        }
+    }
+    anyhow::ensure!(!world.out.is_empty(), "a healthy cluster can spare one datanode");
+    let out = world.out.clone();
+    for datanode in &out {
+        world.cluster.stop(datanode).await?;
+    }
+    is_usable(world).await?;
+    statements_hold(world).await?;
+    world.out.clear();
+    for datanode in out {
+        world.cluster.spawn(datanode)?;
+        world.cluster.ashlar(&["admin", "recommission", datanode])?;
+    }
+    Ok(())
+}
+
+/// All datanodes but one are put into maintenance, which stops writes.
+pub(crate) async fn forced_maintenance(world: &mut World) -> Result<()> {
+    let victims = world.shuffled_datanodes().split_off(1);
+    for datanode in &victims {
+        world.cluster.ashlar(&["admin", "maintenance", datanode, "--for", "1h", "--yes"])?;
+    }
+    world.out.extend(&victims);
+    settled("check 2: doctor has a finding while status is not healthy", async || {
+        let (status, findings) = (world.admin(&["status"])?, world.admin(&["doctor"])?);
+        anyhow::ensure!(status["health"] != "healthy" && !findings[0].is_null(), "{}, {findings}", status["health"]);
+        Ok(())
+    })
+    .await?;
+    statements_hold(world).await?;
+    let commands = first_finding(world, "too-few-datanodes", &format!("({})", victims[0])).await?;
+    world.out.clear();
+    cure(world, "too-few-datanodes", &commands).await
+}
+
+/// Datanodes leave for as long as the command does not object, and return.
+pub(crate) async fn decommission(world: &mut World) -> Result<()> {
+    let mut leaving = world.shuffled_datanodes();
+    leaving.retain(|datanode| world.cluster.ashlar(&["admin", "decommission", datanode, "--no-wait"]).is_ok());
+    is_usable(world).await?;
+    jobs_end_or_explain(world, &["no-host", "no-room", "allocated"]).await?;
+    statements_hold(world).await?;
+    leaving.iter().try_for_each(|datanode| world.cluster.ashlar(&["admin", "recommission", datanode]).map(drop))
+}
+
+/// A file keeps one replica, while some have damage that no one has read yet.
+pub(crate) async fn lower_replication(world: &mut World) -> Result<()> {
+    let (path, _) = world.put_damaged()?;
+    world.cluster.ashlar(&["fs", "setrep", "1", &path])?;
+    settled("the surplus is removed", async || {
+        let lines = world.admin(&["fsck", "--blocks", &path])?;
+        let has_surplus =
+            |line: &serde_json::Value| line["block"]["replicas"].as_array().is_some_and(|replicas| replicas.len() > 1);
+        anyhow::ensure!(!lines.as_array().context("an array")?.iter().any(has_surplus), "{lines}");
+        Ok(())
+    })
+    .await?;
+    is_usable(world).await?;
+    world.remove(&path)?;
+    world.cluster.ashlar_raw(&["admin", "acknowledge"]);
+    Ok(())
+}
+
+/// A balance runs while other files take most of a disk.
+pub(crate) async fn balance(world: &mut World) -> Result<()> {
+    let datanode = world.any_datanode();
+    world.cluster.disk(datanode)?.fill(9 << 20)?;
+    world.cluster.ashlar(&["admin", "balance", "--threshold", "1%", "--no-wait"])?;
+    jobs_end_or_explain(world, &[]).await?;
+    world.cluster.until_healthy().await.context("check 6: a balance fills no disk")?;
+    is_usable(world).await?;
+    world.cluster.disk(datanode)?.empty()
+}

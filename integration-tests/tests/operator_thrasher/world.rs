@@ -1,0 +1,158 @@
+//! The cluster under test, and the facts that the test knows about it independently.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use integration_tests::thrasher::SeededRng;
+use integration_tests::{Cluster, Mounted, Options, Pattern};
+use serde_json::Value;
+
+const DATANODES: [&str; 5] = ["dn1", "dn2", "dn3", "dn4", "dn5"];
+const DISK_MIB: [u64; 4] = [40, 48, 64, 96];
+/// Files that exist from the start, and their length.
+const FILES: u64 = 4;
+const LENGTH: usize = 2_500_000;
+
+pub(crate) struct World {
+    /// With `durability=close`, and with `durability=fsync`. Dropped before the cluster.
+    pub(crate) mounts: [Mounted; 2],
+    pub(crate) cluster: Cluster,
+    pub(crate) rng: SeededRng,
+    /// The name of each datanode, and the size of its disk in MiB.
+    pub(crate) datanodes: Vec<(&'static str, u64)>,
+    replication: u64,
+    /// The content of files that was acknowledged, by path.
+    pub(crate) stored: BTreeMap<String, Vec<u8>>,
+    /// Nodes that are stopped, or may stop at any time.
+    pub(crate) out: BTreeSet<&'static str>,
+    names: u64,
+}
+
+impl World {
+    pub(crate) async fn start(seed: u64) -> Result<Self> {
+        let mut rng = SeededRng::new(seed);
+        let (count, replication) = (rng.between(4, 5) as usize, rng.between(2, 3));
+        let datanodes: Vec<_> = DATANODES[..count].iter().map(|name| (*name, DISK_MIB[rng.roll(4) as usize])).collect();
+        let options = Options { datanodes: count, ..Options::default() }
+            .fast_repair()
+            .with("ASHLAR_NAMENODE__REPLICATION", replication.to_string())
+            .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
+            .with("ASHLAR_NAMENODE__HOLD_DOWN", "0s")
+            .with("ASHLAR_DATANODE__HEARTBEAT", "300ms")
+            .with("ASHLAR_DATANODE__RESERVE", "2MiB");
+        let cluster =
+            Cluster::start(datanodes.iter().fold(options, |options, (name, mib)| options.on_disk(name, *mib))).await?;
+        let mounts = [Mounted::start(&cluster, &[])?, Mounted::start(&cluster, &["-o", "durability=fsync"])?];
+        let mut world = Self {
+            mounts,
+            cluster,
+            rng,
+            datanodes,
+            replication,
+            stored: BTreeMap::new(),
+            out: BTreeSet::new(),
+            names: 0,
+        };
+        for file in 0..FILES {
+            let (path, content) = (world.new_path(), Pattern(file).bytes(0, LENGTH).to_vec());
+            world.put(&path, &content)?;
+            world.stored.insert(path, content);
+        }
+        Ok(world)
+    }
+
+    pub(crate) async fn finish(self) -> Result<()> {
+        drop(self.mounts);
+        self.cluster.finish(&[]).await
+    }
+
+    /// Returns a path below the root that was never used.
+    pub(crate) fn new_path(&mut self) -> String {
+        self.names += 1;
+        format!("/{}", self.names)
+    }
+
+    pub(crate) fn any_datanode(&mut self) -> &'static str {
+        self.rng.pick(&self.datanodes).expect("there are datanodes").0
+    }
+
+    /// Returns all datanodes in a random order.
+    pub(crate) fn shuffled_datanodes(&mut self) -> Vec<&'static str> {
+        let mut names: Vec<_> = self.datanodes.iter().map(|(name, _)| *name).collect();
+        names.sort_by_cached_key(|_| self.rng.next());
+        names
+    }
+
+    /// Returns where a path of the namespace is on a mount.
+    pub(crate) fn on_mount(&self, mount: usize, path: &str) -> PathBuf {
+        self.mounts[mount].path().join(path.trim_start_matches('/'))
+    }
+
+    pub(crate) fn put(&self, path: &str, content: &[u8]) -> Result<()> {
+        let local = self.cluster.root().join("upload");
+        fs::write(&local, content)?;
+        self.cluster.ashlar(&["fs", "put", "-f", local.to_str().context("a plain name")?, path]).map(drop)
+    }
+
+    /// Removes files and directories without the trash.
+    pub(crate) fn remove(&mut self, path: &str) -> Result<()> {
+        self.stored.retain(|stored, _| stored != path && !stored.starts_with(&format!("{path}/")));
+        self.cluster.ashlar(&["fs", "rm", "-r", "--skip-trash", path]).map(drop)
+    }
+
+    /// Returns the JSON output of an `admin` command, whatever its exit code.
+    pub(crate) fn admin(&self, arguments: &[&str]) -> Result<Value> {
+        let output = self.cluster.ashlar_raw(&[&["admin"], arguments, &["--json"]].concat());
+        serde_json::from_slice(&output.stdout).with_context(|| format!("admin {arguments:?}: {output:?}"))
+    }
+
+    pub(crate) fn try_write(&self) -> Result<()> {
+        self.put("/probe", &[7; 300_000])
+    }
+
+    pub(crate) fn try_read_all(&self) -> Result<()> {
+        for (path, content) in &self.stored {
+            let output = self.cluster.ashlar_raw(&["fs", "cat", path]);
+            let (found, error) = (output.stdout.len(), String::from_utf8_lossy(&output.stderr));
+            ensure!(
+                output.status.success() && output.stdout == *content,
+                "{path} differs: {found} of {} bytes; {error}",
+                content.len()
+            );
+        }
+        Ok(())
+    }
+
+    /// Stores a file, and changes a byte in each of its replicas on one datanode. Returns its path, and that datanode.
+    pub(crate) fn put_damaged(&mut self) -> Result<(String, &'static str)> {
+        let (path, content) = (self.new_path(), Pattern(self.rng.next()).bytes(0, 3 << 20).to_vec());
+        self.put(&path, &content)?;
+        // Other replicas come and go meanwhile, so these are found by their content.
+        let samples: Vec<_> = content.chunks(1 << 20).map(|block| memchr::memmem::Finder::new(&block[..64])).collect();
+        for datanode in self.shuffled_datanodes() {
+            let mut is_damaged = false;
+            for replica in self.cluster.replicas(datanode)? {
+                let Ok(mut bytes) = fs::read(&replica) else { continue };
+                if let Some(at) = samples.iter().find_map(|sample| sample.find(&bytes)) {
+                    bytes[at] ^= 1;
+                    fs::write(&replica, bytes)?;
+                    is_damaged = true;
+                }
+            }
+            if is_damaged {
+                self.stored.insert(path.clone(), content.clone());
+                return Ok((path, datanode));
+            }
+        }
+        anyhow::bail!("no datanode has a replica of {path}")
+    }
+}
+
+impl fmt::Display for World {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "replication {}, disks in MiB {:?}", self.replication, self.datanodes)
+    }
+}

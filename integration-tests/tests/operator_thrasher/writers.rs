@@ -1,0 +1,119 @@
+//! Episodes in which programs write while the cluster refuses or loses writes.
+
+use std::fs::{self, File};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use integration_tests::Pattern;
+
+use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
+use crate::world::World;
+
+const MIB: u64 = 1 << 20;
+
+/// Appends as a shell does, which ignores the result of close(2). Returns whether it reported success, and then expects the text to be stored.
+fn redirect(world: &mut World, mount: usize, path: &str, length: usize) -> Result<bool> {
+    let text = "x".repeat(length);
+    let mut shell = Command::new("bash");
+    let succeeded = shell
+        .args(["-c", r#"printf %s "$1" >>"$0""#])
+        .arg(world.on_mount(mount, path))
+        .arg(&text)
+        .output()?
+        .status
+        .success();
+    if succeeded {
+        world.stored.entry(path.to_owned()).or_default().extend(text.bytes());
+    }
+    Ok(succeeded)
+}
+
+pub(crate) async fn safe_mode(world: &mut World) -> Result<()> {
+    let paths = [world.new_path(), world.new_path()];
+    for (mount, path) in paths.iter().enumerate() {
+        ensure!(redirect(world, mount, path, 10)?, "a healthy cluster takes a line");
+    }
+    world.cluster.ashlar(&["admin", "safemode", "enter"])?;
+    for (mount, path) in paths.iter().enumerate() {
+        redirect(world, mount, path, 10)?;
+    }
+    let commands = first_finding(world, "safe-mode", "safe mode is on").await?;
+    world.cluster.ashlar(&["admin", "balance", "--no-wait"])?;
+    jobs_end_or_explain(world, &["safemode leave"]).await?;
+    statements_hold(world).await?;
+    cure(world, "safe-mode", &commands).await?;
+    settled("check 5: a redirection that succeeded is stored", async || world.try_read_all()).await?;
+    paths.iter().try_for_each(|path| world.remove(path))
+}
+
+pub(crate) async fn fill_quota(world: &mut World) -> Result<()> {
+    let (directory, mount) = (world.new_path(), world.rng.roll(2) as usize);
+    world.cluster.ashlar(&["fs", "mkdir", &directory])?;
+    world.cluster.ashlar(&["fs", "quota", "--space", &format!("{}KiB", world.rng.between(20, 200)), &directory])?;
+    for number in 0.. {
+        let length = world.rng.between(1, 4000) as usize;
+        if !redirect(world, mount, &format!("{directory}/{number}"), length)? {
+            break;
+        }
+        ensure!(number < 1000, "check 5: redirections succeed beyond a quota");
+    }
+    settled("check 5: a redirection that succeeded is stored", async || world.try_read_all()).await?;
+    world.remove(&directory)
+}
+
+/// Files are written until the cluster is full.
+pub(crate) async fn fill_cluster(world: &mut World) -> Result<()> {
+    settled("removed files are deleted", async || {
+        let occupancy = &world.admin(&["status"])?["occupancy"];
+        ensure!(occupancy["deleted_until"].is_null(), "{occupancy}");
+        Ok(())
+    })
+    .await?;
+    // A mount caches the space of each directory.
+    let directory = world.new_path();
+    world.cluster.ashlar(&["fs", "mkdir", &directory])?;
+    let space = rustix::fs::statvfs(world.on_mount(0, &directory))?;
+    let (announced, content) = (space.f_bavail * space.f_frsize / MIB, Pattern(9).bytes(0, MIB as usize));
+    let mut written: u64 = 0;
+    settled("check 1: status is unavailable when the cluster is full", async || {
+        while world.put(&format!("{directory}/{written}"), &content).is_ok() {
+            written += 1;
+        }
+        ensure!(world.admin(&["status"])?["health"] == "unavailable", "after {written} MiB");
+        Ok(())
+    })
+    .await?;
+    // A block on each volume, and the headers, checksums and directories of the replicas.
+    let tolerance = world.datanodes.len() as u64 + announced / 20;
+    ensure!(
+        written.abs_diff(announced) <= tolerance,
+        "check 4: df showed {announced} MiB, and {written} MiB could be written"
+    );
+    statements_hold(world).await?;
+    world.remove(&directory)
+}
+
+/// A mount sleeps through the recall of its delegation.
+pub(crate) async fn suspend_mount(world: &mut World) -> Result<()> {
+    let tree = world.new_path();
+    let (below, local) = (format!("{tree}/below"), world.on_mount(1, &tree));
+    fs::create_dir_all(local.join("below"))?;
+    let barrier = File::open(&local)?;
+    barrier.sync_all()?;
+    for number in 0..20 {
+        fs::write(local.join(format!("below/{number}")), "text")?;
+    }
+    world.mounts[1].pause()?;
+    let listed = world.cluster.ashlar(&["fs", "ls", &below]);
+    world.mounts[1].resume()?;
+    listed?;
+    if barrier.sync_all().is_ok() {
+        world.stored.extend((0..20).map(|number| (format!("{below}/{number}"), b"text".to_vec())));
+        world.try_read_all().context("check 5: fsync of a directory succeeded")?;
+    } else {
+        let commands = first_finding(world, "lost-writes", &tree).await?;
+        cure(world, "lost-writes", &commands).await?;
+    }
+    drop(barrier);
+    world.remove(&tree)
+}
