@@ -199,7 +199,7 @@ impl Reporter {
             writers: self.node.writers(),
             results: news.results.clone(),
             bad: Vec::new(),
-            transfer: self.node.address.to_string(),
+            transfer: self.node.address().to_string(),
             instance: self.node.instance,
             deltas: if self.leads { inventory::deltas(&self.node) } else { Vec::new() },
             digests: inventory::digests(&self.node, &std::mem::take(&mut self.digests)),
@@ -303,7 +303,7 @@ impl Reporter {
             cluster: node.cluster.as_bytes().to_vec(),
             node: node.id().map_or(0, NodeId::get),
             host: node.settings.host_name(),
-            transfer: node.address.to_string(),
+            transfer: node.address().to_string(),
             rack: node.settings.rack.trim().to_owned(),
             storages: node.volumes.keys().map(|storage| storage.as_bytes().to_vec()).collect(),
         };

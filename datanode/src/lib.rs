@@ -8,6 +8,7 @@
 //! 4. Nobody reads or writes a block without a token for it, on whatever way.
 //! 5. A result or a damaged replica is told until a leader has heard it.
 
+mod advertise;
 mod connection;
 mod copy;
 mod disk;
@@ -126,6 +127,7 @@ impl Datanode {
         if let Some(local) = local {
             tasks.spawn(server::serve_local(Arc::clone(&node), local, stop.clone()));
         }
+        tasks.spawn(advertise::follow(Arc::clone(&node), stop.clone()));
         tasks.spawn(heartbeat::probe(Arc::clone(&node), stop.clone()));
         let (queues, work) = tasks::queues();
         tasks.spawn(tasks::run(Arc::clone(&node), work, stop.clone()));
@@ -147,7 +149,7 @@ impl Datanode {
 
     /// Where others reach it.
     pub fn address(&self) -> SocketAddr {
-        self.node.address
+        self.node.address()
     }
 
     /// The id that a leader gave it, once there is one.

@@ -31,7 +31,7 @@ pub(crate) struct Node {
     /// Drawn for this process.
     pub(crate) instance: u64,
     /// Where others reach it.
-    pub(crate) address: SocketAddr,
+    address: Mutex<SocketAddr>,
     /// Where readers on this machine get files.
     pub(crate) local: Option<v1::LocalSocket>,
     pub(crate) volumes: BTreeMap<StorageId, Arc<Volume>>,
@@ -162,7 +162,7 @@ impl Node {
             cluster,
             settings,
             instance,
-            address,
+            address: Mutex::new(address),
             local,
             volumes: opened,
             unavailable,
@@ -180,6 +180,14 @@ impl Node {
             copies: Pace::new(),
             said,
         }
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        *self.address.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_address(&self, address: SocketAddr) {
+        *self.address.lock().unwrap_or_else(PoisonError::into_inner) = address;
     }
 
     /// Waits until so many bytes may be copied.

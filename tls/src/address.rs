@@ -70,6 +70,13 @@ impl NodeAddress {
             Self::Name { host, port } => choose(host, tokio::net::lookup_host((host.as_str(), *port)).await?),
         }
     }
+
+    /// Resolves a node's own address again. `current` is kept while it is among the results, because name servers rotate them.
+    pub async fn resolve_own_again(&self, current: SocketAddr) -> io::Result<SocketAddr> {
+        let Self::Name { host, port } = self else { return self.resolve_own().await };
+        let found: Vec<SocketAddr> = tokio::net::lookup_host((host.as_str(), *port)).await?.collect();
+        if found.contains(&current) { Ok(current) } else { choose(host, found.into_iter()) }
+    }
 }
 
 /// Debian and Ubuntu resolve a machine's own name to 127.0.1.1, where no other machine would find the node.

@@ -106,7 +106,7 @@ fn check(node: &Node, setup: &Setup) -> Result<Arc<Volume>, Failed> {
         return failed(Code::TooLarge, format!("a block has up to {MAX_BLOCK}, not {}", setup.max_length));
     }
     // Otherwise the writer could have this node connect to any host.
-    let is_local = |hop: &&Hop| node.address.ip().is_loopback() && hop.address.ip().is_loopback();
+    let is_local = |hop: &&Hop| node.address().ip().is_loopback() && hop.address.ip().is_loopback();
     for hop in setup.downstream.iter().filter(|hop| !is_local(hop)) {
         if let Err(error) = node.tokens.check_peer(hop) {
             return failed(error.code(), format!("it does not connect to {}: {error}", hop.address));

@@ -1,7 +1,7 @@
-//! A cluster with host names whose name server does not answer.
+//! Clusters with host names whose name server is silent or out of date.
 
 use anyhow::{Result, ensure};
-use integration_tests::{Machine, no_machine_here, skipped};
+use integration_tests::{Machine, no_machine_here, skipped, until};
 
 /// Each lookup waits for the name server longer than any connection attempt lasts, and then finds the name in `/etc/hosts`.
 const SLOW_LOOKUPS: [&str; 4] = [
@@ -36,6 +36,30 @@ fn cluster_works_while_every_lookup_is_slow() -> Result<()> {
     }
     terminal.run("export ASHLAR_CONFIG=/tmp/c/client.toml; head -c 100000 /dev/urandom >/tmp/file")?;
     terminal.run("ashlar fs put /tmp/file /file")?;
+    ensure!(terminal.run("ashlar fs cat /file | cmp - /tmp/file")?.is_empty());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn datanode_follows_a_name_that_was_outdated_at_its_start() -> Result<()> {
+    if skipped("datanode_follows_a_name_that_was_outdated_at_its_start", &[no_machine_here()]) {
+        return Ok(());
+    }
+    let machine = Machine::start()?;
+    let mut terminal = machine.terminal()?;
+    terminal.run("for host in 1 2 3; do ip address add 10.9.0.$host/32 dev lo; done")?;
+    terminal.run("rm -f /etc/hosts; echo '10.9.0.2 dn1.example.test' >/etc/hosts")?;
+    terminal.run("ashlar init /tmp/c --namenode-at 10.9.0.1 --datanode-at dn1.example.test")?;
+    let (mut namenode, mut datanode) = (machine.terminal()?, machine.terminal()?);
+    namenode.start("ashlar namenode -c /tmp/c/nn1/node-nn1.toml", "ashlar namenode")?;
+    let addresses = "--set datanode.listen=0.0.0.0:9866 --set datanode.advertise=dn1.example.test:9866";
+    datanode.start(&format!("ashlar datanode -c /tmp/c/dn1/node-dn1.toml {addresses}"), "ashlar datanode")?;
+    terminal.run("export ASHLAR_CONFIG=/tmp/c/client.toml; head -c 100000 /dev/urandom >/tmp/file")?;
+    terminal.run("ashlar fs put /tmp/file /file")?;
+
+    terminal.run("ip address delete 10.9.0.2/32 dev lo; echo '10.9.0.3 dn1.example.test' >/etc/hosts")?;
+    until("it has the new address", async || Ok(terminal.run("ashlar admin report")?.contains("10.9.0.3:9866")))
+        .await?;
     ensure!(terminal.run("ashlar fs cat /file | cmp - /tmp/file")?.is_empty());
     Ok(())
 }
