@@ -11,7 +11,7 @@ pub enum TextError {
     Nul { line: usize },
 }
 
-/// The text of a file, without its byte-order mark.
+/// The text of a file, without its byte-order mark. If all its lines end with a carriage return alone, they get line feeds instead.
 pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks();
@@ -27,6 +27,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
             std::str::from_utf8(bytes).map_err(wrong)?.to_owned()
         }
     };
+    let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     match text.find('\0') {
         None => Ok(text),
         Some(at) => Err(TextError::Nul { line: line_at(text.as_bytes(), at) }),
@@ -49,6 +50,12 @@ mod tests {
             assert_eq!(decode(&file).as_deref(), Ok("a = 'é'\n"), "{file:?}");
         }
         assert_eq!(decode(b"").as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn carriage_returns_end_lines() {
+        assert_eq!(decode(b"# racks\rdn1 /a\r").as_deref(), Ok("# racks\ndn1 /a\n"));
+        assert_eq!(decode(b"a\r\nb").as_deref(), Ok("a\r\nb"));
     }
 
     #[test]
