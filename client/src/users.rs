@@ -1,5 +1,7 @@
 //! Users of the cluster: names for principals, which access keys follow.
 
+use std::collections::HashMap;
+
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use types::{Code, Timestamp};
@@ -74,6 +76,11 @@ impl Client {
             }
             all.extend(page);
         }
+    }
+
+    /// Returns the names of all users, by uid.
+    pub async fn user_names(&self) -> Result<HashMap<u32, String>, Error> {
+        Ok(self.users().await?.into_iter().map(|named| (named.user.uid, named.name)).collect())
     }
 
     async fn find_users(&self, kind: v1::find_users::Kind) -> Result<Vec<NamedUser>, Fault> {

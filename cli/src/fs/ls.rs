@@ -4,7 +4,7 @@ use client::{Attributes, Client, Entry, Kind, Place};
 use types::Code;
 
 use super::Failures;
-use super::object::{Object, group, mode_text, user};
+use super::object::{Object, group, load_cluster_users, mode_text, user};
 use super::remote::{self, Follow, Found, RemotePath};
 use super::walk::LongPath;
 use crate::exit::Failure;
@@ -36,6 +36,9 @@ pub(crate) async fn run(client: &Client, args: LsArgs) -> Result<(), Failure> {
     let mut failures = Failures::default();
     let follow = if args.long || args.directory { Follow::Never } else { Follow::IfPossible };
     let found = remote::expand_following(client, &args.paths, follow, &mut failures).await?;
+    if args.long && !args.json && !found.is_empty() {
+        load_cluster_users(client).await?;
+    }
     let headings = found.len() > 1 || args.recursive;
     let mut lister = Lister { client, args, out: Output::stdout(), json: JsonArray::default(), begun: false };
 

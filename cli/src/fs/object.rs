@@ -1,9 +1,9 @@
 //! How one object of the namespace is shown.
 
 use std::collections::HashMap;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
-use client::{Attributes, DirectoryPolicy, Kind, Quota, Spread, Usage};
+use client::{Attributes, Client, DirectoryPolicy, Kind, Quota, Spread, Usage};
 use serde::Serialize;
 
 use crate::output::rfc3339;
@@ -125,12 +125,23 @@ pub(crate) fn mode_text(kind: Kind, mode: u32) -> String {
     text
 }
 
-/// The name of a user as this machine knows it, else the number.
+static CLUSTER_USERS: OnceLock<HashMap<u32, String>> = OnceLock::new();
+
+/// Makes the names of the cluster's users known to [`user`].
+pub(super) async fn load_cluster_users(client: &Client) -> Result<(), client::Error> {
+    let names = client.user_names().await?;
+    CLUSTER_USERS.get_or_init(|| names);
+    Ok(())
+}
+
+/// Returns the name of a user on this machine, else the name in the cluster, else the number.
 pub(crate) fn user(uid: u32) -> String {
     if uid == client::BURIED {
         return "(removed for good)".to_owned();
     }
-    user_name(uid).map_or_else(|| uid.to_string(), str::to_owned)
+    user_name(uid)
+        .or_else(|| CLUSTER_USERS.get()?.get(&uid).map(String::as_str))
+        .map_or_else(|| uid.to_string(), str::to_owned)
 }
 
 /// The name of a user, if this machine knows it.

@@ -4,7 +4,7 @@ use client::{Client, DirectoryPolicy, Kind};
 use types::ByteSize;
 
 use super::Failures;
-use super::object::{Object, group, kind_text, mode_text, user};
+use super::object::{Object, group, kind_text, load_cluster_users, mode_text, user};
 use super::remote::{self, Found, RemotePath};
 use crate::exit::Failure;
 use crate::output::{Align, JsonArray, Output, Sizes, Table, count, local_exact, shown, thousands};
@@ -26,7 +26,11 @@ pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), Failure> 
     let mut failures = Failures::default();
     let mut out = Output::stdout();
     let mut json = JsonArray::default();
-    for (at, found) in remote::expand_as_named(client, &args.paths, &mut failures).await?.iter().enumerate() {
+    let found = remote::expand_as_named(client, &args.paths, &mut failures).await?;
+    if !args.json && !found.is_empty() {
+        load_cluster_users(client).await?;
+    }
+    for (at, found) in found.iter().enumerate() {
         if args.json {
             json.push(&mut out, &Object::new(&found.path.to_bytes(), &found.attributes))?;
             continue;

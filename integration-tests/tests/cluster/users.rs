@@ -112,6 +112,8 @@ async fn keys_follow_their_user_and_sign_nothing_while_it_is_disabled() -> Resul
     ashlar(&dir, &["fs", "chown", "ann", path])?;
     let stat: Value = serde_json::from_str(&ashlar(&dir, &["fs", "stat", "--json", path])?)?;
     ensure!(stat[0]["uid"] == 71001, "{stat}");
+    ensure!(ashlar(&dir, &["fs", "ls", "-l", path])?.contains(" ann "));
+    ensure!(ashlar(&dir, &["fs", "stat", path])?.contains("ann (71001)"));
 
     let refused = [
         (&["user", "rm", "ann"][..], 1),

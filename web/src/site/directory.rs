@@ -1,5 +1,7 @@
 //! `/files/PATH` of a directory: what is in it, and the forms that add to it.
 
+use std::collections::HashMap;
+
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -9,7 +11,7 @@ use types::{Path, count};
 use super::failure::Failure;
 use super::files::{Here, Target, kind};
 use super::forms::Forms;
-use super::page::{Frame, mode, moment, render, shown, size};
+use super::page::{Frame, mode, moment, owner, render, shown, size};
 use super::path::{encode, encode_query};
 use super::session::Session;
 
@@ -44,8 +46,8 @@ struct Entry {
 }
 
 impl Entry {
-    fn of(directory: &Path, entry: &client::Entry) -> Self {
-        let Attributes { kind: of_kind, length, uid, gid, mtime, .. } = entry.attributes;
+    fn of(directory: &Path, entry: &client::Entry, users: &HashMap<u32, String>) -> Self {
+        let Attributes { kind: of_kind, length, mtime, .. } = entry.attributes;
         let is_directory = of_kind == Kind::Directory;
         let href = directory.join(entry.name.clone()).map(|path| format!("/files/{}", encode(&path)));
         Self {
@@ -59,7 +61,7 @@ impl Entry {
                 (true, Some(usage)) => count(usage.entries, "entry", "entries"),
                 (true, None) => String::new(),
             },
-            owner: format!("{uid}:{gid}"),
+            owner: owner(&entry.attributes, users),
             mode: mode(entry.attributes.mode),
             modified: moment(mtime),
         }
@@ -70,6 +72,7 @@ impl Listing {
     async fn read(client: &Client, target: &Target, attributes: &Attributes) -> Result<Self, Failure> {
         let Target { path, after } = target;
         let (entries, more) = client.list_page(path, after).await?;
+        let users = client.user_names().await?;
         let after =
             |last: &client::Entry| format!("/files/{}?after={}", encode(path), encode_query(last.name.as_bytes()));
         let usage = attributes.usage.unwrap_or_default();
@@ -80,7 +83,7 @@ impl Listing {
             size(usage.bytes)
         );
         let next = entries.last().filter(|_| more).map(after);
-        Ok(Self { summary, entries: entries.iter().map(|entry| Entry::of(path, entry)).collect(), next })
+        Ok(Self { summary, entries: entries.iter().map(|entry| Entry::of(path, entry, &users)).collect(), next })
     }
 }
 

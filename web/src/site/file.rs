@@ -11,7 +11,7 @@ use super::Site;
 use super::failure::Failure;
 use super::files::{Here, kind};
 use super::forms::Forms;
-use super::page::{Frame, mode, moment, render, shown, size};
+use super::page::{Frame, mode, moment, owner, render, shown, size};
 use super::session::Session;
 
 /// Blocks of one file on a page.
@@ -125,10 +125,12 @@ pub(super) async fn page(
 ) -> Response {
     let here = Here::of(path);
     let is_file = attributes.kind == Kind::File;
+    // The page is also shown with an error of the cluster. The numbers are enough then.
+    let users = client.user_names().await.unwrap_or_default();
     let mut facts = vec![
         ("kind", kind(attributes.kind).to_owned()),
         ("size", format!("{} ({})", size(attributes.length.get()), count(attributes.length.get(), "byte", "bytes"))),
-        ("owner", format!("{}:{}", attributes.uid, attributes.gid)),
+        ("owner", owner(attributes, &users)),
         ("mode", mode(attributes.mode)),
         ("modified", moment(attributes.mtime)),
         ("changed", moment(attributes.ctime)),

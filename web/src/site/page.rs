@@ -1,10 +1,12 @@
 //! What all pages have in common, and how things are said on them.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
+use client::Attributes;
 use client::health::Health;
 use types::{ByteSize, Timestamp};
 
@@ -116,6 +118,11 @@ pub(super) fn mode(mode: u32) -> String {
 /// is no markup is the templates' business.
 pub(super) fn shown(bytes: &[u8]) -> String {
     types::Printable::new(bytes).to_string()
+}
+
+/// Formats owner and group, with the name of the owner if it is among `users`.
+pub(super) fn owner(Attributes { uid, gid, .. }: &Attributes, users: &HashMap<u32, String>) -> String {
+    users.get(uid).map_or_else(|| format!("{uid}:{gid}"), |name| format!("{name} ({uid}:{gid})"))
 }
 
 #[cfg(test)]
