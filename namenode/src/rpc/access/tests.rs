@@ -53,8 +53,10 @@ fn each_kind_of_caller_may_call_its_methods_and_no_others() {
         "Admin/Jobs",
         "Admin/Policies",
         "Admin/Report",
+        "Admin/ReportLostWrites",
         "Admin/Status",
         "Admin/Upgrade",
+        "Admin/Writable",
     ]);
     let datanode_methods = named(&["Datanodes/Heartbeat", "Datanodes/Register"]);
     let report = named(&["Admin/ReportCertificate"]);
