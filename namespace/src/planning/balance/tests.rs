@@ -87,7 +87,7 @@ fn carry_out(rows: &mut [BlockRow], moves: &[(usize, Move)]) {
 
 #[test]
 fn an_empty_volume_gets_its_share() {
-    let facts = facts((1..=4).map(|id| member(id, 400)));
+    let facts = facts((1..=3).map(|id| member(id, 400)).chain([member(4, CAPACITY)]));
     let mut rows: Vec<BlockRow> = (0..60).map(|_| row(&[1, 2, 3], 10)).collect();
     let (moves, after) = plan(&rows, &facts, 50);
     assert!(after.is_even());

@@ -155,7 +155,8 @@ proptest! {
                 prop_assert!(found.generation <= row.generation);
             }
             Verdict::Adopt => {
-                prop_assert!(!listed && good_elsewhere < usize::from(row.wanted));
+                let alive = row.replicas.iter().filter(|at| facts.members[&at.storage].liveness == Liveness::Alive);
+                prop_assert!(!listed && alive.count() < usize::from(row.wanted));
                 prop_assert_eq!((found.generation, found.length), (row.generation, row.length));
             }
             Verdict::Check { .. } => prop_assert!(is_in(&row.replicas, HERE)),
