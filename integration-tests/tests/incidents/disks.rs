@@ -33,7 +33,8 @@ async fn disks() -> Result<()> {
 /// Returns the name of a datanode that has a replica, and the path of that replica. Placement is random, so any one may have none.
 fn any_replica(cluster: &Cluster) -> Result<(String, PathBuf)> {
     for datanode in cluster.names().into_iter().filter(|name| name.starts_with("dn")) {
-        if let Some(replica) = cluster.replicas(&datanode)?.into_iter().next() {
+        // The test writes of `doctor` are records in containers, and belong to no file.
+        if let Some(replica) = cluster.replicas(&datanode)?.into_iter().find(|replica| replica.is_file()) {
             return Ok((datanode, replica));
         }
     }
