@@ -21,6 +21,7 @@ use crate::namenodes::{self, Namenodes};
 use crate::node::{HeartbeatContent, Node};
 use crate::store::{Pass, Report, Volume};
 use crate::tasks::Tasks;
+use crate::volume_monitor::VolumeMonitor;
 
 const CONTAINERS_SINCE: ClusterLevel = ClusterLevel::new(2);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
@@ -31,16 +32,14 @@ const REGISTER_EVERY: Duration = Duration::from_millis(250);
 const NEWS_PAUSE: Duration = Duration::from_millis(20);
 /// After so many heartbeats without a leader, what followers say of the members counts as well.
 const LEADER_SILENCE: u32 = 3;
-/// A volume that does not answer a look at it for so long hangs.
-const PROBE_DEADLINE: Duration = Duration::from_secs(10);
 /// How long a process that stops waits for each namenode to receive that notice.
 const NOTICE_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Looks at the volumes until `stop`, once every heartbeat.
-pub(crate) async fn probe(node: Arc<Node>, stop: CancellationToken) {
+pub(crate) async fn probe(node: Arc<Node>, mut monitor: VolumeMonitor, stop: CancellationToken) {
     loop {
         let begun = Instant::now();
-        let reports = probe_once(&node).await;
+        let reports = monitor.reports(&node).await;
         node.set_reports(reports);
         tokio::select! {
             () = stop.cancelled() => return,
@@ -56,24 +55,6 @@ fn next_beat(begun: Instant, every: Duration) -> Instant {
     let since = begun.saturating_duration_since(*FIRST.get_or_init(|| begun));
     let passed = since.as_nanos() % every.as_nanos().max(1);
     begun + every.saturating_sub(Duration::from_nanos(u64::try_from(passed).unwrap_or_default()))
-}
-
-pub(crate) async fn probe_once(node: &Node) -> Vec<Report> {
-    let mut reports = Vec::new();
-    for volume in node.volumes.values() {
-        volume.start_write_check();
-        let on = Arc::clone(volume);
-        let report = match timeout(PROBE_DEADLINE, volume.disk.run(move || on.probe())).await {
-            Ok(Ok(report)) => report,
-            Ok(Err(_)) => volume.report_failed(),
-            Err(_) => {
-                volume.fail("it does not answer");
-                volume.report_failed()
-            }
-        };
-        reports.push(report);
-    }
-    reports
 }
 
 /// Reports to all namenodes that are configured or members, until `stop`.

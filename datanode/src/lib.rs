@@ -35,6 +35,7 @@ mod tasks;
 mod throttle;
 mod tokens;
 mod unreachable;
+mod volume_monitor;
 mod volumes;
 mod write_behind;
 
@@ -118,7 +119,8 @@ impl Datanode {
         let local = LocalListener::open(&settings, &volumes).await?;
         let told = local.as_ref().map(LocalListener::told);
         let node = Arc::new(Node::new(cluster, settings, address, told, volumes, metrics));
-        node.set_reports(heartbeat::probe_once(&node).await);
+        let mut monitor = volume_monitor::VolumeMonitor::default();
+        node.set_reports(monitor.reports(&node).await);
 
         let acceptor = credentials.map(|credentials| Acceptor::for_anyone(&credentials.key_pair));
         let stop = CancellationToken::new();
@@ -128,7 +130,7 @@ impl Datanode {
             tasks.spawn(server::serve_local(Arc::clone(&node), local, stop.clone()));
         }
         tasks.spawn(advertise::follow(Arc::clone(&node), stop.clone()));
-        tasks.spawn(heartbeat::probe(Arc::clone(&node), stop.clone()));
+        tasks.spawn(heartbeat::probe(Arc::clone(&node), monitor, stop.clone()));
         let (queues, work) = tasks::queues();
         tasks.spawn(tasks::run(Arc::clone(&node), work, stop.clone()));
         tasks.spawn(heartbeat::report_to_all(Arc::clone(&node), namenodes, queues, stop.clone()));

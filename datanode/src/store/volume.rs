@@ -80,7 +80,7 @@ pub(crate) struct Report {
     pub(crate) failed: bool,
     /// Why it stores no new replicas although its disk has free space. `free` is 0 then.
     pub(crate) obstacle: Option<String>,
-    /// A test write does not finish.
+    /// A test write or a probe does not finish.
     pub(crate) stalled: bool,
     pub(crate) scrub: Progress,
 }
