@@ -168,6 +168,7 @@ fn names(one: &Path, other: &Path) -> Result<()> {
     // A rename through the other mount, which is told nothing of it, and then a change by the first.
     fs::rename(other.join("e/moved"), other.join("d/back"))?;
     ensure!(mode(&other.join("d/back"))? == 0o600);
+    soon("the first mount has the new name", || Ok(one.join("d/back").exists()))?;
     fs::set_permissions(one.join("d/back"), fs::Permissions::from_mode(0o666))?;
     soon("it is changed where the other put it", || Ok(mode(&other.join("d/back"))? == 0o666))?;
     fs::write(one.join("d/new"), b"new")?;
