@@ -56,20 +56,24 @@ pub(crate) async fn connect(config: Config) -> Result<Client, Failure> {
         };
         tokio::select! {
             connected = &mut connected => return Ok(connected?),
-            notice = notice => exit::complain(&notice),
+            notice = notice => notice.iter().for_each(|notice| exit::complain(notice)),
         }
         patience = NOTICE;
     }
 }
 
-/// Why there is no connection yet, as far as the namenodes tell.
-async fn obstacle(config: &Config) -> String {
-    let namenodes = Facts::ask_namenodes(config).await.namenodes;
+/// Explains why there is no connection yet. Returns `None` if a leader answers: the connection is only slow.
+async fn obstacle(config: &Config) -> Option<String> {
+    let facts = Facts::ask_namenodes(config).await;
+    if facts.leader().is_some() {
+        return None;
+    }
+    let namenodes = facts.namenodes;
     let silent =
         namenodes.iter().filter_map(|answer| Some(format!("{}: {}", answer.address, answer.status.as_ref().err()?)));
     let silent: Vec<String> = silent.collect();
     let timeout = humantime::format_duration(config.op_timeout);
-    match namenodes.len() - silent.len() {
+    Some(match namenodes.len() - silent.len() {
         0 => format!(
             "no namenode answers: {}; are the addresses in {} right? Trying for up to {timeout}",
             silent.join(", "),
@@ -81,7 +85,7 @@ async fn obstacle(config: &Config) -> String {
                 namenodes.len()
             )
         }
-    }
+    })
 }
 
 /// Ctrl-C, SIGTERM and the end of the terminal drop the work: what was not finished is cleaned up on the way out.
