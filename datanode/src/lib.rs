@@ -46,7 +46,6 @@ use std::sync::Arc;
 
 use prometheus_client::registry::Registry;
 use tls::{Acceptor, NodeAddress};
-use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -106,12 +105,12 @@ impl Datanode {
         let volume_failed = Arc::new(Notify::new());
         let volumes = Volumes::open(&config, &volume_failed)?;
         let Config { cluster, namenodes, credentials, settings } = config;
-        let address = resolve(&settings.listen).await?;
-        let listen = |reason| StartError::Listen { address, reason };
-        let listener = TcpListener::bind(address).await.map_err(listen)?;
+        let addresses = resolve(&settings.listen).await?;
+        let listen = |(address, reason)| StartError::Listen { address, reason };
+        let listener = tls::Listener::bind(&addresses).await.map_err(listen)?;
         let address = match &settings.advertise {
-            Some(advertise) => resolve(advertise).await?,
-            None => listener.local_addr().map_err(listen)?,
+            Some(advertise) => resolve(advertise).await?[0],
+            None => listener.local_addr().map_err(|reason| listen((addresses[0], reason)))?,
         };
         let metrics = Metrics::new(registry, volumes.opened.values());
         let namenodes =
@@ -211,6 +210,6 @@ async fn watch_volumes(
     }
 }
 
-async fn resolve(address: &NodeAddress) -> Result<SocketAddr, StartError> {
-    address.resolve_own().await.map_err(|reason| StartError::Resolve { address: address.clone(), reason })
+async fn resolve(address: &NodeAddress) -> Result<Vec<SocketAddr>, StartError> {
+    address.resolve_all_own().await.map_err(|reason| StartError::Resolve { address: address.clone(), reason })
 }

@@ -50,7 +50,6 @@ use std::time::Duration;
 
 use prometheus_client::registry::Registry;
 use tls::NodeAddress;
-use tokio::net::TcpListener;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle as Task;
@@ -121,10 +120,11 @@ impl Namenode {
     pub async fn start(config: Config, registry: &mut Registry) -> Result<Self, StartError> {
         config.check().map_err(StartError::Config)?;
         let identity = identity::admit(&config.settings.member.dir, config.cluster, config.settings.member.node)?;
-        let resolved = config.address().resolve_own().await;
-        let address = resolved.map_err(|source| StartError::Resolve { address: config.address().clone(), source })?;
-        let bound = TcpListener::bind(address).await;
-        let listener = bound.map_err(|source| StartError::Bind { address, source })?;
+        let resolved = config.address().resolve_all_own().await;
+        let addresses = resolved.map_err(|source| StartError::Resolve { address: config.address().clone(), source })?;
+        let bound = tls::Listener::bind(&addresses).await;
+        let listener = bound.map_err(|(address, source)| StartError::Bind { address, source })?;
+        let address = listener.local_addr()?;
         let metrics = Metrics::new(registry);
         let failures = Failures::new();
         let lifetime = Lifetime::new(failures.clone());

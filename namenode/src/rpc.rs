@@ -36,7 +36,6 @@ use proto::v1::datanodes_server::DatanodesServer;
 use proto::v1::metadata_server::MetadataServer;
 use proto::v1::raft_server::RaftServer;
 use tls::Acceptor;
-use tokio::net::TcpListener;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
 use tonic::Status;
@@ -118,7 +117,7 @@ impl Service {
 }
 
 /// Serves until `stop`, and until every stream has ended.
-pub(crate) async fn serve(service: Arc<Service>, listener: TcpListener) -> Result<(), tonic::transport::Error> {
+pub(crate) async fn serve(service: Arc<Service>, listener: tls::Listener) -> Result<(), tonic::transport::Error> {
     let stop = service.lifetime.stop.clone();
     let access = Arc::clone(&service.clients.access);
     let acceptor = service.member.config.credentials.as_ref().map(|credentials| {

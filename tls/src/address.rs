@@ -65,8 +65,13 @@ impl NodeAddress {
 
     /// Resolves the address of this very node to the one at which other machines reach it.
     pub async fn resolve_own(&self) -> io::Result<SocketAddr> {
+        Ok(self.resolve_all_own().await?[0])
+    }
+
+    /// Returns all addresses at which other machines may reach this node, at least one. IPv4 comes first, because more clients have it.
+    pub async fn resolve_all_own(&self) -> io::Result<Vec<SocketAddr>> {
         match self {
-            Self::Ip(address) => Ok(*address),
+            Self::Ip(address) => Ok(vec![*address]),
             Self::Name { host, port } => choose(host, tokio::net::lookup_host((host.as_str(), *port)).await?),
         }
     }
@@ -75,13 +80,17 @@ impl NodeAddress {
     pub async fn resolve_own_again(&self, current: SocketAddr) -> io::Result<SocketAddr> {
         let Self::Name { host, port } = self else { return self.resolve_own().await };
         let found: Vec<SocketAddr> = tokio::net::lookup_host((host.as_str(), *port)).await?.collect();
-        if found.contains(&current) { Ok(current) } else { choose(host, found.into_iter()) }
+        if found.contains(&current) { Ok(current) } else { Ok(choose(host, found.into_iter())?[0]) }
     }
 }
 
 /// Debian and Ubuntu resolve a machine's own name to 127.0.1.1, where no other machine would find the node.
-fn choose(host: &str, mut found: impl Iterator<Item = SocketAddr>) -> io::Result<SocketAddr> {
-    found.find(|address| !address.ip().is_loopback() || host == "localhost").ok_or_else(|| {
+fn choose(host: &str, found: impl Iterator<Item = SocketAddr>) -> io::Result<Vec<SocketAddr>> {
+    let mut found: Vec<SocketAddr> =
+        found.filter(|address| !address.ip().is_loopback() || host == "localhost").collect();
+    found.sort_unstable();
+    found.dedup();
+    Some(found).filter(|found| !found.is_empty()).ok_or_else(|| {
         io::Error::other(format!(
             "this machine resolves {host} to a loopback address, which others cannot reach; correct its line in /etc/hosts"
         ))
@@ -159,8 +168,10 @@ mod tests {
     #[test]
     fn a_node_does_not_take_loopback_for_its_name() {
         let [local, public] = ["127.0.1.1:7", "10.0.0.1:7"].map(|text| text.parse().expect("an address"));
-        assert_eq!(choose("nn1", [local, public].into_iter()).expect("one is reachable"), public);
+        assert_eq!(choose("nn1", [local, public].into_iter()).expect("one is reachable"), [public]);
+        let ipv6 = "[2001:db8::1]:7".parse().expect("an address");
+        assert_eq!(choose("nn1", [ipv6, public, public].into_iter()).expect("both are"), [public, ipv6]);
         assert!(choose("nn1", [local].into_iter()).expect_err("none is").to_string().contains("/etc/hosts"));
-        assert_eq!(choose("localhost", [local].into_iter()).expect("it is meant"), local);
+        assert_eq!(choose("localhost", [local].into_iter()).expect("it is meant"), [local]);
     }
 }

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::Stream;
-use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
@@ -12,6 +11,7 @@ use tracing::warn;
 
 use crate::accepted::Accepted;
 use crate::acceptor::{AcceptError, Acceptor};
+use crate::listener::Listener;
 
 /// Connections that wait for the server.
 const READY: usize = 64;
@@ -21,16 +21,16 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Accepts connections until the stream is dropped, which also closes the listener. Each handshake has a task of its own,
 /// so that slow ones delay no other connection. Without an acceptor, every connection is a plain one.
 pub fn incoming(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     acceptor: impl Into<Option<Acceptor>>,
 ) -> impl Stream<Item = (SocketAddr, Result<Accepted, AcceptError>)> + Send + Unpin {
     let (ready, accepted) = mpsc::channel(READY);
-    tokio::spawn(accept(listener, acceptor.into(), ready));
+    tokio::spawn(accept(listener.into(), acceptor.into(), ready));
     ReceiverStream::new(accepted)
 }
 
 async fn accept(
-    listener: TcpListener,
+    listener: Listener,
     acceptor: Option<Acceptor>,
     ready: mpsc::Sender<(SocketAddr, Result<Accepted, AcceptError>)>,
 ) {

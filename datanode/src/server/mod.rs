@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tls::{Accepted, Acceptor};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -42,7 +42,12 @@ enum Next {
 /// Serves until `stop`; then every connection is closed.
 ///
 /// With an acceptor, connections from other machines have to be encrypted.
-pub(crate) async fn serve(node: Arc<Node>, listener: TcpListener, acceptor: Option<Acceptor>, stop: CancellationToken) {
+pub(crate) async fn serve(
+    node: Arc<Node>,
+    listener: tls::Listener,
+    acceptor: Option<Acceptor>,
+    stop: CancellationToken,
+) {
     let room = Arc::new(Semaphore::new(node.settings.max_connections));
     let mut connections = JoinSet::new();
     loop {

@@ -65,3 +65,20 @@ async fn datanode_follows_a_name_that_was_outdated_at_its_start() -> Result<()> 
     ensure!(terminal.run("ashlar fs cat /file | cmp - /tmp/file")?.is_empty());
     Ok(())
 }
+
+#[test]
+fn node_binds_every_local_address_of_its_name() -> Result<()> {
+    if skipped("node_binds_every_local_address_of_its_name", &[no_machine_here()]) {
+        return Ok(());
+    }
+    let machine = Machine::start()?;
+    let (mut terminal, mut namenode) = (machine.terminal()?, machine.terminal()?);
+    terminal.run("ip address add 10.9.0.1/32 dev lo; ip address add fd00::1/128 dev lo nodad")?;
+    terminal.run("rm -f /etc/hosts; printf '%s nn1.example.test\\n' fd00::1 10.9.0.1 10.9.0.7 >/etc/hosts")?;
+    terminal.run("ashlar init /tmp/c --namenode-at nn1.example.test --datanode-at 10.9.0.1")?;
+    namenode.start("ashlar namenode -c /tmp/c/nn1/node-nn1.toml", "ashlar namenode")?;
+    for address in ["10.9.0.1:8020", "[fd00::1]:8020"] {
+        terminal.run(&format!("ashlar fs --config /tmp/c/client.toml --cluster '{address}' ls /"))?;
+    }
+    Ok(())
+}

@@ -11,7 +11,6 @@ use std::time::Instant;
 use futures::{Stream, StreamExt as _};
 use tls::{AcceptError, Accepted, Acceptor, PublicKey};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpListener;
 use tonic::Request;
 use tonic::transport::server::Connected;
 use tracing::{debug, warn};
@@ -114,7 +113,7 @@ impl AsyncWrite for Connection {
 
 /// Accepts connections until the stream is dropped, each with what is known of its other end.
 pub(super) fn accept(
-    listener: TcpListener,
+    listener: tls::Listener,
     acceptor: Option<Acceptor>,
     access: Arc<AccessControl>,
     audit: Arc<AuditLog>,

@@ -1,0 +1,60 @@
+//! A listener on all local addresses of a host name.
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::Poll;
+
+use tokio::net::{TcpListener, TcpStream};
+
+/// Accepts TCP connections at one or more addresses.
+#[derive(Debug)]
+pub struct Listener {
+    /// Never empty.
+    sockets: Vec<TcpListener>,
+    /// Rotates the socket that is polled first, so that a busy one starves no other.
+    turn: AtomicUsize,
+}
+
+impl From<TcpListener> for Listener {
+    fn from(socket: TcpListener) -> Self {
+        Self { sockets: vec![socket], turn: AtomicUsize::new(0) }
+    }
+}
+
+impl Listener {
+    /// Binds those of the addresses that belong to this machine, which must be at least one.
+    ///
+    /// # Panics
+    /// If `addresses` is empty.
+    pub async fn bind(addresses: &[SocketAddr]) -> Result<Self, (SocketAddr, io::Error)> {
+        let (mut sockets, mut foreign) = (Vec::new(), None);
+        for address in addresses {
+            match TcpListener::bind(address).await {
+                Ok(socket) => sockets.push(socket),
+                Err(error) if matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied) => {
+                    return Err((*address, error));
+                }
+                Err(error) => foreign = foreign.or(Some((*address, error))),
+            }
+        }
+        match sockets.is_empty() {
+            true => Err(foreign.expect("there is an address")),
+            false => Ok(Self { sockets, turn: AtomicUsize::new(0) }),
+        }
+    }
+
+    /// Returns the first address that is bound.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.sockets[0].local_addr()
+    }
+
+    pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.sockets.len();
+        std::future::poll_fn(|context| {
+            let sockets = self.sockets[first..].iter().chain(&self.sockets[..first]);
+            sockets.map(|socket| socket.poll_accept(context)).find(Poll::is_ready).unwrap_or(Poll::Pending)
+        })
+        .await
+    }
+}
