@@ -19,6 +19,7 @@ mod io;
 mod last_known;
 mod locks;
 mod losses;
+mod mount_table;
 mod names;
 mod options;
 mod outage;
@@ -27,8 +28,10 @@ mod read_ahead;
 mod room;
 mod session;
 mod signals;
+mod stale_retries;
 mod store;
 mod users;
+mod watchdog;
 mod write_back;
 mod xattrs;
 

@@ -20,8 +20,10 @@ use crate::losses::Losses;
 use crate::names::Names;
 use crate::options::{Durability, Options, Refused};
 use crate::personal::PersonalIds;
+use crate::predecessor::SessionRecords;
 use crate::read_ahead;
 use crate::users::UserMap;
+use crate::watchdog::Watchdog;
 use crate::write_back::WriteBack;
 
 /// How long programs that use files of a mount keep it from ending.
@@ -100,7 +102,14 @@ impl Mount {
             tracing::debug!(%error, "the kernel reads ahead as little as it does by itself");
         }
         let (sender, ended) = oneshot::channel();
-        let run = move || drop(sender.send(session.run()));
+        let at = point.to_owned();
+        let run = move || {
+            let watchdog =
+                Watchdog::of_mount(&at).inspect_err(|error| tracing::debug!(%error, "the mount has no watchdog"));
+            let served = session.run();
+            drop(watchdog);
+            drop(sender.send(served));
+        };
         std::thread::Builder::new().name("fuse".to_owned()).spawn(run).map_err(failed)?;
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let description: Arc<str> = format!("the mount on {host}:{}", point.display()).into();

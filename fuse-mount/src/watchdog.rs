@@ -1,0 +1,76 @@
+//! Aborts the connection to the kernel when this process is killed.
+//!
+//! A thread that invalidates a cache waits in the kernel for requests that this process must answer. On Linux 6.1 and 6.12, `SIGKILL`
+//! does not end that wait. The thread then keeps `/dev/fuse` open, and the programs on the mount hang with it. Only another process can
+//! end that, so a shell waits beside the mount.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Signal, set_parent_process_death_signal};
+
+use crate::mount_table;
+
+/// Writes to its standard output on `SIGUSR1`. It survives the signals with which a mount is ended in order.
+const SCRIPT: &str = "trap '' HUP INT TERM; trap 'echo 1; exit' USR1; echo >&2; read -r line";
+
+/// Aborts the connection if the thread that has created it ends without dropping it.
+#[derive(Debug)]
+pub(crate) struct Watchdog(Child);
+
+impl Watchdog {
+    /// Fails if the control file system of FUSE is not mounted, as in most containers.
+    pub(crate) fn of_mount(point: &Path) -> io::Result<Self> {
+        let device = mount_table::device_number(point)?;
+        let connection = device.strip_prefix("0:").ok_or(io::ErrorKind::InvalidData)?;
+        // An open file stays with this connection, even if its number is used again.
+        Self::start(File::options().write(true).open(format!("/sys/fs/fuse/connections/{connection}/abort"))?)
+    }
+
+    fn start(abort: File) -> io::Result<Self> {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", SCRIPT, "fuse-watchdog"]).env_clear().current_dir("/").process_group(0);
+        shell.stdin(Stdio::piped()).stdout(abort).stderr(Stdio::piped());
+        // SAFETY: the closure makes one system call, and neither allocates nor takes a lock.
+        unsafe { shell.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::USR1))?)) };
+        let mut watchdog = Self(shell.spawn()?);
+        // It prints a line when its handlers are installed.
+        watchdog.0.stderr.take().expect("it is piped").read_exact(&mut [0])?;
+        Ok(watchdog)
+    }
+}
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        // It may have been killed already.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::OwnedFd;
+
+    use super::*;
+
+    /// Returns what a watchdog writes to the control file, and keeps the watchdog beyond its thread if `is_killed`.
+    fn written(is_killed: bool) -> String {
+        let (reader, writer) = io::pipe().expect("a pipe");
+        let thread = std::thread::spawn(move || {
+            let watchdog = Watchdog::start(OwnedFd::from(writer).into()).expect("starts");
+            let pid = rustix::process::Pid::from_child(&watchdog.0);
+            rustix::process::kill_process(pid, Signal::TERM).expect("it runs");
+            is_killed.then_some(watchdog)
+        });
+        let _kept = thread.join().expect("no panic");
+        io::read_to_string(reader).expect("readable")
+    }
+
+    #[test]
+    fn connection_is_aborted_only_if_the_thread_dies() {
+        assert_eq!([true, false].map(written), ["1\n", ""]);
+    }
+}
