@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use types::{ClusterId, SessionId};
+use types::{ClusterId, Code, SessionId};
 
 use crate::config::{Config, ReadFrom};
 use crate::credentials::NamenodeConnector;
@@ -192,6 +192,29 @@ impl Metadata {
     /// Until the client is closed.
     pub(crate) async fn closed(&self) {
         self.stop.cancelled().await;
+    }
+
+    pub(crate) async fn session_opened(&self) -> Option<SessionId> {
+        let mut open_session = self.open_session.clone();
+        // A task that has ended leaves its last session behind.
+        open_session.has_changed().ok()?;
+        *open_session.wait_for(Option::is_some).await.ok()?
+    }
+
+    /// Closes the session of another client, on a stream of its own to the current leader.
+    pub(crate) async fn close_abandoned(&self, session: SessionId) -> Result<(), Fault> {
+        let no_answer = |reason: &str| Fault::NoAnswer { after: LEAVING, reason: reason.to_owned() };
+        let leader = self.leader().ok_or_else(|| no_answer("there is no leader"))?;
+        let (cluster, session) = (self.cluster.as_bytes().to_vec(), session.get());
+        let hello = v1::Hello { protocol: proto::PROTOCOL, cluster, session, ..v1::Hello::default() };
+        let close = v1::op::Kind::CloseSession(v1::CloseSession {});
+        let reply = tokio::time::timeout(LEAVING, dial::call_once(self.connector.clone(), leader, hello, close)).await;
+        match reply.ok().flatten().ok_or_else(|| no_answer("the leader did not reply"))? {
+            v1::reply::Result::Error(error) if error.typed_code() != Code::SessionExpired => {
+                Err(Fault::refused(&error))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Resolves when a session is known to have ended.

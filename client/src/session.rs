@@ -73,6 +73,17 @@ impl Client {
         confirmed.map(drop).map_err(|fault| Error::new("confirm", format_args!("session {session}"), fault))
     }
 
+    /// Waits until this client has a session, which its first change opens. Returns `None` if the client is closed.
+    pub async fn session_opened(&self) -> Option<SessionId> {
+        self.0.metadata.session_opened().await
+    }
+
+    /// Ends the session of another client with the same key, whose process is known to be gone. Succeeds if it has ended already.
+    pub async fn close_abandoned_session(&self, session: SessionId) -> Result<(), Error> {
+        let closed = self.0.metadata.close_abandoned(session).await;
+        closed.map_err(|fault| Error::new("close", format_args!("session {session}"), fault))
+    }
+
     /// Resolves when this client knows that one of its sessions has ended.
     pub async fn session_ended(&self, session: SessionId) {
         self.0.metadata.session_ended(session).await;

@@ -107,6 +107,11 @@ impl Client {
         self.0.metadata.acts_for()
     }
 
+    /// Returns the id of the cluster.
+    pub fn cluster(&self) -> types::ClusterId {
+        self.0.metadata.cluster()
+    }
+
     /// The same connection and session, on behalf of another user.
     pub(crate) fn speaking_for(&self, user: User) -> Self {
         let metadata = self.0.metadata.speaking_for(wire::principal(&user));

@@ -81,6 +81,10 @@ impl Mount {
         may_mount()?;
         // Before mounting: afterwards the path cannot be resolved until the mount is served.
         let point = &resolve(point).map_err(failed)?;
+        if let Some(records) = SessionRecords::new(&client, point) {
+            records.end_predecessors().await;
+            tokio::spawn(records.maintain());
+        }
         if options.durability == Durability::Fsync && !options.synchronous {
             client.defer_changes();
         }

@@ -79,6 +79,12 @@ impl Mounted {
         Ok(())
     }
 
+    /// Detaches the mount and starts a new daemon in its place. Returns the previous one, which ends when its last file is closed.
+    pub fn replace(&mut self, cluster: &Cluster) -> Result<Child> {
+        rustix::mount::unmount(self.point.path(), UnmountFlags::DETACH)?;
+        Ok(std::mem::replace(&mut self.daemon, spawn(cluster.command(), self.point.path(), &[])?))
+    }
+
     /// SIGTERM: the daemon writes what is left, unmounts and ends.
     pub async fn stop(&mut self) -> Result<ExitStatus> {
         self.signal(Signal::TERM)?;

@@ -83,6 +83,23 @@ pub(super) async fn dial(
     (address, outcome)
 }
 
+/// Sends one operation on a new stream. Returns `None` if the member does not reply to it.
+pub(super) async fn call_once(
+    connector: NamenodeConnector,
+    address: String,
+    hello: v1::Hello,
+    op: v1::op::Kind,
+) -> Option<v1::reply::Result> {
+    let mut live = attempt(connector, address, hello).await.ok()?;
+    let ops = vec![v1::Op { tag: 1, sequence: 0, principal: None, kind: Some(op) }];
+    live.to.send(v1::OpBatch { hello: None, ops }).await.ok()?;
+    loop {
+        if let Some(reply) = live.from.message().await.ok()??.replies.pop() {
+            return reply.result;
+        }
+    }
+}
+
 async fn attempt(connector: NamenodeConnector, address: String, hello: v1::Hello) -> Result<Box<Live>, DialError> {
     let failed = |text: String| DialError::Failed(text);
     let endpoint = Endpoint::from_shared(format!("http://{address}"))

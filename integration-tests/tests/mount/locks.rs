@@ -108,3 +108,36 @@ async fn a_daemon_that_cannot_see_its_callers_excludes_them_all_the_same() -> Re
     seeing.finish().await?;
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_mount_releases_the_locks_of_its_dead_predecessor_only() -> Result<()> {
+    if crate::skipped("new_mount_releases_the_locks_of_its_dead_predecessor_only") {
+        return Ok(());
+    }
+    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
+    let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10min")).await?;
+    let (mut killed, mut detached) = (Mounted::start(&cluster, &[])?, Mounted::start(&cluster, &[])?);
+    let held = [open(&killed.path().join("of-killed"))?, open(&detached.path().join("of-detached"))?];
+    held.iter().try_for_each(|file| flock(file, FlockOperation::LockExclusive))?;
+    until("the mount has recorded its session", async || {
+        let mut records = fs::read_dir("/run/ashlar-mounts")?.flatten();
+        Ok(records
+            .any(|record| fs::read_to_string(record.path()).is_ok_and(|point| killed.path() == Path::new(&point))))
+    })
+    .await?;
+
+    killed.kill()?;
+    killed.restart(&cluster, &[])?;
+    // Its process still serves the open file.
+    let mut previous = detached.replace(&cluster)?;
+    let is_free =
+        |name| anyhow::Ok(flock(open(&killed.path().join(name))?, FlockOperation::NonBlockingLockExclusive).is_ok());
+    ensure!(is_free("of-killed")?);
+    ensure!(!is_free("of-detached")?);
+
+    drop(held);
+    previous.wait()?;
+    killed.finish().await?;
+    detached.finish().await?;
+    cluster.finish(&[]).await
+}
