@@ -85,7 +85,7 @@ pub(crate) fn to_file(file: File, filter: EnvFilter) {
     let json = tracing_subscriber::fmt::layer().json().flatten_event(true).with_writer(Mutex::new(PrintableJson(file)));
     tracing_subscriber::registry()
         .with(json.with_filter(filter))
-        .with(stderr_layer(LogFormat::Human).with_filter(EnvFilter::new("error,s3s=off")))
+        .with(stderr_layer(LogFormat::Human).with_filter(EnvFilter::new("error,s3s=off,fuser=off")))
         .init();
 }
 

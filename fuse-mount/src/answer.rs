@@ -1,6 +1,7 @@
 //! How a request is answered: once, when its operation has ended, with what it gave or with an errno.
 
 use std::future::Future;
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,6 +85,11 @@ fn tell_absent(coherence: &Coherence, ticket: Ticket, slot: &Slot, reply: ReplyE
     });
 }
 
+/// Turns a panic into `EIO` for one request. Otherwise it would end a thread that serves the kernel, and with it the mount.
+fn contain_panic<T>(operation: impl Future<Output = Result<T, Failure>>) -> impl Future<Output = Result<T, Failure>> {
+    AssertUnwindSafe(operation).catch_unwind().map(|result| result.unwrap_or_else(|_| Err(Errno::EIO.into())))
+}
+
 /// A future that ran until it was done or had to wait.
 enum Begun<F: Future> {
     Done(F::Output),
@@ -124,7 +130,7 @@ impl Mounted {
         accept: impl FnOnce(R, T) + Send + 'static,
     ) {
         let (outage, thread) = (self.outage.clone(), request.pid());
-        let is_hopeless = outage.is_declared();
+        let (is_hopeless, retries) = (outage.is_declared(), self.stale_retries.clone());
         let finish = move |outage: &Arc<Outage>, reply: R, done| match done {
             Ok(value) => accept(reply, value),
             Err(failure) => {
@@ -132,10 +138,13 @@ impl Mounted {
                 if Failure::is_late(&failure) {
                     outage.suspect();
                 }
+                if failure.errno() == Errno::ESTALE {
+                    retries.record(thread);
+                }
                 reply.refuse(failure.errno());
             }
         };
-        let mut operation = match self.begin(operation) {
+        let mut operation = match self.begin(contain_panic(operation)) {
             Begun::Done(done) => {
                 let _runtime = self.runtime.enter();
                 return finish(&outage, reply, done);
@@ -169,11 +178,11 @@ impl Mounted {
     }
 
     /// Runs an operation to its end, whether or not the program waits for it. The future that is returned resolves with it.
-    pub(crate) fn complete<T: Send + 'static>(
+    pub(crate) fn complete(
         &self,
-        operation: impl Future<Output = T> + Send + 'static,
-    ) -> impl Future<Output = T> + Send + 'static {
-        let begun = match self.begin(operation) {
+        operation: impl Future<Output = Done> + Send + 'static,
+    ) -> impl Future<Output = Done> + Send + 'static {
+        let begun = match self.begin(contain_panic(operation)) {
             Begun::Done(done) => Either::Left(std::future::ready(done)),
             Begun::Waiting(operation) => Either::Right(self.runtime.spawn(operation)),
         };
@@ -296,5 +305,16 @@ impl Mounted {
             length if length > size as usize => reply.error(Errno::ERANGE),
             _ => reply.data(&value),
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn panic_fails_only_its_request() {
+        let result: Option<Done> = contain_panic(async { panic!("a bug") }).now_or_never();
+        assert_eq!(result.expect("ready").expect_err("failed").errno(), Errno::EIO);
     }
 }

@@ -161,6 +161,16 @@ impl Coherence {
         self.actor_for(directory).client(&self.client)
     }
 
+    /// Has the kernel send the pages of a file that were changed through a mapping. It also drops the cached ones.
+    pub(crate) async fn write_out_pages(&self, inode: InodeId) {
+        let (Some(notifier), number) = (self.notifier.get().cloned(), self.numbers.to_kernel(inode)) else { return };
+        // The call blocks until this mount has replied to the writes.
+        let written = tokio::task::spawn_blocking(move || notifier.inval_inode(number, 0, 0)).await;
+        if !matches!(written, Ok(Ok(()))) {
+            debug!(%inode, ?written, "the kernel did not write out mapped pages");
+        }
+    }
+
     /// To be taken before anything is asked for.
     pub(crate) fn ticket(&self) -> Ticket {
         Ticket(self.lock().clock)

@@ -17,7 +17,7 @@ use fuser::Errno;
 use futures::FutureExt as _;
 use tokio::sync::{Notify, watch};
 use tracing::warn;
-use types::{InodeId, SessionId, Timestamp};
+use types::{Code, InodeId, SessionId, Timestamp};
 
 use crate::accesses::Accesses;
 use crate::append::Appends;
@@ -265,21 +265,24 @@ impl File {
 
     /// Where the committed bytes are. `again`: what is known was of no use.
     async fn map(&self, again: bool) -> Result<Map, Failure> {
-        let (version, ticket) = {
+        let (version, ticket, outdated) = {
             let (mut state, ticket) = (self.lock(), self.coherence.ticket());
-            if let Some(known) = state.map.take_if(|known| again || !self.holds(known)) {
-                drop(known);
-                state.version += 1;
+            if again && state.map.is_some() {
+                state.let_go();
             }
-            if let Some(known) = &state.map {
+            if let Some(known) = state.map.as_ref().filter(|known| self.holds(known)) {
                 return Ok(known.clone());
             }
-            (state.version, ticket)
+            (state.version, ticket, state.map.clone())
         };
-        let reader = Arc::new(self.reader().open(self.inode).await?);
+        let reader = match (self.reader().open(self.inode).await, outdated) {
+            // Another machine removed the file before the cluster knew that it is open here.
+            (Err(error), Some(outdated)) if error.code() == Code::NotFound => return Ok(outdated),
+            (reader, _) => Arc::new(reader?),
+        };
         let map = Map { reader, ticket, asked: Instant::now() };
         let mut state = self.lock();
-        if state.version == version {
+        if state.version == version && state.map.as_ref().is_none_or(|known| known.ticket <= ticket) {
             state.map = Some(map.clone());
         }
         Ok(map)
@@ -402,6 +405,11 @@ impl File {
     pub(crate) fn missing(&self, end: u64) -> u64 {
         let seen = self.lock().seen();
         end.saturating_sub(seen.length.get()).saturating_add(seen.holes.get())
+    }
+
+    /// Returns the last known attributes, including the effect of dirty data.
+    pub(crate) fn attributes(&self) -> Attributes {
+        self.lock().seen()
     }
 
     pub(crate) fn length(&self) -> u64 {

@@ -1,8 +1,9 @@
 //! Open files: what the kernel's handles stand for.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use client::{Attributes, Client, FileReader};
 use fuser::{Errno, FileHandle};
@@ -33,6 +34,8 @@ pub(crate) struct OpenFile {
     pub(crate) synchronous: bool,
     /// Reads through it change the access time.
     pub(crate) notes: bool,
+    /// Opened for reading and writing, as a writable shared mapping requires.
+    mappable: bool,
     /// The directories whose quotas limit what is written through it.
     pub(crate) bounds: Vec<InodeId>,
 }
@@ -83,6 +86,8 @@ pub(crate) struct Files {
     pub(super) synchronous: bool,
     open: Mutex<HashMap<u64, Arc<OpenFile>>>,
     by_inode: Mutex<HashMap<InodeId, KnownFile>>,
+    /// The number of mappable handles of each file that has any.
+    mappable: Mutex<HashMap<InodeId, usize>>,
     pub(crate) closed: ClosedFiles,
     next_handle: AtomicU64,
     pub(crate) holds: Arc<Holds>,
@@ -109,6 +114,7 @@ impl Files {
             synchronous: options.synchronous,
             open: Mutex::default(),
             by_inode: Mutex::default(),
+            mappable: Mutex::default(),
             next_handle: AtomicU64::new(1),
         }
     }
@@ -116,6 +122,19 @@ impl Files {
     /// The file, if a handle of it is open here.
     pub(crate) fn of_inode(&self, inode: InodeId) -> Option<Arc<File>> {
         self.by_inode.lock().unwrap_or_else(PoisonError::into_inner).get(&inode)?.file.upgrade()
+    }
+
+    /// Whether a file can have a mapping with pages that the kernel has not sent yet. A mapping keeps its handle open.
+    pub(crate) fn is_mappable(&self, inode: InodeId) -> bool {
+        self.mappable().contains_key(&inode)
+    }
+
+    pub(crate) fn has_mappable_files(&self) -> bool {
+        !self.mappable().is_empty()
+    }
+
+    fn mappable(&self) -> MutexGuard<'_, HashMap<InodeId, usize>> {
+        self.mappable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// `attributes` as the cluster told them, with what is dirty here on top.
@@ -191,7 +210,11 @@ impl Files {
             self.admission.opened(&bounds);
         }
         let notes = self.notes && !flags.unnoted();
-        let open = Arc::new(OpenFile { file, actor, direct: flags.direct(), synchronous: flags.sync(), notes, bounds });
+        let (direct, synchronous, mappable) = (flags.direct(), flags.sync(), flags.reads() && flags.writes());
+        if mappable {
+            *self.mappable().entry(inode).or_default() += 1;
+        }
+        let open = Arc::new(OpenFile { file, actor, direct, synchronous, notes, mappable, bounds });
         self.open.lock().unwrap_or_else(PoisonError::into_inner).insert(handle, open);
         FileHandle(handle)
     }
@@ -213,6 +236,14 @@ impl Files {
         let closed = self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&handle.0);
         let Some(closed) = closed else { return };
         let (inode, stored) = (closed.file.inode, closed.file.stored_attributes());
+        if closed.mappable
+            && let Entry::Occupied(mut handles) = self.mappable().entry(inode)
+        {
+            *handles.get_mut() -= 1;
+            if *handles.get() == 0 {
+                handles.remove();
+            }
+        }
         drop(closed);
         if let Some(known) = by_inode.get_mut(&inode) {
             known.handles -= 1;

@@ -29,6 +29,7 @@ use crate::io::{Flags, WriteTerms};
 use crate::locks::LockCall;
 use crate::names::{AttributesWanted, Names, NewObject};
 use crate::outage::Outage;
+use crate::stale_retries::StaleRetries;
 
 /// The longest read or write that the kernel asks for.
 pub(crate) const MAX_IO: u32 = 1 << 20;
@@ -44,6 +45,7 @@ pub(crate) struct Mounted {
     files: Arc<Files>,
     pub(crate) coherence: Arc<Coherence>,
     pub(crate) outage: Arc<Outage>,
+    pub(crate) stale_retries: Arc<StaleRetries>,
     pub(crate) runtime: tokio::runtime::Handle,
 }
 
@@ -53,7 +55,14 @@ impl Mounted {
         // So that df(1) has something to show if the cluster is lost before anybody has called it.
         let asking = names.clone();
         tokio::spawn(async move { asking.room(&User::of_process(), INodeNo::ROOT).await.map(drop).ok() });
-        Self { names, files, coherence, outage, runtime: tokio::runtime::Handle::current() }
+        Self {
+            names,
+            files,
+            coherence,
+            outage,
+            stale_retries: Arc::default(),
+            runtime: tokio::runtime::Handle::current(),
+        }
     }
 
     fn slot(&self, directory: INodeNo, name: &[u8]) -> Slot {
@@ -121,12 +130,13 @@ impl fuser::Filesystem for Mounted {
         }
         let (names, user, name) = (self.names.clone(), self.names.caller(request), name.as_bytes().to_vec());
         let slot = self.slot(parent, &name);
-        self.lookup(request, reply, slot, async move { names.lookup(&user, parent, &name).await });
+        let is_retry = self.stale_retries.is_retrying(request.pid());
+        self.lookup(request, reply, slot, async move { names.lookup(&user, parent, &name, is_retry).await });
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, lookups: u64) {
         if !self.coherence.forget(inode, lookups) {
-            self.names.forget(inode);
+            self.names.removed.forget(self.names.numbers.of_kernel(inode));
         }
     }
 
@@ -315,7 +325,7 @@ impl fuser::Filesystem for Mounted {
 
     fn readlink(&self, request: &Request, inode: INodeNo, reply: ReplyData) {
         let (names, user) = (self.names.clone(), self.names.caller(request));
-        let target = async move { names.read_link(&user, inode).await };
+        let target = async move { names.read_link(&user, inode).await.map_err(Failure::of_inode) };
         self.answer(("readlink", request), reply, target, |reply, target| reply.data(&target));
     }
 
@@ -354,7 +364,7 @@ impl fuser::Filesystem for Mounted {
         let is_squashed = names.is_squashed(&user);
         let (ticket, clear_suid) = (coherence.ticket(), clear_suid || is_squashed);
         let opened = async move {
-            names.check_squashed(&user, inode, flags.access_mask()).await?;
+            names.check_squashed(&user, inode, flags.access_mask()).await.map_err(Failure::of_inode)?;
             let actor = names.users.actor(&user);
             if let Some(handle) = files.open_again(inode, flags, &actor) {
                 return Ok(Opening::new(files, handle));
@@ -476,6 +486,7 @@ impl fuser::Filesystem for Mounted {
         drop(self.complete(async move {
             files.release(handle, owner).await;
             reply.ok();
+            Ok(())
         }));
     }
 
@@ -589,11 +600,9 @@ impl fuser::Filesystem for Mounted {
     ) {
         let (names, user) = (self.names.clone(), self.names.caller(request));
         let (name, value) = (name.as_bytes().to_vec(), value.to_vec());
-        self.empty(
-            ("setxattr", request),
-            reply,
-            async move { names.set_xattr(&user, inode, &name, &value, flags).await },
-        );
+        self.empty(("setxattr", request), reply, async move {
+            names.set_xattr(&user, inode, &name, &value, flags).await.map_err(Failure::of_inode)
+        });
     }
 
     fn getxattr(&self, request: &Request, inode: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
@@ -601,19 +610,21 @@ impl fuser::Filesystem for Mounted {
             return reply.error(errno);
         }
         let (names, user, name) = (self.names.clone(), self.names.caller(request), name.as_bytes().to_vec());
-        let value = async move { names.xattr(&user, inode, &name).await };
+        let value = async move { names.xattr(&user, inode, &name).await.map_err(Failure::of_inode) };
         self.sized(("getxattr", request), reply, size, value);
     }
 
     fn listxattr(&self, request: &Request, inode: INodeNo, size: u32, reply: ReplyXattr) {
         let (names, user) = (self.names.clone(), self.names.caller(request));
-        let list = async move { names.xattr_names(&user, inode).await };
+        let list = async move { names.xattr_names(&user, inode).await.map_err(Failure::of_inode) };
         self.sized(("listxattr", request), reply, size, list);
     }
 
     fn removexattr(&self, request: &Request, inode: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let (names, user, name) = (self.names.clone(), self.names.caller(request), name.as_bytes().to_vec());
-        self.empty(("removexattr", request), reply, async move { names.remove_xattr(&user, inode, &name).await });
+        self.empty(("removexattr", request), reply, async move {
+            names.remove_xattr(&user, inode, &name).await.map_err(Failure::of_inode)
+        });
     }
 
     fn getlk(

@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use client::{
-    AttrChange, Attributes, Client, ContentOptions, CreateOptions, Kind, MkdirOptions, NewHandleFile, NodeOptions, User,
+    AttrChange, Attributes, Client, ContentOptions, CreateOptions, HandleOptions, Kind, MkdirOptions, NewHandleFile,
+    NodeOptions, User,
 };
 use fuser::{Errno, FileHandle, INodeNo, RenameFlags, Request, TimeOrNow};
-use types::{InodeId, Name};
+use types::{Code, InodeId, Name};
 
 use crate::attributes::Numbers;
 use crate::caller;
@@ -18,7 +19,9 @@ use crate::errno::Failure;
 use crate::files::Files;
 use crate::filesystem::BLOCK;
 use crate::last_known::LastKnown;
+use crate::removed_directories::RemovedDirectories;
 use crate::room::{FreeSpace, RoomCache};
+use crate::stale_retries::RETRY_WINDOW;
 use crate::users::UserMap;
 
 /// What `setattr` asks for.
@@ -63,9 +66,7 @@ pub(crate) struct Names {
     pub(crate) users: UserMap,
     pub(crate) numbers: Numbers,
     directories: Mutex<HashMap<u64, Arc<OpenDirectory>>>,
-    /// The last attributes of directories that were removed through this mount while the kernel holds them: a program has them open, or as its
-    /// working directory.
-    removed: Mutex<HashMap<InodeId, Attributes>>,
+    pub(crate) removed: RemovedDirectories,
     next_handle: AtomicU64,
 }
 
@@ -91,7 +92,7 @@ impl Names {
             files,
             numbers,
             directories: Mutex::default(),
-            removed: Mutex::default(),
+            removed: RemovedDirectories::default(),
             next_handle: AtomicU64::new(1),
         }
     }
@@ -152,13 +153,35 @@ impl Names {
         Ok((self.numbers.of_kernel(parent), self::name(name)?))
     }
 
-    pub(crate) async fn lookup(&self, user: &User, parent: INodeNo, name: &[u8]) -> Result<Attributes, Failure> {
+    /// `is_retry`: the kernel repeats a system call after `ESTALE`.
+    pub(crate) async fn lookup(
+        &self,
+        user: &User,
+        parent: INodeNo,
+        name: &[u8],
+        is_retry: bool,
+    ) -> Result<Attributes, Failure> {
         let (client, place) = (self.of(user), self.in_directory(parent, name)?);
         let mut found = client.lstat(place.clone()).await?;
+        if is_retry && found.kind == Kind::File {
+            found = self.pin(user, place.clone()).await.unwrap_or(found);
+        }
         if self.files.settle(found.inode).await? {
             found = client.lstat(place).await?;
         }
         Ok(self.files.seen(found))
+    }
+
+    /// Looks a file up and opens it in one step, so that it outlives its name for [`RETRY_WINDOW`].
+    async fn pin(&self, user: &User, place: (InodeId, Name)) -> Option<Attributes> {
+        let (file, session) = self.of(user).open_handle(place, HandleOptions::default()).await.ok()?;
+        let (holds, inode) = (self.files.holds.clone(), file.inode);
+        holds.open(inode, Some(session), &self.users.actor(user));
+        tokio::spawn(async move {
+            tokio::time::sleep(RETRY_WINDOW).await;
+            holds.close(inode);
+        });
+        Some(file)
     }
 
     pub(crate) async fn attributes(&self, user: &User, inode: INodeNo) -> Result<Attributes, Failure> {
@@ -167,8 +190,8 @@ impl Names {
             return self.root.or(async { Ok(client.lstat(self.numbers.root).await?) }).await;
         }
         let inode = self.numbers.of_kernel(inode);
-        if let Some(removed) = self.removed().get(&inode) {
-            return Ok(removed.clone());
+        if let Some(attributes) = self.removed.with(inode, |directory| directory.attributes.clone()) {
+            return Ok(attributes);
         }
         if !self.is_squashed(user)
             && let Some((attributes, _)) = self.files.known(inode).filter(|(attributes, _)| attributes.links == 1)
@@ -176,7 +199,13 @@ impl Names {
             return Ok(self.files.seen(attributes));
         }
         self.files.settle(inode).await?;
-        Ok(self.files.seen(self.of(user).lstat(inode).await?))
+        match (self.of(user).lstat(inode).await, self.files.of_inode(inode)) {
+            // Another machine removed it before the cluster knew that it is open here.
+            (Err(error), Some(file)) if error.code() == Code::NotFound => {
+                Ok(Attributes { links: 0, ..file.attributes() })
+            }
+            (found, _) => Ok(self.files.seen(found?)),
+        }
     }
 
     pub(crate) async fn set_attributes(
@@ -235,6 +264,9 @@ impl Names {
             mtime_now: now(mtime),
             ..AttrChange::default()
         };
+        if let Some(attributes) = self.removed.with(number, |directory| directory.change(&change)) {
+            return Ok(attributes);
+        }
         Ok(self.files.seen(self.of(user).set_attr(number, change).await?))
     }
 
@@ -272,10 +304,7 @@ impl Names {
         name: &[u8],
     ) -> Result<Attributes, Failure> {
         let place = self.in_directory(parent, name)?;
-        if let Some(file) = self.files.of_inode(self.numbers.of_kernel(inode)) {
-            // As before a rename. A failure is reported to the writer.
-            drop(file.flush().await);
-        }
+        self.store_before_naming(self.numbers.of_kernel(inode)).await;
         let _changing = self.files.coherence.changing(self.numbers.of_kernel(inode));
         let attributes = self.of(user).link(self.numbers.of_kernel(inode), place).await?;
         Ok(self.files.seen(attributes))
@@ -388,15 +417,23 @@ impl Names {
     /// Stores dirty data before a file or a directory is renamed. Other clients take the new name as proof that the content is complete.
     /// Dirty data also counts for no quota, so it would be lost if the quota of the new directory has no room for it.
     async fn store_before_move(&self, client: &Client, place: (InodeId, Name)) {
-        if !self.files.write_back.is_dirty() {
+        if !self.files.write_back.is_dirty() && !self.files.has_mappable_files() {
             return;
         }
-        let Ok(moved) = client.lstat(place).await else { return };
-        // Failures are told to those who write.
-        match self.files.of_inode(moved.inode) {
-            Some(file) => drop(file.flush().await),
-            None if moved.is_directory() => self.files.write_back.flush().await,
-            None => {}
+        match client.lstat(place).await {
+            Ok(moved) if moved.is_directory() => self.files.write_back.flush().await,
+            Ok(moved) => self.store_before_naming(moved.inode).await,
+            Err(_) => {}
+        }
+    }
+
+    /// Stores the dirty data of a file, including that of its mappings. A failure is reported to the writer.
+    async fn store_before_naming(&self, inode: InodeId) {
+        if self.files.is_mappable(inode) {
+            self.files.coherence.write_out_pages(inode).await;
+        }
+        if let Some(file) = self.files.of_inode(inode) {
+            drop(file.flush().await);
         }
     }
 
@@ -413,23 +450,8 @@ impl Names {
         drop(closed);
     }
 
-    fn removed(&self) -> MutexGuard<'_, HashMap<InodeId, Attributes>> {
-        self.removed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn note_removed(&self, directory: Attributes) {
-        let mut removed = self.removed();
-        if self.files.coherence.is_held(directory.inode) {
-            removed.insert(directory.inode, Attributes { links: 0, ..directory });
-        }
-    }
-
-    /// The kernel does not hold the inode any more.
-    pub(crate) fn forget(&self, inode: INodeNo) {
-        let mut removed = self.removed();
-        if !removed.is_empty() {
-            removed.remove(&self.numbers.of_kernel(inode));
-        }
+        self.removed.insert(directory, |inode| self.files.coherence.is_held(inode));
     }
 
     /// Entries of an open directory, from where the kernel is.

@@ -81,6 +81,9 @@ impl Names {
         let inode = self.numbers.of_kernel(inode);
         let _changing = self.files.coherence.changing(inode);
         self.files.coherence.changing_xattrs(inode);
+        if let Some(set) = self.removed.with(inode, |directory| directory.set_xattr(name, value, mode)) {
+            return Ok(set?);
+        }
         let set = client.set_xattr(inode, name, value, mode).await;
         self.files.coherence.changing_xattrs(inode);
         match set {
@@ -92,6 +95,11 @@ impl Names {
 
     pub(crate) async fn xattr(&self, user: &User, inode: INodeNo, name: &[u8]) -> Result<Vec<u8>, Failure> {
         check_name(name)?;
+        if let Some(value) =
+            self.removed.with(self.numbers.of_kernel(inode), |removed| removed.xattrs.get(name).cloned())
+        {
+            return Ok(value.ok_or(missing(name))?);
+        }
         if is_known(name) && self.is_bare(user, inode).await? {
             return Err(missing(name).into());
         }
@@ -103,11 +111,15 @@ impl Names {
 
     /// The names, each with a zero byte behind it.
     pub(crate) async fn xattr_names(&self, user: &User, inode: INodeNo) -> Result<Vec<u8>, Failure> {
-        if self.is_bare(user, inode).await? {
-            return Ok(Vec::new());
-        }
-        self.settle_capabilities(inode).await;
-        let names = self.of(user).xattr_names(self.numbers.of_kernel(inode)).await?;
+        let number = self.numbers.of_kernel(inode);
+        let names = match self.removed.with(number, |directory| directory.xattrs.keys().cloned().collect()) {
+            Some(names) => names,
+            None if self.is_bare(user, inode).await? => Vec::new(),
+            None => {
+                self.settle_capabilities(inode).await;
+                self.of(user).xattr_names(number).await?
+            }
+        };
         let mut list = Vec::new();
         for name in names {
             list.extend_from_slice(&name);
@@ -120,6 +132,9 @@ impl Names {
         check_name(name)?;
         let inode = self.numbers.of_kernel(inode);
         let _changing = self.files.coherence.changing(inode);
+        if let Some(value) = self.removed.with(inode, |directory| directory.xattrs.remove(name)) {
+            return Ok(value.map(drop).ok_or(Errno::ENODATA)?);
+        }
         Ok(self.of(user).remove_xattr(inode, name).await?)
     }
 }

@@ -25,11 +25,15 @@ ctypes.memmove(page, b'stored', 6)
 unmap = lambda: libc.munmap(page, c_size_t(6))
 exec(sys.argv[2])";
 
-fn write_mapped(directory: &Path, then: &str) -> Result<()> {
+/// Returns the output of [`MAPPER`]. Its further arguments are the command `ashlar`.
+fn run_mapper(cluster: &Cluster, directory: &Path, then: &str) -> Result<String> {
     fs::create_dir(directory)?;
-    let output = Command::new("python3").args(["-c", MAPPER]).arg(directory).arg(then).output()?;
+    let ashlar = cluster.command();
+    let mut python = Command::new("python3");
+    python.args(["-c", MAPPER]).arg(directory).arg(then).arg(ashlar.get_program()).args(ashlar.get_args());
+    let output = python.envs(ashlar.get_envs().filter_map(|(name, value)| Some((name, value?)))).output()?;
     ensure!(output.status.success(), "{output:?}");
-    Ok(())
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,9 +47,16 @@ async fn data_is_stored_before_a_file_gets_another_name() -> Result<()> {
         for call in ["rename", "link"] {
             let name = format!("{call}{number}");
             let directory = mount.path().join(&name);
-            write_mapped(&directory, &format!("unmap(); os.{call}('mapped', 'final')"))?;
+            run_mapper(&cluster, &directory, &format!("unmap(); os.{call}('mapped', 'final')"))?;
             let read = cluster.ashlar(&["fs", "cat", &format!("/{name}/final")])?;
             ensure!(read == "stored", "{mode}: after munmap and {call}, other clients read {read:?}");
+
+            // The mapping must still exist when another client reads.
+            let check =
+                format!("import subprocess; subprocess.run(sys.argv[3:] + ['fs', 'cat', '/{name}-live/final'])");
+            let live = mount.path().join(format!("{name}-live"));
+            let read = run_mapper(&cluster, &live, &format!("os.{call}('mapped', 'final'); {check}"))?;
+            ensure!(read == "stored", "{mode}: after {call} of a mapped file, other clients read {read:?}");
 
             let mut file = File::create(directory.join("open"))?;
             file.write_all(b"written")?;
@@ -73,8 +84,8 @@ async fn removing_a_mapped_file_is_not_reported_as_data_loss() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     for (number, mode) in MODES.into_iter().enumerate() {
         let mount = Mounted::start(&cluster, &["-o", mode])?;
-        write_mapped(&mount.path().join(format!("before{number}")), "os.unlink('mapped'); unmap()")?;
-        write_mapped(&mount.path().join(format!("after{number}")), "unmap(); os.unlink('mapped')")?;
+        run_mapper(&cluster, &mount.path().join(format!("before{number}")), "os.unlink('mapped'); unmap()")?;
+        run_mapper(&cluster, &mount.path().join(format!("after{number}")), "unmap(); os.unlink('mapped')")?;
         // Fails unless the daemon ends with exit code 0.
         mount.finish().await?;
     }

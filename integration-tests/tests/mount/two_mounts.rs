@@ -156,3 +156,25 @@ async fn a_new_daemon_takes_the_place_of_one_that_was_killed() -> Result<()> {
     mount.finish().await?;
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_that_another_mount_replaces_is_always_readable() -> Result<()> {
+    if crate::skipped("file_that_another_mount_replaces_is_always_readable") {
+        return Ok(());
+    }
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let (writer, reader) = (Mounted::start(&cluster, &[])?, Mounted::start(&cluster, &[])?);
+    let (new, state) = (writer.path().join("new"), writer.path().join("state"));
+    let replace = move || fs::write(&new, [b'x'; 100]).and_then(|()| fs::rename(&new, &state));
+    replace()?;
+    let replacing = std::thread::spawn(move || (0..1500).try_for_each(|_| replace()));
+    while !replacing.is_finished() {
+        let mut content = Vec::new();
+        File::open(reader.path().join("state")).context("open")?.read_to_end(&mut content).context("read")?;
+        ensure!(content == [b'x'; 100], "{content:?}");
+    }
+    replacing.join().expect("no panic")?;
+    writer.finish().await?;
+    reader.finish().await?;
+    cluster.finish(&[]).await
+}
