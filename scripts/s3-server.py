@@ -190,6 +190,15 @@ def a_body_that_drips_is_cut():
     absent("dripped")
 
 
+def stalled_document_is_the_fault_of_its_client() -> None:
+    parameters = {"Bucket": BUCKET, "Tagging": {"TagSet": []}}
+    url = urllib.parse.urlparse(s3.generate_presigned_url("put_bucket_tagging", Params=parameters))
+    with connect() as stalled:
+        stalled.sendall(f"PUT {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: 100\r\n\r\n<".encode())
+        answer = stalled.makefile("rb").read()
+    assert answer.startswith(b"HTTP/1.1 400") and b"RequestTimeout" in answer, answer
+
+
 def absent(key):
     try:
         s3.head_object(Bucket=BUCKET, Key=key)
@@ -236,6 +245,7 @@ def what_was_made_is_removed():
 CLAIMS = [a_client_that_knows_the_authority_is_served_over_tls, a_policy_tells_tls_from_plain_http,
           the_access_log_has_a_line_for_each_request_and_follows_rotation, what_is_denied_has_a_line_of_audit,
           metrics_tell_what_was_done, a_head_that_is_too_large_or_too_slow_is_cut, a_body_that_drips_is_cut,
+          stalled_document_is_the_fault_of_its_client,
           a_client_that_goes_away_leaves_no_object, an_address_has_so_many_connections, what_was_made_is_removed]
 
 if __name__ == "__main__":

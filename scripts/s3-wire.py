@@ -404,6 +404,11 @@ def a_refusal_is_heard_by_who_is_still_sending():
     assert s3.get_object(Bucket=BUCKET, Key="refused")["Body"].read() == b"12345"
 
 
+def hopeless_requests_are_refused_without_their_body() -> None:
+    for method, target in [("PUT", at("stalled")), ("POST", f"/{BUCKET}?delete"), ("PUT", at("stalled?tagging"))]:
+        expect(send(method, target, {"host": HOST, "content-length": "100", "content-md5": "A" * 22 + "=="}, b"<"), 403, "AccessDenied")
+
+
 def buckets_are_what_they_can_be():
     name = f"{BUCKET}-made"
     make = lambda **more: s3.create_bucket(Bucket=name, **more)
@@ -487,6 +492,8 @@ def forms_put_what_their_policy_lets():
     expect(form(signed(lifetime=-5), b"x"), 403, "AccessDenied")
     expect(form(signed(key="elsewhere"), b"x"), 403, "AccessDenied")
     expect(form({**signed(), "acl": "public-read"}, b"x"), 403, "AccessDenied")
+    expect(form({name: value for name, value in signed().items() if name != "x-amz-signature"}, b"x"), 400, "InvalidArgument")
+    expect(form(signed(bucket="another-bucket"), b"x"), 403, "AccessDenied")
     expect(form({"key": "form/anonymous"}, b"x"), 403, "AccessDenied")
     assert s3.get_object(Bucket=BUCKET, Key="form/upload.txt")["Body"].read() == b"123"
     for key in ["elsewhere", "form/anonymous"]:
@@ -532,7 +539,8 @@ def what_was_made_is_removed():
 
 CLAIMS = [a_body_says_its_length_and_is_what_was_meant, documents_are_held_against_their_digests, a_key_may_have_any_character, ranges_are_taken_as_http_has_them,
           conditions_decide_in_their_order, a_request_that_is_not_rightly_signed_does_nothing, chunks_are_verified_one_by_one,
-          an_error_says_where_it_comes_from, a_refusal_is_heard_by_who_is_still_sending, buckets_are_what_they_can_be,
+          an_error_says_where_it_comes_from, a_refusal_is_heard_by_who_is_still_sending, hopeless_requests_are_refused_without_their_body,
+          buckets_are_what_they_can_be,
           forms_put_what_their_policy_lets, an_object_gets_another_key_in_one_step, who_has_signed_nothing_gets_what_was_stored,
           no_operation_is_done_without_valid_credentials, what_was_made_is_removed]
 

@@ -18,6 +18,7 @@ mod head;
 mod idle;
 mod interim;
 mod networks;
+mod pace;
 mod peer;
 mod reload;
 mod server;
@@ -50,6 +51,7 @@ use crate::interim::{Interim, InterimRequest};
 pub use certificate::{TlsError, TlsSettings};
 pub use credentials::basic_credentials;
 pub use networks::Networks;
+pub use pace::{BodyError, Pace, Paced};
 pub use peer::{Peer, TlsSession, authority, is_forwarded};
 pub use reload::{CertificateStatus, ServerCertificate};
 pub use server::Server;
@@ -73,7 +75,7 @@ pub struct Limits {
     pub connections: usize,
     /// Of one address; others are closed.
     pub connections_per_address: usize,
-    /// From the first byte of a request's head to its last.
+    /// From the first byte of a request's head to its last; for the first request, from the start of the connection.
     pub header_timeout: Duration,
     /// Without a byte in either direction.
     pub idle_timeout: Duration,
@@ -195,7 +197,10 @@ pub async fn converse<S, F, B>(
         .max_header_list_size(MAX_HEADERS);
     let interim = InterimRequest::default();
     let stream = Interim::new(Idle::new(stream, idle_timeout, reads), interim.clone());
+    let has_request = CancellationToken::new();
+    let first_request = has_request.clone();
     let service = hyper::service::service_fn(move |request| {
+        has_request.cancel();
         interim.examine(&request);
         let answered = answer(request);
         async move { Ok::<_, Infallible>(answered.await) }
@@ -204,6 +209,7 @@ pub async fn converse<S, F, B>(
     tokio::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
+        Err(_) = tokio::time::timeout(header_timeout, first_request.cancelled()) => return debug!(%peer, "no request arrived in time"),
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await

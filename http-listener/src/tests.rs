@@ -105,6 +105,15 @@ async fn a_peer_that_sends_no_head_loses_its_connection() {
     running.accepting.await.expect("ends");
 }
 
+#[tokio::test(start_paused = true)]
+async fn silent_connection_is_closed_after_the_header_timeout() {
+    let (_client, server) = tokio::io::duplex(64);
+    let (limits, started) = (Limits { header_timeout: Duration::from_secs(10), ..LIMITS }, tokio::time::Instant::now());
+    let answer = |_| async { Response::new(Full::new(Bytes::new())) };
+    converse(server, ([192, 0, 2, 1], 1).into(), limits, CancellationToken::new(), answer).await;
+    assert_eq!(started.elapsed(), limits.header_timeout);
+}
+
 #[tokio::test]
 async fn a_stop_waits_for_the_request_under_way() {
     let gate = Arc::new(Semaphore::new(0));

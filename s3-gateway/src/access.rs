@@ -370,6 +370,10 @@ impl Access {
         if let Some(expected) = context.headers().get(EXPECTED_OWNER) {
             check_owner(&bucket, &String::from_utf8_lossy(expected.as_bytes()))?;
         }
+        if matches!(operation, "DeleteObjects" | "PutObjectTagging") && matches!(bucket.policy, BucketPolicy::Absent) {
+            // Only a policy could admit a request without a signature.
+            return AccessRequest::signer(&asked);
+        }
         if matches!(operation, "DeleteObjects" | "PostObject" | "PutObjectTagging") {
             // What decides stands in the body, and is looked at once that is read.
             return AccessRequest::signer(&asked).or_else(|_| {

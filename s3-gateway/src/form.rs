@@ -29,6 +29,8 @@ pub(crate) struct FormFields {
     pub(crate) date: Option<String>,
     /// Whether the form is signed with version 2.
     pub(crate) has_old_signature: bool,
+    has_signature: bool,
+    has_access_key: bool,
 }
 
 /// What separates the parts of a form, if the request is one.
@@ -77,6 +79,12 @@ where
     }
     let beginning = Some(read.freeze()).filter(|read| !read.is_empty());
     let fields = read_fields(boundary, beginning.clone().unwrap_or_default()).await;
+    if failed.is_none() && fields.has_access_key && !fields.has_signature && !fields.has_old_signature {
+        return Err(S3Error::with_message(
+            S3ErrorCode::InvalidArgument,
+            "the form names an access key, and has no signature",
+        ));
+    }
     Ok((fields, Begun { beginning, failed, rest: body }))
 }
 
@@ -112,6 +120,8 @@ async fn read_fields(boundary: &str, beginning: Bytes) -> FormFields {
             Some("acl") => fields.acl = text(),
             Some("x-amz-date") => fields.date = text(),
             Some("signature") => fields.has_old_signature = true,
+            Some("x-amz-signature") => fields.has_signature = true,
+            Some("x-amz-credential" | "awsaccesskeyid") => fields.has_access_key = true,
             Some(_) | None => {}
         }
     }
@@ -120,16 +130,19 @@ async fn read_fields(boundary: &str, beginning: Bytes) -> FormFields {
 
 /// A form that its own policy does not allow is denied. The library takes that for a policy that does not read.
 pub(crate) fn correct_refusal(response: &mut Response<s3s::Body>) {
-    const UNREAD: &str = "<Code>InvalidPolicyDocument</Code><Message>Policy condition";
-    const DENIED: &str = "<Code>AccessDenied</Code><Message>Invalid according to Policy: Policy Condition";
+    const UNREAD: &str = "<Code>InvalidPolicyDocument</Code><Message>";
+    const DENIED: &str = "<Code>AccessDenied</Code><Message>Invalid according to Policy: ";
+    const MESSAGES: [(&str, &str); 2] =
+        [("Policy condition", "Policy Condition"), ("Bucket in form field", "Bucket in form field")];
     if response.status() != StatusCode::BAD_REQUEST {
         return;
     }
-    let document = response.body().bytes().and_then(|bytes| String::from_utf8(bytes.into()).ok());
-    if let Some(document) = document.filter(|document| document.contains(UNREAD)) {
+    let document = response.body().bytes().and_then(|bytes| String::from_utf8(bytes.into()).ok()).unwrap_or_default();
+    let mut messages = MESSAGES.iter().map(|(wrong, right)| (format!("{UNREAD}{wrong}"), format!("{DENIED}{right}")));
+    if let Some((wrong, right)) = messages.find(|(wrong, _)| document.contains(wrong)) {
         *response.status_mut() = StatusCode::FORBIDDEN;
         response.headers_mut().remove(CONTENT_LENGTH);
-        *response.body_mut() = s3s::Body::from(document.replacen(UNREAD, DENIED, 1));
+        *response.body_mut() = s3s::Body::from(document.replacen(&wrong, &right, 1));
     }
 }
 

@@ -1,21 +1,26 @@
 //! What is left of the body of a request that was answered before all of it was taken.
 //!
 //! A client that is still sending does not look for an answer. If the connection is closed while bytes are under way, it is
-//! told of a reset and never sees why it was refused. So some of what is left is taken in and thrown away, at the pace that
-//! bodies have anyway.
+//! told of a reset and never sees why it was refused. So some of what is left is taken in and thrown away, as long as it
+//! arrives quickly. A client that has stalled gets its answer within seconds.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONNECTION, EXPECT};
 use http::{HeaderValue, Request, Response, Version};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, SizeHint};
+use tokio::time::{Instant, timeout_at};
 
 /// Of one body. A part has as much with most clients.
 const DRAINED: u64 = 16 << 20;
+/// The time for a drain, and the bytes that extend it by a second.
+const DRAIN_TIME: Duration = Duration::from_secs(3);
+const DRAIN_RATE: u64 = 64 << 10;
 
 /// Where a body comes back to.
 pub(crate) struct Leftover<B> {
@@ -50,6 +55,11 @@ pub(crate) fn lend<B: Body<Data = Bytes> + Unpin>(request: Request<B>) -> (Reque
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Leftover<B> {
+    /// Returns whether reading the body has failed.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.back.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_some_and(|left| left.broken)
+    }
+
     /// Takes in what is left. If it does not come to the end, the connection cannot be used again, and the answer says so:
     /// a client that is not told sends its next request into a connection that is about to be closed.
     pub(crate) async fn settle<T>(self, response: &mut Response<T>) {
@@ -67,12 +77,12 @@ impl<B: Body<Data = Bytes> + Unpin> Leftover<B> {
         if broken || body.is_end_stream() || (self.waits && !asked) {
             return !broken && body.is_end_stream();
         }
-        let mut taken = 0;
+        let (mut taken, started) = (0, Instant::now());
         while taken < DRAINED {
-            match body.frame().await {
-                None => return true,
-                Some(Err(_)) => return false,
-                Some(Ok(frame)) => taken += frame.data_ref().map_or(0, |data| data.len() as u64),
+            match timeout_at(started + DRAIN_TIME + Duration::from_secs(taken / DRAIN_RATE), body.frame()).await {
+                Ok(None) => return true,
+                Ok(Some(Err(_))) | Err(_) => return false,
+                Ok(Some(Ok(frame))) => taken += frame.data_ref().map_or(0, |data| data.len() as u64),
             }
         }
         body.is_end_stream()
@@ -120,7 +130,6 @@ impl<B> Drop for Lent<B> {
 mod tests {
     use std::convert::Infallible;
     use std::sync::atomic::{AtomicU64, Ordering};
-    use std::time::Duration;
 
     use futures::{StreamExt as _, stream};
     use http::StatusCode;
@@ -182,6 +191,15 @@ mod tests {
         assert_eq!(request.into_body().collect().await.expect("never fails").to_bytes().len(), 2 << 20);
         assert!(leftover.back.lock().expect("alive").is_none());
         assert!(leftover.drain().await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_body_does_not_delay_the_answer() {
+        let stalled = stream::pending::<Result<Frame<Bytes>, Infallible>>();
+        let ((request, leftover), started) = (lend(Request::new(StreamBody::new(stalled))), Instant::now());
+        drop(request);
+        assert!(!leftover.drain().await);
+        assert_eq!(started.elapsed(), DRAIN_TIME);
     }
 
     #[tokio::test]

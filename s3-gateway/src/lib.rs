@@ -32,7 +32,6 @@ mod leftover;
 mod lenient;
 mod metrics;
 mod operations;
-mod pace;
 mod parts;
 mod policy;
 mod preflight;

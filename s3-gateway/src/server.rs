@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use http::header::{CONTENT_RANGE, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
-use http_listener::{Peer, ServerCertificate};
+use http_listener::{Pace, Paced, Peer, ServerCertificate};
 use hyper::body::Incoming;
 use s3s::auth::S3Auth as _;
 use s3s::service::S3Service;
@@ -25,7 +25,6 @@ use crate::failure;
 use crate::form;
 use crate::identity::Identities;
 use crate::leftover::{self, Lent};
-use crate::pace::{Pace, Paced};
 use crate::preflight::Preflight;
 use crate::settings::Settings;
 use crate::{signature_v2, xml};
@@ -76,6 +75,10 @@ impl Server {
         let received = self.books.metrics.received.clone();
         let (request, leftover) = leftover::lend(request.map(|body| Paced::new(body, pace, received)));
         let mut response = self.respond_to(request, peer, &exchange, &id).await;
+        if response.status().is_server_error() && leftover.is_broken() {
+            // The library reports any failure to read a document as its own.
+            response = respond(S3Error::with_message(S3ErrorCode::RequestTimeout, "the body did not arrive in time"));
+        }
         leftover.settle(&mut response).await;
         response = failure::with_origin(response, &path, &id);
         if let Ok(id) = HeaderValue::from_str(&id) {

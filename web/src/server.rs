@@ -2,14 +2,16 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use access_keys::{SealingKey, SecretError};
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
 use axum::routing::get;
-use http_listener::{Connections, Networks, Peer, Server, ServerCertificate, TlsError};
+use http_listener::{Connections, Networks, Pace, Paced, Peer, Server, ServerCertificate, TlsError};
 use hyper::body::Incoming;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -22,6 +24,8 @@ use crate::origin::{self, Origin};
 use crate::probes::{self, Judge, Observe, Probes};
 use crate::settings::Settings;
 use crate::site::{self, Site};
+
+const BODY_PACE: Pace = Pace { rate: 1 << 10, patience: Duration::from_secs(30) };
 
 /// Why the server does not start.
 #[derive(Debug, thiserror::Error)]
@@ -151,7 +155,7 @@ impl Gate {
         }
         let origin = Origin::of(&request, peer, &self.metrics_from);
         request.extensions_mut().insert(origin);
-        match router.oneshot(request).await {
+        match router.oneshot(request.map(|body| Paced::new(body, BODY_PACE, Counter::default()))).await {
             Ok(response) => response,
             Err(never) => match never {},
         }

@@ -82,6 +82,13 @@ pub(super) fn is_known(name: &str) -> bool {
     KNOWN.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
+/// Returns whether a known action applies to objects rather than to their bucket. Case does not matter.
+pub(super) fn is_on_objects(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let others = ["abortmultipartupload", "bypassgovernanceretention", "listmultipartuploadparts"];
+    name.contains("object") && !name.contains("bucket") || others.contains(&name.as_str())
+}
+
 /// How a request is made, as far as it takes further rights.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Extras {

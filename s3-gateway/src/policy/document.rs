@@ -37,6 +37,10 @@ pub(crate) enum Malformed {
     Action(String),
     #[error("the resource {0:?} is not of this bucket; write {ARN}")]
     Resource(String),
+    #[error(
+        "the action {0:?} applies to no resource of its statement, so nothing would be denied; objects are <bucket>/*"
+    )]
+    DeniesNothing(String),
     #[error("{0:?} is too long, or has a variable that is not known; ${{aws:username}} is one")]
     Variable(String),
     #[error("the condition key {0:?} is not supported")]
@@ -160,6 +164,25 @@ impl Policy {
         } else {
             Decision::Unsaid
         }
+    }
+
+    /// Refuses a statement that denies an action on objects for the bucket alone, or the reverse. Stored policies are not checked.
+    pub(super) fn check_denials(&self) -> Result<(), Malformed> {
+        let is_plain = |statement: &&Statement| !statement.actions.complement && !statement.resources.complement;
+        for statement in self.0.iter().filter(|statement| statement.effect == Effect::Deny).filter(is_plain) {
+            let resources: Vec<(String, bool)> = statement.resources.patterns.iter().map(Pattern::head).collect();
+            let fits = |name: &str| match action::is_on_objects(name) {
+                true => resources.iter().any(|(head, has_wildcard)| *has_wildcard || head.contains('/')),
+                false => resources.iter().any(|(head, _)| !head.contains('/')),
+            };
+            let mut actions = statement.actions.patterns.iter().map(Pattern::head);
+            if let Some((name, _)) =
+                actions.find(|(name, has_wildcard)| !has_wildcard && !fits(name.trim_start_matches("s3:")))
+            {
+                return Err(Malformed::DeniesNothing(name));
+            }
+        }
+        Ok(())
     }
 
     /// Whether the tags of an object decide.

@@ -30,6 +30,7 @@ impl Record {
             users.borrow_mut().insert(name.to_owned(), uid);
             Some(uid)
         })?;
+        policy.check_denials()?;
         Ok((Self { text, users: users.into_inner() }, policy))
     }
 
@@ -56,6 +57,24 @@ impl Record {
 mod tests {
     use super::*;
     use crate::policy::{Decision, Facts, Requester};
+
+    #[test]
+    fn new_denial_must_fit_a_resource() {
+        for (action, resource, is_accepted) in [
+            ("GetObject", "", false),
+            ("GetObject", "/*", true),
+            ("GetObject", "*", true),
+            ("ListBucket", "/*", false),
+            ("ListBucket", "", true),
+            ("Get*", "", true),
+        ] {
+            let text = format!(
+                r#"{{"Statement":{{"Effect":"Deny","Principal":"*","Action":"s3:{action}","Resource":"arn:aws:s3:::b{resource}"}}}}"#
+            );
+            assert_eq!(Record::make(text.clone(), "b", |_| None).is_ok(), is_accepted, "{text}");
+            assert!(Record { text, users: BTreeMap::new() }.policy("b").is_ok(), "a stored one stays valid");
+        }
+    }
 
     #[test]
     fn a_name_means_whom_it_meant_when_the_policy_was_put() {
