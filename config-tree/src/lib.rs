@@ -77,11 +77,16 @@ impl Node {
                 let span = table.span();
                 Ok(Self { value: places.table(table.into_inner())?, origin: places.origin(span.start) })
             }
-            Err(error) => Err(Problem {
-                origin: places.origin(error.span().map_or(text.len(), |span| span.start)),
-                key: Vec::new(),
-                what: format!("not valid TOML: {}", error.message().lines().collect::<Vec<_>>().join("; ")),
-            }),
+            Err(error) => {
+                let offset = error.span().map_or(text.len(), |span| span.start);
+                let reason =
+                    lookalike(text, offset).unwrap_or_else(|| error.message().lines().collect::<Vec<_>>().join("; "));
+                Err(Problem {
+                    origin: places.origin(offset),
+                    key: Vec::new(),
+                    what: format!("not valid TOML: {reason}"),
+                })
+            }
         }
     }
 
@@ -124,6 +129,23 @@ impl Node {
     pub fn read<T: serde::de::DeserializeOwned>(&self) -> Result<T, Problem> {
         T::deserialize(read::Reader { node: self, section: None }).map_err(|wrong| wrong.into_problem(&self.origin))
     }
+}
+
+/// Names a character in the line at `offset` that looks like one of TOML's, as text copied from a web page often has.
+fn lookalike(text: &str, offset: usize) -> Option<String> {
+    let start = text.get(..offset)?.rfind('\n').map_or(0, |newline| newline + 1);
+    // Strings and comments may contain any character.
+    let syntax = text[start..].split(['\n', '"', '\'', '#']).next()?;
+    syntax.chars().find_map(|character| {
+        let (name, plain) = match character {
+            '\u{a0}' | '\u{202f}' => ("a no-break space", "a plain space"),
+            '\u{200b}' | '\u{feff}' => ("an invisible character", "nothing"),
+            '\u{2018}' | '\u{2019}' | '\u{201c}'..='\u{201e}' => ("a typographic quote", "\""),
+            _ if character.is_whitespace() && !character.is_ascii() => ("a special space", "a plain space"),
+            _ => return None,
+        };
+        Some(format!("the line has {name} (U+{:04X}); replace it with {plain}", u32::from(character)))
+    })
 }
 
 /// Turns byte offsets into lines and columns.

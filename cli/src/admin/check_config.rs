@@ -56,7 +56,10 @@ pub(crate) fn run(args: CheckConfigArgs, default: Option<PathBuf>) -> Result<(),
     }
     out.flush()?;
     // Values that are fine each, and make no sense together.
-    file.check(&path).map_err(|problem| Failure::Usage(format!("{}: {problem}", path.display())))?;
+    let wrong = |problem: &str| Failure::Usage(format!("{}: {problem}", path.display()));
+    config::find_blank(&path, &args.set)?.map_or(Ok(()), |problem| Err(wrong(problem)))?;
+    if args.no_files { file.check_without_files(&path) } else { file.check(&path) }
+        .map_err(|problem| wrong(&problem))?;
     if args.no_files {
         return Ok(());
     }

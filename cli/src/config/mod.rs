@@ -11,7 +11,8 @@ mod explain;
 use std::path::{Path, PathBuf};
 
 use access_keys::SealingKey;
-use client::PublicKey;
+use client::{Credentials, KeyPair, PublicKey};
+use config_tree::Value;
 use serde::{Deserialize, Serialize};
 use tls::NodeAddress;
 use types::ClusterId;
@@ -118,6 +119,29 @@ fn load_with(path: &Path, variables: Vec<environment::Variable>, flags: &[Settin
     Ok(read_tree(&load_tree(path, variables, flags)?, path)?)
 }
 
+/// Finds what programs accept and nobody means: a file without settings, or an empty path for a directory.
+pub(crate) fn find_blank(path: &Path, flags: &[Setting]) -> Result<Option<&'static str>, ConfigError> {
+    fn child<'a>(node: &'a Node, key: &str) -> Option<&'a Node> {
+        if let Value::Table(table) = &node.value { table.get(key) } else { None }
+    }
+    fn is_blank(node: &Node) -> bool {
+        match &node.value {
+            Value::String(text) | Value::Text(text) => text.is_empty(),
+            Value::Array(items) => items.iter().any(is_blank),
+            Value::Table(table) => table.is_empty(),
+            Value::Boolean(_) | Value::Integer(_) | Value::Float(_) => false,
+        }
+    }
+    let tree = load_tree(path, Vec::new(), flags)?;
+    let setting = |section, key| child(&tree, section).and_then(|section| child(section, key));
+    let candidates = [
+        (Some(&tree), "has no settings"),
+        (setting("namenode", "dir"), "namenode.dir is empty; name a directory"),
+        (setting("datanode", "volumes"), "datanode.volumes has an empty path; name a directory"),
+    ];
+    Ok(candidates.into_iter().find(|(node, _)| node.is_some_and(is_blank)).map(|(_, problem)| problem))
+}
+
 /// A file with what was put over it.
 fn load_tree(path: &Path, variables: Vec<environment::Variable>, flags: &[Setting]) -> Result<Node, ConfigError> {
     Ok(tree_of(&read_text(path)?, path, variables, flags)?)
@@ -187,27 +211,53 @@ fn read_tree(tree: &Node, path: &Path) -> Result<File, Problem> {
 }
 
 impl File {
-    /// The cluster's id and the addresses, which every server needs.
+    /// The cluster's id and the addresses, which namenodes and datanodes need.
     pub(crate) fn membership(&self, path: &Path) -> Result<(ClusterId, Vec<String>), ConfigError> {
         let needed = |key, example| ConfigError::Needed { path: path.to_owned(), key, example };
         let cluster = self.cluster.ok_or_else(|| {
             needed("cluster", "the id that `ashlar init` drew: cluster = \"<32 hexadecimal digits>\"")
         })?;
+        Ok((cluster, self.required_namenodes(path)?))
+    }
+
+    pub(crate) fn required_namenodes(&self, path: &Path) -> Result<Vec<String>, ConfigError> {
         if self.namenodes.is_empty() {
-            return Err(needed("namenodes", "the addresses of all namenodes: namenodes = [\"127.0.0.1:8020\"]"));
+            let example = "the addresses of all namenodes: namenodes = [\"127.0.0.1:8020\"]";
+            return Err(ConfigError::Needed { path: path.to_owned(), key: "namenodes", example });
         }
-        Ok((cluster, self.namenodes.clone()))
+        Ok(self.namenodes.clone())
     }
 
     /// What is wrong with the values together, if anything is, as the server would find out.
     pub(crate) fn check(&self, path: &Path) -> Result<(), String> {
+        let text = |error: ConfigError| error.to_string();
+        self.check_with(path, self.credentials(path).map_err(text)?, self.old_key().map_err(text)?)
+    }
+
+    /// As [`Self::check`], with arbitrary keys in place of those in other files.
+    pub(crate) fn check_without_files(&self, path: &Path) -> Result<(), String> {
+        let (None, Some(_), Some(cluster_key)) = (&self.credentials.key, &self.credentials.key_file, self.cluster_key)
+        else {
+            return self.check(path);
+        };
+        let key_pair = KeyPair::generate();
+        let cluster_key = if self.namenode.is_some() { key_pair.public() } else { cluster_key };
+        let old_key = self.credentials.old_key_file.as_ref().map(|_| KeyPair::generate());
+        self.check_with(path, Some(Credentials { cluster_key, key_pair }), old_key)
+    }
+
+    fn check_with(
+        &self,
+        path: &Path,
+        credentials: Option<Credentials>,
+        old_key: Option<KeyPair>,
+    ) -> Result<(), String> {
         let text = |error: ConfigError| error.to_string();
         let membership = || -> Result<_, String> {
             let (cluster, texts) = self.membership(path).map_err(text)?;
             let namenodes: Result<Vec<NodeAddress>, _> = texts.iter().map(|address| address.parse()).collect();
             Ok((cluster, namenodes.map_err(|_| "an address of a namenode is not HOST:PORT".to_owned())?))
         };
-        let (credentials, old_key) = (self.credentials(path).map_err(text)?, self.old_key().map_err(text)?);
         if let Some(settings) = self.namenode.clone() {
             let (cluster, namenodes) = membership()?;
             namenode::Config { cluster, namenodes, credentials: credentials.clone(), old_key, settings }.check()?;

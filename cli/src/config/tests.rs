@@ -55,6 +55,43 @@ fn a_wrong_value_is_named_with_its_place() {
 }
 
 #[test]
+fn characters_that_look_like_syntax_are_named() {
+    assert!(wrong("[log]\nlevel\u{a0}= \"info\"\n").contains("a no-break space (U+00A0)"));
+    assert!(wrong("[log]\nlevel = \u{201c}info\u{201d}\n").contains("a typographic quote (U+201C)"));
+    assert!(!wrong("[log]\nlevel = \"a\u{a0}b\n").contains("U+"), "a string may contain it");
+}
+
+#[test]
+fn blank_files_and_paths_are_found() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("node.toml");
+    for (text, is_blank) in [
+        ("# nothing\n", true),
+        ("[namenode]\ndir = ''", true),
+        ("[datanode]\nvolumes = ['a', '']", true),
+        ("[namenode]\ndir = '.'", false),
+    ] {
+        std::fs::write(&path, text).expect("written");
+        assert_eq!(find_blank(&path, &[]).expect("it parses").is_some(), is_blank, "{text}");
+    }
+}
+
+#[test]
+fn values_are_checked_without_the_key_file() {
+    let (cluster, key, path) = ("ab".repeat(16), KeyPair::generate().public(), Path::new("d/node.toml"));
+    for role in
+        ["[namenode]\nnode = 1\ndir = 'nn1'", "[datanode]\nhost = 'dn1'\nlisten = '10.0.0.2:9866'\nvolumes = ['dn1']"]
+    {
+        let text = format!(
+            "cluster = '{cluster}'\nnamenodes = ['10.0.0.1:8020']\ncluster_key = '{key}'\n[credentials]\nkey_file = 'absent'\n{role}"
+        );
+        let file = read_text(&text).expect("it parses");
+        assert!(file.check(path).expect_err("it has no key").contains("absent"));
+        assert_eq!(file.check_without_files(path), Ok(()));
+    }
+}
+
+#[test]
 fn malformed_text_is_named_with_its_place() {
     let line = wrong("cluster = \"\n");
     assert!(line.starts_with("d/node.toml:1:1"), "{line}");
@@ -158,7 +195,7 @@ fn every_key_is_documented() {
         settings.datanodes.rack_map = rack_map;
         settings.datanodes.rack_script = rack_script;
         settings.audit.audit_log = audit_log;
-        settings.access.node_keys = Some([("dn1".to_owned(), client::KeyPair::generate().public())].into());
+        settings.access.node_keys = Some([("dn1".to_owned(), KeyPair::generate().public())].into());
     });
     let sections = [
         serde_json::to_value(namenode),

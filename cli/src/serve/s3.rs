@@ -25,7 +25,7 @@ pub(crate) const FILE_SAYS: &str = "An S3 gateway. Run it: ashlar s3 -c node-s3.
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     let file = args.load()?;
-    let (_, namenodes) = file.membership(&args.config)?;
+    let namenodes = file.required_namenodes(&args.config)?;
     let Some(settings) = file.s3 else { return Err(file.other_role(&args.config, "s3").into()) };
     let config = client::Config { namenodes, ..file.client };
     let mut stop = Stop::listen()?;
