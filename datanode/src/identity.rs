@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use types::{ClusterId, NodeId, StorageId};
 
 use crate::replica::{FINAL, WRITING};
-use crate::store::Usage;
+use crate::store::{SCRUB_FILE, Usage};
 
 const VOLUME_FILE: &str = "volume.toml";
 const NODE_FILE: &str = "node.toml";
@@ -48,7 +48,12 @@ pub enum IdentityError {
     Formatted { path: PathBuf, cluster: ClusterId },
     #[error("{} is in use by another process", .path.display())]
     InUse { path: PathBuf },
-    #[error("{} belongs to {found}, and another volume of this configuration to {expected}", .path.display())]
+    #[error("{} is a volume of this datanode ({node}) already", .path.display())]
+    OwnVolume { path: PathBuf, node: NodeId },
+    #[error(
+        "{0} belongs to {found}, and another volume of this configuration to {expected}; if the disk was moved here, run `ashlar datanode -c FILE adopt {0}`",
+        .path.display()
+    )]
     OtherNode { path: PathBuf, found: NodeId, expected: NodeId },
     #[error("{} is given twice, or is a copy of another volume: both have storage id {storage}", .path.display())]
     Twice { path: PathBuf, storage: StorageId },
@@ -65,6 +70,7 @@ impl IdentityError {
             | Self::Format { .. }
             | Self::Formatted { .. }
             | Self::InUse { .. }
+            | Self::OwnVolume { .. }
             | Self::OtherNode { .. }
             | Self::Twice { .. } => false,
         }
@@ -117,13 +123,46 @@ pub fn format(volume: &Path, cluster: ClusterId) -> Result<StorageId, IdentityEr
         Err(error) => return Err(error),
     }
     make_replica_directories(volume).map_err(io)?;
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|error| io(io::Error::other(error)))?;
-    let storage = StorageId::from_bytes(bytes);
+    let storage = new_storage_id().map_err(io)?;
     let file = VolumeFile { format: FORMAT, cluster, storage };
     // Last, so that a volume with an identity is a whole one.
     replace(volume, VOLUME_FILE, &file).map_err(io)?;
     Ok(storage)
+}
+
+/// Detaches a volume from its datanode, so that the one with the volumes `own` can use it with its replicas.
+///
+/// The volume gets a new storage id. The cluster finds its replicas there and verifies them, and those under the old id count as lost.
+pub fn adopt(volume: &Path, cluster: ClusterId, own: &[PathBuf]) -> Result<StorageId, IdentityError> {
+    let io = |reason| IdentityError::Io { path: volume.to_owned(), reason };
+    let identity = Identity::open(volume, cluster)?;
+    let others = own.iter().filter(|other| *other != volume);
+    let mut owners = others.filter_map(|other| read::<NodeFile>(other, NODE_FILE).ok().flatten());
+    if let Some(node) =
+        identity.node.filter(|node| owners.all(|owner| owner.node == *node) && own.iter().any(|path| path == volume))
+    {
+        return Err(IdentityError::OwnVolume { path: volume.to_owned(), node });
+    }
+    // First, because a volume without its node file would identify the new datanode as the old one. The command can be repeated.
+    let storage = new_storage_id().map_err(io)?;
+    let owner = fs::metadata(volume.join(VOLUME_FILE)).map_err(io)?;
+    replace(volume, VOLUME_FILE, &VolumeFile { storage, ..read_volume(volume)? }).map_err(io)?;
+    // Fails unless this is root or the owner, and then the datanode runs as this user.
+    let _ = std::os::unix::fs::chown(volume.join(VOLUME_FILE), Some(owner.uid()), Some(owner.gid()));
+    for name in [SCRUB_FILE, NODE_FILE] {
+        match fs::remove_file(volume.join(name)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
+            Ok(()) | Err(_) => {}
+        }
+    }
+    File::open(volume).and_then(|directory| directory.sync_all()).map_err(io)?;
+    Ok(storage)
+}
+
+fn new_storage_id() -> io::Result<StorageId> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(io::Error::other)?;
+    Ok(StorageId::from_bytes(bytes))
 }
 
 /// Why a directory is not a volume of `cluster`, if it is not. Takes nothing.
@@ -310,6 +349,26 @@ mod tests {
         assert_eq!(Identity::open(directory.path(), OURS).expect("opens").node, Some(NodeId::new(5)));
         let other = ClusterId::from_bytes([2; 16]);
         assert!(matches!(Identity::open(directory.path(), other), Err(IdentityError::OtherCluster { .. })));
+    }
+
+    #[test]
+    fn only_the_idle_volume_of_another_datanode_is_adopted() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let volumes = ["own", "moved"].map(|name| directory.path().join(name));
+        for (volume, node) in volumes.iter().zip([5, 6]) {
+            format(volume, OURS).expect("formats");
+            record_node(volume, NodeId::new(node)).expect("writes");
+        }
+        let [own, moved] = &volumes;
+        assert!(matches!(adopt(own, OURS, &volumes[..1]), Err(IdentityError::OwnVolume { .. })));
+        let before = Identity::open(moved, OURS).expect("opens");
+        assert!(matches!(adopt(moved, OURS, &volumes), Err(IdentityError::InUse { .. })));
+        let old = before.storage;
+        drop(before);
+        let new = adopt(moved, OURS, &volumes).expect("adopts");
+        let after = Identity::open(moved, OURS).expect("opens");
+        assert_eq!((after.storage, after.node), (new, None));
+        assert_ne!(new, old);
     }
 
     #[test]

@@ -52,7 +52,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 use types::{NodeId, StorageId};
 
-pub use identity::{IdentityError, format};
+pub use identity::{IdentityError, adopt, format};
 pub use metrics::Probe;
 pub use settings::{Config, Settings};
 

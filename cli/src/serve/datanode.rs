@@ -31,12 +31,18 @@ enum Command {
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },
+    /// Take over a disk of a dead datanode, with its replicas
+    Adopt {
+        /// Where the disk is mounted
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+    },
 }
 
 pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) -> Result<(), Failure> {
     let file = args.load()?;
-    if let Some(Command::Format { directory }) = command {
-        return format(&file, &args.config, &directory);
+    if let Some(command) = command {
+        return add_volume(&file, &args.config, &command);
     }
     let (cluster, texts) = file.membership(&args.config)?;
     let namenodes = addresses(&args.config, &texts)?;
@@ -77,13 +83,20 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
     Ok(())
 }
 
-fn format(file: &File, config: &Path, directory: &Path) -> Result<(), Failure> {
+fn add_volume(file: &File, config: &Path, command: &Command) -> Result<(), Failure> {
+    let (Command::Format { directory } | Command::Adopt { directory }) = command;
     let (cluster, _) = file.membership(config)?;
     let Some(settings) = &file.datanode else { return Err(file.other_role(config, "datanode").into()) };
     let directory = std::path::absolute(directory).map_err(|error| Failure::local(directory, &error))?;
-    datanode::format(&directory, cluster).map_err(|error| Failure::Failed(error.to_string()))?;
+    let result = match command {
+        Command::Format { .. } => datanode::format(&directory, cluster).map(|_| "a new, empty volume"),
+        Command::Adopt { .. } => {
+            datanode::adopt(&directory, cluster, &settings.volumes).map(|_| "adopted, with its replicas")
+        }
+    };
+    let result = result.map_err(|error| Failure::Failed(error.to_string()))?;
     let mut out = Output::stdout();
-    out.line(format!("{} is a new, empty volume", directory.display()))?;
+    out.line(format!("{} is {result}", directory.display()))?;
     if rustix::process::geteuid().is_root() {
         out.line(format!(
             "if the datanode runs as another user, such as ashlar: chown -R ashlar: {}",

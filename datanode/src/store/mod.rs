@@ -28,7 +28,7 @@ mod write_check;
 pub(crate) use error::StoreError;
 pub(crate) use inventory::{Counted, Usage};
 pub(crate) use read::Readable;
-pub(crate) use scrub::{Record as ScrubRecord, UnderWay};
+pub(crate) use scrub::{Record as ScrubRecord, SCRUB_FILE, UnderWay};
 pub(crate) use scrubbing::Pass;
 pub(crate) use takeover::Offered;
 pub(crate) use verify::Verifying;

@@ -102,6 +102,8 @@ struct Orphans {
     strangers: BTreeMap<StorageId, (BlockId, u64)>,
     /// To be listed without a copy order, which safe mode forbids.
     adoptions: Vec<Command>,
+    /// A replica is wanted, and there is no room for another copy order.
+    deferred: bool,
 }
 
 impl Task for Inventory {
@@ -126,6 +128,7 @@ impl Task for Inventory {
                 debug!(%error, "a replica that was found cannot be listed");
             }
         }
+        self.unfinished |= found.deferred;
         if ctx.may_delete() {
             drop_orphans(ctx, found.drops);
         } else {
@@ -315,6 +318,7 @@ fn decide(
         (Verdict::Adopt, Some(row), _) if ctx.safe_mode => {
             found.adoptions.push(AddReplica { block, generation: row.generation, location }.into());
         }
+        (Verdict::Adopt, Some(_), _) if !ctx.may_copy() => found.deferred = true,
         (Verdict::Adopt, Some(row), _) => {
             info!(%block, storage = %location.storage, "a replica that is not listed is wanted");
             adopt(ctx, block, row, location, facts);
