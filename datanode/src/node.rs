@@ -217,8 +217,15 @@ impl Node {
         self.wake();
     }
 
+    /// Returns the last reports of the volumes, with the replicas that were stored or deleted since.
     pub(crate) fn reports(&self) -> Vec<Report> {
-        self.said().reports.clone()
+        let mut reports = self.said().reports.clone();
+        for report in &mut reports {
+            let Some(usage) = self.volumes.get(&report.storage).map(|volume| volume.usage()) else { continue };
+            report.free = report.free.saturating_sub(usage.bytes.saturating_sub(report.used));
+            (report.used, report.replicas) = (usage.bytes, usage.replicas);
+        }
+        reports
     }
 
     pub(crate) fn set_reports(&self, reports: Vec<Report>) {

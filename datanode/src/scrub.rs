@@ -97,8 +97,11 @@ impl Scrubber {
         }
         let pass = self.volume.scrub_is_asked();
         // Who asks for a check wants to hear of replicas that are gone as well.
-        if pass && let Err(error) = inventory::count(&self.node, &self.volume, bucket).await {
-            warn!(storage = %self.volume.storage, %error, "a part of the volume cannot be counted");
+        if pass {
+            match inventory::count(&self.node, &self.volume, bucket).await {
+                Ok(counted) => (0..counted.lost).for_each(|_| self.volume.scrub_found_bad()),
+                Err(error) => warn!(storage = %self.volume.storage, %error, "a part of the volume cannot be counted"),
+            }
         }
         self.volume.scrub_ended(bucket);
         if pass && !self.volume.scrub_is_asked() {

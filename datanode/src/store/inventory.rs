@@ -75,6 +75,8 @@ pub(super) struct Change<'a> {
 pub(crate) struct Counted {
     /// Whether something had changed that nobody told of.
     pub(crate) strayed: bool,
+    /// The number of replicas that have disappeared.
+    pub(crate) lost: u64,
     /// Others kept changing the bucket: to be counted again.
     pub(crate) unsettled: bool,
     /// Files that are not what their names say.
@@ -117,14 +119,16 @@ impl Inventory {
         (known.under_way == 0).then_some(known.changes)
     }
 
-    /// Takes a count, if nothing changed since it began (invariant 1). Says whether it is another than was known.
-    fn end_count(&self, bucket: Bucket, begun: u64, sum: Sum) -> Option<bool> {
+    /// Takes a count, if nothing changed since it began (invariant 1). Returns whether it differs from what was known, and the number of
+    /// replicas that are missing.
+    fn end_count(&self, bucket: Bucket, begun: u64, sum: Sum) -> Option<(bool, u64)> {
         let mut sums = self.sums();
         let known = &mut sums.buckets[bucket.index()];
         if known.under_way > 0 || known.changes != begun {
             return None;
         }
         let strayed = known.counted && known.sum.digest != sum.digest;
+        let lost = if strayed { u64::try_from(known.sum.replicas - sum.replicas).unwrap_or(0) } else { 0 };
         known.sum = sum;
         if !std::mem::replace(&mut known.counted, true) {
             sums.uncounted -= 1;
@@ -132,7 +136,7 @@ impl Inventory {
         if strayed {
             sums.push(ReplicaChange::BucketMismatch(bucket));
         }
-        Some(strayed)
+        Some((strayed, lost))
     }
 }
 
@@ -333,8 +337,8 @@ impl Volume {
                 }
                 continue;
             }
-            if let Some(strayed) = self.inventory.end_count(bucket, begun, sum) {
-                return Ok(Counted { strayed, unsettled: false, bad });
+            if let Some((strayed, lost)) = self.inventory.end_count(bucket, begun, sum) {
+                return Ok(Counted { strayed, lost: lost.saturating_sub(bad.len() as u64), unsettled: false, bad });
             }
         }
         Ok(Counted { unsettled: true, ..Counted::default() })

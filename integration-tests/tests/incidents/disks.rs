@@ -65,8 +65,9 @@ async fn missing_replica(cluster: &Cluster) -> Result<()> {
     cluster.ashlar(&["admin", "scrub"])?;
     let finding = diagnosis(cluster, "damaged-replicas").await?;
     ensure!(finding.what.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.what);
+    until("it is recorded", async || Ok(!cluster.client().await?.admin().incidents().await?.is_empty())).await?;
     until("it is made anew", async || Ok(cluster.is_redundant()? && cluster.is_whole())).await?;
-    cluster.shell("ashlar admin acknowledge")?;
+    cluster.shell("ashlar admin scrub && ashlar admin acknowledge")?;
     well(cluster).await
 }
 
