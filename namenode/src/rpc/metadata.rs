@@ -173,7 +173,7 @@ impl Client {
         self.service.clients.watches.stream_ended(self.number);
         self.service.metrics.streams.dec();
         match end {
-            End::Gone => {}
+            End::Gone => self.audit_unanswered().await,
             End::NotLeader => {
                 let batch = v1::ReplyBatch { not_leader: Some(self.service.not_leader()), ..Default::default() };
                 // A client that does not read finds out by itself.

@@ -6,7 +6,7 @@ use proto::v1::reply::Result as Answer;
 use types::Code;
 
 use super::client::{Client, code, delete, mkdir, put, stat};
-use super::cluster::Cluster;
+use super::cluster::{Cluster, eventually};
 
 /// Results that a session is remembered for.
 const WINDOW: u64 = 1024;
@@ -51,5 +51,20 @@ async fn an_oversized_batch_is_refused_and_a_crowded_one_is_answered() {
     let answers = client.read_all(vec![stat("/"); 20_000]).await;
     assert!(answers.iter().all(|answer| matches!(answer, Answer::Attributes(_))));
     assert_eq!(code(&client.update(2, mkdir("/fine", false)).await), None);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn change_of_a_client_that_leaves_before_the_reply_is_audited() {
+    let cluster = Cluster::start(1).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    client.open_session().await;
+    client.send(1, mkdir("/unanswered", false)).await;
+    client.leave();
+    eventually("the audit log has it", async || {
+        let audit = cluster.admin(1).await.audit(v1::AuditRequest::default()).await.expect("an answer").into_inner();
+        audit.entries.iter().any(|entry| entry.subject == b"/unanswered")
+    })
+    .await;
     cluster.stop_all().await;
 }

@@ -121,6 +121,11 @@ impl Client {
         self.tag
     }
 
+    /// Ends the stream of operations, as a client does that leaves.
+    pub(crate) fn leave(&mut self) {
+        self.ops = mpsc::channel(1).0;
+    }
+
     /// Asks for reads in one batch, and waits for all their answers.
     pub(crate) async fn read_all(&mut self, kinds: Vec<Kind>) -> Vec<Answer> {
         let op = |(tag, kind)| v1::Op { tag, sequence: 0, principal: None, kind: Some(kind) };

@@ -19,6 +19,8 @@ use crate::wire;
 const BATCH_BYTES: usize = 1 << 20;
 /// A client that does not read for so long is left.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest wait for the results of a client that has left.
+const LAST_RESULTS: Duration = Duration::from_secs(5);
 
 impl Client {
     /// Sends an answer, and whatever else has come in meanwhile.
@@ -85,6 +87,23 @@ impl Client {
             }
         }
         Ok(())
+    }
+
+    /// Writes the audit lines of the changes that were still in the log when their client left.
+    pub(super) async fn audit_unanswered(&mut self) {
+        // The channel ends with the last proposal once this sender is gone.
+        self.channel.done = tokio::sync::mpsc::unbounded_channel().0;
+        let deadline = tokio::time::Instant::now() + LAST_RESULTS;
+        while !self.work.pending.is_empty()
+            && !self.service.lifetime.stop.is_cancelled()
+            && let Ok(Some(done)) = tokio::time::timeout_at(deadline, self.channel.answers.recv()).await
+        {
+            let Done::Updates { tags, result: Ok(Answers { applied, outcomes }) } = done else { continue };
+            for (tag, outcome) in tags.into_iter().zip(outcomes) {
+                self.account(&v1::Reply { tag, applied, result: Some(wire::reply(outcome, &self.service.datanodes)) });
+            }
+        }
+        self.service.clients.audit.write(std::mem::take(&mut self.work.audited)).await;
     }
 
     /// Counts an answer, and notes who is to be remembered for it.
