@@ -301,7 +301,7 @@ def parts_and_uploads_that_make_no_sense_are_refused():
     refused(501, "NotImplemented", s3.create_multipart_upload, Bucket=BUCKET, Key="k", ServerSideEncryption="AES256")
     refused(400, "InvalidStorageClass", s3.create_multipart_upload, Bucket=BUCKET, Key="k", StorageClass="GLACIER")
     s3.abort_multipart_upload(Bucket=BUCKET, Key="parts/odd", UploadId=upload)
-    refused(404, "NoSuchUpload", s3.abort_multipart_upload, Bucket=BUCKET, Key="parts/odd", UploadId=upload)
+    s3.abort_multipart_upload(Bucket=BUCKET, Key="parts/odd", UploadId=upload)
     refused(404, "NoSuchUpload", put_part, "parts/odd", upload, 1, b"1")
 
 

@@ -3,10 +3,12 @@
 use minicbor::{Decode, Encode};
 
 use crate::model::background_task::PausedTasksRow;
+use crate::model::backup::BackupsRow;
 use crate::model::codec::{self, EMPTY};
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow};
 use crate::model::incident::IncidentsRow;
 use crate::model::key;
+use crate::model::upload::AbortedUploadRow;
 use crate::model::{
     AccessKeyRow, BlockRow, BucketRow, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow,
     HolderRow, InodeRow, JobRow, LeaseRow, LinkRow, LocksRow, NodeRow, PartRow, PolicyRow, RemovalRow, ResultRow,
@@ -81,6 +83,11 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
         }
         Some(b'j') => rewrite::<PausedTasksRow>,
         Some(b'X') => rewrite::<IncidentsRow>,
+        Some(b'R') => rewrite::<BackupsRow>,
+        Some(b'c') => {
+            key::number_of(key)?;
+            rewrite::<AbortedUploadRow>
+        }
         Some(b'I') => {
             key::public_key_of(key)?;
             rewrite::<KeyHolder>
@@ -105,6 +112,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
                 b'p' => drop(key::back_link_of(key)?),
                 b'T' => drop(key::trash_of_due(key)?),
                 b'w' => drop(key::session_of_mark(key)?),
+                b'W' => drop(key::storage_of(key)?),
                 b'v' | b'z' => {}
                 _ => return Err(ViewError::Row { key: key::show(key), reason: "no row has such a key".to_owned() }),
             }

@@ -4,6 +4,7 @@ use minicbor::{Decode, Encode};
 use types::{BlockOffset, ByteSize, InodeId};
 
 use crate::commands::operation::Operation;
+use crate::model::backup::{BackupsRow, RETAINED};
 use crate::model::limits::{MAX_EXTENTS, MAX_JOINED};
 use crate::model::{AuditedOperation, BlockDone, Error, ExtentRow, JoinedExtent, Outcome, Reply, View, Where};
 use crate::rules::content::Content;
@@ -25,7 +26,7 @@ pub struct JoinExtents {
     pub pieces: Vec<JoinedExtent>,
     #[n(3)]
     pub min_replicas: u8,
-    /// The replicas of blocks that die leave the disks so much later.
+    /// The replicas of blocks that die leave the disks so much later, unless a backup needs them.
     #[n(4)]
     pub grace_nanos: u64,
 }
@@ -47,8 +48,11 @@ impl Operation for JoinExtents {
         }
         let file = content.file()?;
         let (wanted, longest, length) = (file.wanted(), file.block_size, file.length.get());
+        // A program can set the modification time to the future, and a change of attributes advances the other one.
+        let is_in_backup = BackupsRow::load(&txn.rows)?.covers(file.mtime.min(file.ctime), txn.now);
         pending::commit(txn, &self.block, &pending::CommitTerms { wanted, min_replicas: self.min_replicas, longest })?;
-        let mut splice = content.splice_after(txn, Duration::from_nanos(self.grace_nanos))?;
+        let grace = if is_in_backup { RETAINED } else { Duration::from_nanos(self.grace_nanos) };
+        let mut splice = content.splice_after(txn, grace)?;
         for (offset, length, block_offset) in left {
             replace(txn, &content, &mut splice, offset, extent(&self.block, length, block_offset))?;
             extents::hold(txn, self.block.block, ByteSize::new(length), wanted)?;

@@ -44,6 +44,9 @@
 //! | `J` job | [`JobRow`](crate::model::JobRow) |
 //! | `j` | [`PausedTasksRow`](crate::model::background_task::PausedTasksRow): background tasks that are paused |
 //! | `X` | [`IncidentsRow`](crate::model::incident::IncidentsRow): events that no operator has acknowledged |
+//! | `R` | [`BackupsRow`](crate::model::backup::BackupsRow): the times of the newest backups |
+//! | `c` slot | [`AbortedUploadRow`](crate::model::upload::AbortedUploadRow): a recently aborted upload |
+//! | `W` storage | nothing: a volume that is drained |
 
 use types::{BlockId, GenStamp, InodeId, JobId, NodeId, SessionId, StorageId, Timestamp, TrashId};
 
@@ -64,7 +67,11 @@ pub(crate) const POLICY: &[u8] = b"P";
 pub(crate) const PAUSED_TASKS: &[u8] = b"j";
 /// The one row of incidents.
 pub(crate) const INCIDENTS: &[u8] = b"X";
+/// The one row of backup times.
+pub(crate) const BACKUPS: &[u8] = b"R";
 
+/// Aborted uploads share this many rows, so that their records need no expiry.
+const ABORTED_UPLOAD_SLOTS: u64 = 4096;
 /// A block key ends in the index inside an erasure-coded group, which is always zero so far.
 const GROUP_INDEX: u8 = 0;
 
@@ -332,6 +339,14 @@ pub(crate) fn nodes() -> Range {
     Range::under(vec![b'N'])
 }
 
+pub(crate) fn draining_volume(storage: StorageId) -> Vec<u8> {
+    tagged(b'W', &[storage.as_bytes()])
+}
+
+pub(crate) fn draining_volumes() -> Range {
+    Range::under(vec![b'W'])
+}
+
 pub(crate) fn identity(public: &PublicKey) -> Vec<u8> {
     tagged(b'I', &[public.as_bytes()])
 }
@@ -424,6 +439,10 @@ pub(crate) fn behind_uploads(directory: InodeId, key: &[u8]) -> Vec<u8> {
 
 pub(crate) fn all_uploads() -> Range {
     Range::under(vec![b'u'])
+}
+
+pub(crate) fn aborted_upload(id: InodeId) -> Vec<u8> {
+    number(b'c', id.get() % ABORTED_UPLOAD_SLOTS)
 }
 
 pub(crate) fn all_parts() -> Range {
@@ -565,6 +584,12 @@ pub(crate) fn offset_of(key: &[u8]) -> Result<u64, ViewError> {
     reader.u64()?;
     let offset = reader.u64()?;
     reader.end(offset)
+}
+
+pub(crate) fn storage_of(key: &[u8]) -> Result<StorageId, ViewError> {
+    let mut reader = Reader::new(key);
+    let storage = StorageId::from_bytes(reader.take()?);
+    reader.end(storage)
 }
 
 /// The number in a key that holds one.

@@ -5,6 +5,7 @@ pub mod access_key;
 pub(crate) mod arguments;
 pub mod audit;
 pub mod background_task;
+pub mod backup;
 pub(crate) mod block;
 pub mod bucket;
 pub(crate) mod codec;

@@ -34,9 +34,11 @@ impl NodeRow {
 }
 
 impl Write {
-    /// Whether it changes a datanode's row, or that of its public key.
+    /// Whether it changes a datanode's row, that of its public key, or the drain of a volume.
     pub fn is_of_datanode(&self) -> bool {
-        [key::nodes(), key::node_keys()].iter().any(|rows| rows.from <= self.key && self.key < rows.to)
+        [key::nodes(), key::node_keys(), key::draining_volumes()]
+            .iter()
+            .any(|rows| rows.from <= self.key && self.key < rows.to)
     }
 }
 

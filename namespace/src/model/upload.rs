@@ -1,7 +1,7 @@
 //! Multipart uploads and their parts.
 
 use minicbor::{Decode, Encode};
-use types::{ByteSize, InodeId, Timestamp};
+use types::{ByteSize, ClusterLevel, InodeId, Timestamp};
 
 use crate::model::arguments::{BlockDone, Layout, Ownership};
 use crate::model::block::BlockRequirements;
@@ -156,4 +156,18 @@ impl PartRow {
     pub(crate) const fn wanted(&self) -> BlockRequirements {
         BlockRequirements { replicas: self.replication, spread: self.spread }
     }
+}
+
+/// An upload that was aborted. The row stays until another one takes its slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct AbortedUploadRow {
+    /// The directory of its bucket.
+    #[n(0)]
+    pub(crate) directory: InodeId,
+    #[n(1)]
+    pub(crate) id: InodeId,
+}
+
+impl AbortedUploadRow {
+    pub(crate) const SINCE: ClusterLevel = ClusterLevel::new(3);
 }

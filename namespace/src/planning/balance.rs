@@ -87,7 +87,7 @@ pub struct Plan {
 /// Whether a volume takes part: what is suspect or leaves neither gives nor takes.
 fn takes_part(member: &Member, facts: &Facts) -> bool {
     member.liveness == Liveness::Alive
-        && facts.standing(member.candidate.location.node) == Availability::InService
+        && facts.availability(member.candidate.location) == Availability::InService
         && member.candidate.capacity > ByteSize::ZERO
 }
 
@@ -101,8 +101,8 @@ pub fn participants(facts: &Facts) -> BTreeSet<StorageId> {
 pub fn awaited(facts: &Facts) -> BTreeSet<NodeId> {
     let members =
         facts.members.values().filter(|member| member.liveness != Liveness::Dead && !takes_part(member, facts));
-    let nodes = members.map(|member| member.candidate.location.node);
-    nodes.filter(|node| facts.standing(*node) == Availability::InService).collect()
+    let volumes = members.map(|member| member.candidate.location);
+    volumes.filter(|volume| facts.availability(*volume) == Availability::InService).map(|volume| volume.node).collect()
 }
 
 /// Adds what a block takes on each volume.

@@ -1,9 +1,9 @@
 //! Plans what brings a block back to its wanted replicas: facts in, work out.
 //!
 //! 1. No plan takes away the last good replica on a live storage, or goes below the wanted number of them.
-//! 2. No plan puts two replicas on one host.
+//! 2. No plan puts two replicas on one host, except to move one off a volume that is drained.
 //! 3. A replica is never copied onto a storage that holds, or is still giving up, one of the same block.
-//! 4. What is on a node that leaves is a source and does not count. What is on one in maintenance counts although it does
+//! 4. What is on a node that leaves, or on a drained volume, is a source and does not count. What is on one in maintenance counts although it does
 //!    not answer, and nothing is taken away because of it.
 //! 5. A block whose replicas are enough, and in fewer racks than its policy wants, gets one more in another rack; then one
 //!    of those that share a rack is too many.
@@ -62,6 +62,7 @@ pub struct Facts {
     pub members: BTreeMap<StorageId, Member>,
     /// Of nodes that are not in service.
     pub standings: BTreeMap<NodeId, Availability>,
+    pub draining_volumes: BTreeSet<StorageId>,
     /// Of blocks that say nothing else.
     pub policy: SpreadRule,
 }
@@ -187,7 +188,7 @@ impl Facts {
 
     /// The storage of a replica that counts (invariant 4).
     fn counted(&self, location: &BlockLocation) -> Option<&Member> {
-        let counts = |member: &&Member| match self.standing(location.node) {
+        let counts = |member: &&Member| match self.availability(*location) {
             Availability::InService => member.liveness != Liveness::Dead,
             Availability::Draining => false,
             Availability::Maintenance => true,
@@ -198,6 +199,27 @@ impl Facts {
     /// How the replicas of a block are to be spread.
     pub fn rule(&self, row: &BlockRow) -> SpreadRule {
         row.spread.unwrap_or(self.policy)
+    }
+
+    /// Returns what a volume is counted on for.
+    pub fn availability(&self, location: BlockLocation) -> Availability {
+        if self.draining_volumes.contains(&location.storage) {
+            Availability::Draining
+        } else {
+            self.standing(location.node)
+        }
+    }
+
+    /// Returns whether a volume could take a copy of a block if it were healthy and had room (invariants 2 and 3).
+    fn admits(&self, volume: &Candidate, row: &BlockRow) -> bool {
+        let occupies_host = |replica: &BlockLocation| {
+            !self.draining_volumes.contains(&replica.storage)
+                && self.live(replica).is_some_and(|member| member.candidate.host == volume.host)
+        };
+        let mut listed = row.replicas.iter().chain(&row.bad).chain(&row.leaving);
+        self.availability(volume.location) == Availability::InService
+            && listed.all(|other| other.storage != volume.location.storage)
+            && !row.replicas.iter().any(occupies_host)
     }
 
     pub fn standing(&self, node: NodeId) -> Availability {
@@ -230,14 +252,8 @@ fn copy(
     will_do: &dyn Fn(&Member) -> bool,
     seed: u64,
 ) -> Option<RepairStep> {
-    let listed = || row.replicas.iter().chain(&row.bad).chain(&row.leaving);
     let may_hold = |member: &&Member| {
-        let Candidate { location, host, free, .. } = &member.candidate;
-        will_do(member)
-            && *free >= row.length
-            && facts.standing(location.node) == Availability::InService
-            && listed().all(|other| other.storage != location.storage)
-            && live.iter().all(|other| other.candidate.host != *host)
+        will_do(member) && member.candidate.free >= row.length && facts.admits(&member.candidate, row)
     };
     let candidates: Vec<Candidate> =
         facts.members.values().filter(may_hold).map(|member| member.candidate.clone()).collect();

@@ -1,6 +1,8 @@
 //! Facts about the whole cluster.
 
-use types::{ClusterId, ClusterLevel, InodeId, Timestamp};
+use std::collections::BTreeSet;
+
+use types::{ClusterId, ClusterLevel, InodeId, StorageId, Timestamp};
 
 use crate::model::{DirectoryRow, Rows, TokenKey, TokenKeysRow, Totals, View, ViewError, key};
 
@@ -41,4 +43,9 @@ pub fn totals(view: &impl View) -> Result<Totals, ViewError> {
         raw_bytes: root.usage.raw_bytes,
         sessions: system.sessions,
     })
+}
+
+/// Returns the volumes that operators have drained.
+pub fn draining_volumes(view: &impl View) -> Result<BTreeSet<StorageId>, ViewError> {
+    view.page(&key::draining_volumes(), usize::MAX)?.iter().map(|(key, _)| key::storage_of(key)).collect()
 }

@@ -13,7 +13,7 @@ pub use crate::model::rows::nodes;
 pub use blocks::{
     all_extents, block, blocks, due_deletes, garbage_pending, removals, removals_with_lengths, was_handed_out,
 };
-pub use cluster::{cluster, level, supergroup, time, token_keys, totals};
+pub use cluster::{cluster, draining_volumes, level, supergroup, time, token_keys, totals};
 pub use files::{
     Content, ExtentMap, Listing, MAX_LOCATED, MAX_PAGE, OpenedFile, access, extents, list, list_for, may_watch, open,
     path, stat, xattr, xattr_names,

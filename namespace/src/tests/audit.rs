@@ -264,6 +264,8 @@ fn steps() -> Vec<(Command, &'static str)> {
         (RevokeDelegations { session: SessionId::new(1) }.into(), "RevokeDelegations"),
         (ReportLostWrites { client: text("c"), paths: text("/f"), count: 1 }.into(), "ReportLostWrites"),
         (AcknowledgeIncidents { until: Timestamp::EPOCH }.into(), "AcknowledgeIncidents"),
+        (RecordBackup { completed: None }.into(), "RecordBackup"),
+        (DrainVolume { storage: storage(1), drain: true }.into(), "DrainVolume"),
         (ExpireTrash { limit: 1 }.into(), "ExpireTrash"),
         (ExpireUpload { directory: INODE, key: b"k".to_vec(), id: INODE }.into(), "ExpireUpload"),
     ]

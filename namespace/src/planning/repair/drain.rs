@@ -4,10 +4,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{BlockId, NodeId};
+use types::{BlockId, NodeId, StorageId};
 
 use crate::model::{BlockLocation, BlockRow, BlockState};
-use crate::planning::placement::Candidate;
 use crate::planning::repair::{self, Availability, Facts, Liveness};
 
 /// Why a block still needs a node that is to leave. In order: what ends without anybody's doing comes first.
@@ -53,6 +52,15 @@ pub struct Tally {
 }
 
 impl Tally {
+    fn count(&mut self, reason: DrainReason) {
+        match reason {
+            DrainReason::Written => self.written += 1,
+            DrainReason::Waiting => self.waiting += 1,
+            DrainReason::NoTarget => self.no_target += 1,
+            DrainReason::NoSource => self.no_source += 1,
+        }
+    }
+
     /// Blocks that need it.
     pub const fn left(&self) -> u64 {
         self.written + self.waiting + self.no_target + self.no_source
@@ -73,6 +81,8 @@ pub struct DrainBlocker {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Counts {
     pub tallies: BTreeMap<NodeId, Tally>,
+    /// Of volumes that are drained.
+    pub volumes: BTreeMap<StorageId, Tally>,
     /// Of each node the first [`NAMED`].
     pub held: BTreeMap<NodeId, BTreeSet<DrainBlocker>>,
 }
@@ -87,18 +97,18 @@ impl Counts {
         }
         let mut held = None;
         for location in &row.replicas {
+            if facts.draining_volumes.contains(&location.storage) {
+                let tally = self.volumes.entry(location.storage).or_default();
+                tally.replicas += 1;
+                held.get_or_insert_with(|| hold(block, row, facts)).iter().for_each(|reason| tally.count(*reason));
+            }
             let tally = self.tallies.entry(location.node).or_default();
             tally.replicas += 1;
             if facts.standing(location.node) != Availability::Draining {
                 continue;
             }
             let Some(hold) = *held.get_or_insert_with(|| hold(block, row, facts)) else { continue };
-            match hold {
-                DrainReason::Written => tally.written += 1,
-                DrainReason::Waiting => tally.waiting += 1,
-                DrainReason::NoTarget => tally.no_target += 1,
-                DrainReason::NoSource => tally.no_source += 1,
-            }
+            tally.count(hold);
             let named = self.held.entry(location.node).or_default();
             named.insert(DrainBlocker { hold: Reverse(hold), block });
             if named.len() > NAMED {
@@ -119,10 +129,8 @@ pub fn depends_on(row: &BlockRow, facts: &Facts, node: NodeId) -> bool {
 /// The node that alone has a good replica that can be read.
 fn last(row: &BlockRow, facts: &Facts) -> Option<NodeId> {
     let mut live = row.replicas.iter().filter(|location| facts.live(location).is_some());
-    match (live.next(), live.next()) {
-        (Some(last), None) => Some(last.node),
-        _ => None,
-    }
+    let node = live.next()?.node;
+    live.all(|other| other.node == node).then_some(node)
 }
 
 /// What is known of a block that holds a node back.
@@ -155,14 +163,7 @@ pub fn explain(block: BlockId, row: &BlockRow, facts: &Facts, node: NodeId) -> O
 
 /// Whether there is a place that would take a copy if it had the room.
 fn lacks_room(row: &BlockRow, facts: &Facts) -> bool {
-    let live = || row.replicas.iter().filter_map(|location| facts.live(location));
-    let listed = || row.replicas.iter().chain(&row.bad).chain(&row.leaving);
     facts.members.values().any(|member| {
-        let Candidate { location, host, free, .. } = &member.candidate;
-        matches!(member.liveness, Liveness::Alive | Liveness::Held)
-            && facts.standing(location.node) == Availability::InService
-            && *free < row.length
-            && listed().all(|other| other.storage != location.storage)
-            && live().all(|other| other.candidate.host != *host)
+        member.liveness <= Liveness::Held && member.candidate.free < row.length && facts.admits(&member.candidate, row)
     })
 }

@@ -157,6 +157,27 @@ fn a_block_that_holds_a_node_back_says_why() {
     assert_eq!(why(&row(&[2], &[], &[]), &draining(&alive)), None, "it has none");
 }
 
+#[test]
+fn drained_volume_moves_its_replicas_to_another_disk_of_its_host() {
+    let mut facts = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
+    let host = facts.members[&location(1).storage].candidate.host.clone();
+    facts.members.get_mut(&location(4).storage).expect("a member").candidate.host = host;
+    let mut row = row(&[1, 2, 3], &[], &[]);
+    assert_eq!(plan(BLOCK, &row, &facts, 0), None);
+    facts.draining_volumes.insert(location(1).storage);
+    let left = |row: &BlockRow| {
+        let mut counts = Counts::default();
+        counts.add(BLOCK, row, &facts);
+        counts.volumes[&location(1).storage].left()
+    };
+    assert!(
+        matches!(plan(BLOCK, &row, &facts, 0), Some((_, RepairStep::Copy { target, .. })) if target == location(4))
+    );
+    assert_eq!(left(&row), 1);
+    row.replicas.push(location(4));
+    assert_eq!((plan(BLOCK, &row, &facts, 0), left(&row)), (None, 0));
+}
+
 fn standings() -> impl Strategy<Value = Vec<Availability>> {
     prop::collection::vec(prop_oneof![3 => Just(InService), 2 => Just(Draining), 1 => Just(Maintenance)], 10)
 }
@@ -170,6 +191,29 @@ fn case_of_leave() -> impl Strategy<Value = (Facts, BlockRow)> {
 }
 
 proptest! {
+    /// If a stop is declared safe, each block that was readable has a replica on a running datanode that is not in maintenance.
+    #[test]
+    fn approved_stops_leave_every_block_readable((facts, row) in case_of_leave(), stopping in prop::collection::btree_set(0..10_u8, 0..4)) {
+        let stopping: BTreeSet<_> = stopping.into_iter().map(node).collect();
+        let runs = |at: &&BlockLocation| facts.members.get(&at.storage).is_some_and(|member| member.liveness <= Liveness::Held);
+        let (stopped, others): (Vec<&BlockLocation>, Vec<_>) = row.replicas.iter().filter(runs).partition(|at| stopping.contains(&at.node));
+        let survives = others.iter().any(|at| facts.standing(at.node) != Maintenance);
+        prop_assert_eq!(crate::availability::becomes_unreadable(&row, &facts, &stopping), !stopped.is_empty() && !survives);
+    }
+
+    /// A block that counts as neither short nor missing has its replicas on as many hosts, none of which is dead or leaves.
+    #[test]
+    fn healthy_blocks_have_their_replicas((facts, row) in case_of_leave()) {
+        let health = health(&row, &facts);
+        let members = row.replicas.iter().filter_map(|at| facts.members.get(&at.storage));
+        let reliable = members.filter(|member| match facts.standing(member.candidate.location.node) {
+            InService => member.liveness != Dead,
+            other => other == Maintenance,
+        });
+        let hosts: BTreeSet<_> = reliable.map(|member| &member.candidate.host).collect();
+        prop_assert_eq!(health.short(), hosts.len() < usize::from(row.wanted));
+    }
+
     #[test]
     fn plans_keep_what_is_good_while_nodes_leave((facts, row) in case_of_leave(), seed: u64) {
         let standing_of = |at: &BlockLocation| facts.standing(at.node);

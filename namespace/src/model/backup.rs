@@ -1,0 +1,39 @@
+//! The times of backups, for which the blocks that compaction replaces are retained.
+//!
+//! A backup refers to the blocks that files had at its time. Compaction replaces them although the file does not change, so their
+//! replicas stay until a newer backup exists.
+
+use std::time::Duration;
+
+use minicbor::{Decode, Encode};
+use types::Timestamp;
+
+use crate::model::key;
+use crate::model::rows::Rows;
+use crate::model::view::{View, ViewError};
+
+/// Blocks are retained for backups up to this age, and for at most this long.
+pub const MAX_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The grace period that marks a replica as retained. The leader deletes it long before that.
+pub const RETAINED: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
+pub struct BackupsRow {
+    /// The start of the last backup, whether or not it was completed.
+    #[n(0)]
+    pub attempted: Timestamp,
+    /// The start of the last backup that was completed.
+    #[n(1)]
+    pub completed: Timestamp,
+}
+
+impl BackupsRow {
+    pub fn load(view: &impl View) -> Result<Self, ViewError> {
+        Ok(view.row(key::BACKUPS)?.unwrap_or_default())
+    }
+
+    /// Returns whether a recent backup may have the content that a file has had since `modified`.
+    pub(crate) fn covers(self, modified: Timestamp, now: Timestamp) -> bool {
+        self.attempted > Timestamp::EPOCH && modified <= self.attempted && now.since(self.attempted) < MAX_RETENTION
+    }
+}
