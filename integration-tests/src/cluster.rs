@@ -226,8 +226,28 @@ impl Cluster {
         Ok(())
     }
 
+    /// Sets the volumes in the file of a datanode, and restarts it.
+    pub async fn set_volumes(&mut self, name: &str, volumes: &[&Path]) -> Result<()> {
+        let config = self.config(name);
+        let line = |line: &str| {
+            if line.starts_with("volumes = ") { format!("volumes = {volumes:?}\n") } else { format!("{line}\n") }
+        };
+        fs::write(&config, fs::read_to_string(&config)?.lines().map(line).collect::<String>())?;
+        self.stop(name).await?;
+        self.spawn(name)
+    }
+
+    /// Gives a datanode with one volume a second one.
+    pub async fn add_volume(&mut self, name: &str, volume: &Path) -> Result<()> {
+        self.ashlar(&["datanode", "-c", path_text(&self.config(name)), "format", path_text(volume)])?;
+        self.set_volumes(name, &[&self.root().join(name), volume]).await?;
+        let is_reported =
+            async || Ok(self.client().await?.admin().volumes().await?.iter().any(|known| known.path == volume));
+        until("the new volume is reported", is_reported).await
+    }
+
     /// The configuration file of a process: on a host of its own, beside its data.
-    fn config(&self, name: &str) -> PathBuf {
+    pub fn config(&self, name: &str) -> PathBuf {
         let file = format!("node-{name}.toml");
         let own = self.root().join(name).join(&file);
         if own.exists() { own } else { self.root().join(file) }

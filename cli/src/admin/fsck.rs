@@ -2,13 +2,14 @@
 
 use std::io::IsTerminal as _;
 
-use client::{Admin, CheckedBlock, Config, Finding, Found, Looked, ReplicaPlace};
+use client::{Admin, CheckedBlock, Config, Finding, Found, IncidentKind, Looked, ReplicaPlace};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
+use types::Timestamp;
 
 use crate::exit::Failure;
 use crate::fs::{RemotePath, argument};
-use crate::output::{JsonArray, Output, Sizes, count, shown};
+use crate::output::{JsonArray, Output, Sizes, count, local_minutes, shown};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FsckArgs {
@@ -106,10 +107,24 @@ pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), Failure> {
         None => {
             out.line(format!("checked {}", checked(looked, sizes)))?;
             out.line(tally.line())?;
+            if tally.missing > 0
+                && let Some(backup) = restored_backup(&config).await
+            {
+                out.line(format!(
+                    "the cluster was restored from a backup of {}: blocks are missing of files that were changed or removed after it, or compacted after a newer backup",
+                    local_minutes(backup)
+                ))?;
+            }
         }
     }
     out.flush()?;
     if tally.healthy() { Ok(()) } else { Err(Failure::Unhealthy) }
+}
+
+/// Returns the time of the backup, if a restore is not acknowledged and this user may know.
+async fn restored_backup(config: &Config) -> Option<Timestamp> {
+    let incidents = Admin::unconnected(config).incidents().await.ok()?;
+    incidents.iter().find(|incident| incident.kind == IncidentKind::Restore).map(|restore| restore.first)
 }
 
 fn spinner() -> ProgressBar {

@@ -111,3 +111,48 @@ async fn joining_survives_lost_leaders_and_datanodes_and_leaves_nothing_behind()
     cluster.ashlar(&["admin", "fsck", "--blocks", "--verify"])?;
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
+    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..often() }).await?;
+    let (backup, config) = (cluster.root().join("backup"), cluster.config("nn1"));
+    let (client, mut expected) = (cluster.client().await?, stamp(0, LENGTH).to_vec());
+    cluster.ashlar(&["admin", "job", "pause", "compaction"])?;
+    client.put(&file(), expected.clone().into(), CreateOptions::default()).await?;
+    for number in 0..300 {
+        overwrite(&client, &mut expected, number).await?;
+    }
+    cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
+    let compact = async |cluster: &Cluster, client: &Client| {
+        cluster.ashlar(&["admin", "job", "resume", "compaction"])?;
+        until("the pieces are joined", async || Ok(extents(client).await? < AT_REST)).await
+    };
+    compact(&cluster, &client).await?;
+    // Replicas are deleted in the order of their times: without retention, those of the pieces would be gone before this one.
+    let marker = Path::parse(b"/marker")?;
+    let before = cluster.replicas("dn1")?;
+    client.put(&marker, stamp(1, 1 << 20), CreateOptions::default()).await?;
+    let added: Vec<_> = cluster.replicas("dn1")?.into_iter().filter(|replica| !before.contains(replica)).collect();
+    client.delete(&marker, false).await?;
+    until("a later removal is deleted", async || {
+        Ok(added.iter().any(|replica| !replica.exists() && replica.to_string_lossy().contains("/final/")))
+    })
+    .await?;
+
+    cluster.kill("nn1")?;
+    std::fs::remove_dir_all(cluster.root().join("nn1"))?;
+    cluster.shell(&format!("ashlar restore -c {} {}", config.display(), backup.display()))?;
+    cluster.spawn("nn1")?;
+    until("it leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
+    cluster.until_healthy().await?;
+    let client = cluster.client().await?;
+    same(&client, &expected).await?;
+
+    compact(&cluster, &client).await?;
+    until("a newer backup releases the pieces", async || {
+        cluster.shell("ashlar admin backup - >/dev/null")?;
+        Ok(cluster.replicas("dn1")?.len() as u64 <= extents(&client).await?)
+    })
+    .await?;
+    cluster.finish(&[]).await
+}

@@ -7,10 +7,14 @@
 //!
 //! What is removed later keeps its whole grace period in both cases. Nothing of this is stored: after a change of the leader
 //! a replica may stay longer, and never shorter.
+//!
+//! Replicas that are [retained for a backup](namespace::backup) have a time in the far future. They leave when a newer backup is
+//! complete, after `MAX_RETENTION`, or in case 2.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use namespace::backup::{BackupsRow, MAX_RETENTION, RETAINED};
 use namespace::command::DeletedReplica;
 use namespace::query;
 use namespace::view::{View, ViewError};
@@ -55,6 +59,10 @@ pub(crate) struct Due {
     pub(crate) until: Timestamp,
     /// All after this time: the period that they were given is not in force any more.
     pub(crate) beyond: Option<Timestamp>,
+    /// Later times are those of retained replicas, to which `beyond` does not apply.
+    retained_from: Timestamp,
+    /// Retained replicas go if they were removed by this time.
+    released: Timestamp,
 }
 
 impl State {
@@ -100,21 +108,37 @@ impl Grace {
     }
 
     /// What is due at `time`, which is [that of the state](time), with the period that is in force.
-    pub(crate) fn due(&self, period: Duration, time: Timestamp, now: Instant) -> Due {
+    pub(crate) fn due(&self, period: Duration, time: Timestamp, backups: BackupsRow, now: Instant) -> Due {
         let mut state = self.state();
         state.hold(period);
         let since = *state.since.get_or_insert(now);
         let reclaimed = state.reclaimed.map(|removed| removed.saturating_add(period));
         // Whatever was removed before the period came into force has waited for it by now.
         let settled = now.duration_since(since) >= period || reclaimed.is_some();
+        let superseded = backups.completed.max(earlier(time, MAX_RETENTION)).min(earlier(time, period));
         Due {
+            retained_from: time.saturating_add(RETAINED / 2),
+            released: superseded.max(state.reclaimed.unwrap_or_default()),
             until: reclaimed.map_or(time, |reclaimed| reclaimed.max(time)),
             beyond: settled.then(|| time.saturating_add(period)),
         }
     }
 }
 
+fn earlier(time: Timestamp, by: Duration) -> Timestamp {
+    Timestamp::EPOCH.saturating_add(time.since(Timestamp::EPOCH).saturating_sub(by))
+}
+
 impl Due {
+    /// Returns when a replica with this time goes, at the latest. Those that are due go within seconds.
+    fn deletion_time(self, given: Timestamp) -> Timestamp {
+        if given > self.retained_from {
+            let removed = earlier(given, RETAINED);
+            return if removed <= self.released { self.until } else { removed.saturating_add(MAX_RETENTION) };
+        }
+        if self.beyond.is_some_and(|beyond| given > beyond) { self.until } else { given.max(self.until) }
+    }
+
     /// At most `limit` replicas of a storage that go now.
     pub(crate) fn replicas(
         self,
@@ -123,10 +147,15 @@ impl Due {
         limit: usize,
     ) -> Result<Vec<DeletedReplica>, ViewError> {
         let mut found = query::due_deletes(state, storage, self.until, limit)?;
-        if let Some(beyond) = self.beyond.filter(|beyond| found.len() < limit && *beyond >= self.until) {
-            let (block, generation) = (BlockId::new(InodeId::new(u64::MAX), u32::MAX), GenStamp::new(u64::MAX));
-            let last = DeletedReplica { due: beyond, block, generation };
-            found.extend(query::removals(state, storage, Some(&last), limit - found.len())?);
+        let shortened = self.beyond.filter(|beyond| *beyond >= self.until).map(|beyond| (beyond, self.retained_from));
+        let released = (self.retained_from, self.released.saturating_add(RETAINED));
+        for (after, until) in shortened.into_iter().chain([released]) {
+            if found.len() < limit {
+                let (block, generation) = (BlockId::new(InodeId::new(u64::MAX), u32::MAX), GenStamp::new(u64::MAX));
+                let last = DeletedReplica { due: after, block, generation };
+                let later = query::removals(state, storage, Some(&last), limit - found.len())?;
+                found.extend(later.into_iter().take_while(|replica| replica.due <= until));
+            }
         }
         Ok(found)
     }
@@ -140,9 +169,7 @@ impl Waiting {
             let page = query::removals_with_lengths(state, storage, last.as_ref(), PAGE)?;
             for (replica, length) in &page {
                 self.bytes += length.get();
-                // Those that are due go within seconds.
-                let early = due.beyond.is_some_and(|beyond| replica.due > beyond);
-                self.until = self.until.max(Some(if early { due.until } else { replica.due.max(due.until) }));
+                self.until = self.until.max(Some(due.deletion_time(replica.due)));
             }
             last = page.last().map(|(replica, _)| *replica);
             if page.len() < PAGE {
@@ -177,7 +204,9 @@ mod tests {
     #[test]
     fn a_shorter_period_holds_for_what_was_removed_before() {
         let (grace, start) = (Grace::default(), Instant::now());
-        let due = |period: u32, now: u32| grace.due(SECOND * period, at(now.into()), start + SECOND * now);
+        let due = |period: u32, now: u32| {
+            grace.due(SECOND * period, at(now.into()), BackupsRow::default(), start + SECOND * now)
+        };
         assert!(!goes(due(600, 1000), 900, 600) && goes(due(600, 1000), 400, 600));
         // Shortened at 1000: what was removed just then waits for the new period, as what follows does.
         assert!(!goes(due(10, 1000), 1000, 600));
@@ -188,9 +217,24 @@ mod tests {
     }
 
     #[test]
+    fn retained_replicas_wait_for_a_newer_backup_a_week_or_a_reclaim() {
+        let (grace, start, period) = (Grace::default(), Instant::now(), SECOND * 10);
+        let goes = |now: u32, backup| {
+            let backups = BackupsRow { attempted: at(backup), completed: at(backup) };
+            let due = grace.due(period, at(now.into()), backups, start + SECOND * now);
+            due.deletion_time(at(1000).saturating_add(RETAINED)) == due.until
+        };
+        assert!(!goes(1001, 900) && !goes(5000, 900), "only the older backup exists");
+        assert!(!goes(1005, 1002) && goes(1010, 1002), "the grace period still applies");
+        assert!(goes(1000 + 7 * 86_400, 900));
+        grace.reclaim(period, at(1003));
+        assert!(goes(1004, 900));
+    }
+
+    #[test]
     fn reclaiming_lets_all_go_that_was_removed_until_then() {
         let (grace, start) = (Grace::default(), Instant::now());
-        let due = |now: u32| grace.due(SECOND * 600, at(now.into()), start + SECOND * now);
+        let due = |now: u32| grace.due(SECOND * 600, at(now.into()), BackupsRow::default(), start + SECOND * now);
         grace.reclaim(SECOND * 600, at(1000));
         for now in 1001..1700 {
             assert!(goes(due(now), 1000, 600) && goes(due(now), 1000, 86_400), "{now}");

@@ -3,21 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use namespace::command::RecordBackup;
 use proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::{info, warn};
+use types::Timestamp;
 
-use super::Service;
 use super::snapshots::{CHUNKS, send};
+use super::{Service, jobs};
 use crate::backup;
-use crate::raft::Export;
+use crate::raft::{Export, wall_clock};
 
 /// Between two looks whether the checkpoint is made.
 const LOOK: Duration = Duration::from_millis(50);
 /// A checkpoint takes as long as its files take to be read once.
 const PATIENCE: Duration = Duration::from_secs(600);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) type Chunks = ReceiverStream<Result<v1::BackupChunk, Status>>;
 
@@ -29,6 +32,8 @@ pub(super) fn start(service: &Arc<Service>, any_member: bool) -> Result<Chunks, 
     let (chunks, stream) = mpsc::channel(CHUNKS);
     let service = service.clone();
     service.clone().lifetime.tasks.spawn(async move {
+        let started = wall_clock();
+        record(&service, None).await;
         let sent = match tokio::time::timeout(PATIENCE, checkpoint(&service)).await {
             Ok(export) => {
                 let (sending, chunks) = (service.clone(), chunks.clone());
@@ -37,13 +42,24 @@ pub(super) fn start(service: &Arc<Service>, any_member: bool) -> Result<Chunks, 
             }
             Err(_) => Err("no checkpoint of the state could be made; the log says why".to_owned()),
         };
-        if let Err(error) = sent {
-            warn!(error, "a backup is not complete");
-            // Whoever asked may be gone.
-            let _ = chunks.send(Err(Status::aborted(error))).await;
+        match sent {
+            Ok(()) => record(&service, Some(started)).await,
+            Err(error) => {
+                warn!(error, "a backup is not complete");
+                // The caller may be gone.
+                let _ = chunks.send(Err(Status::aborted(error))).await;
+            }
         }
     });
     Ok(ReceiverStream::new(stream))
+}
+
+/// Has compaction retain the blocks of this backup. A backup is still useful if that fails: without a leader, or below level 3.
+async fn record(service: &Service, completed: Option<Timestamp>) {
+    let recorded = tokio::time::timeout(RECORD_TIMEOUT, jobs::order(service, RecordBackup { completed }.into())).await;
+    if !matches!(recorded, Ok(Ok(_))) {
+        info!(?recorded, "the backup is not recorded, so compaction does not retain its blocks");
+    }
 }
 
 async fn checkpoint(service: &Service) -> Arc<Export> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use namespace::background_task::{self, BackgroundTask};
+use namespace::backup::BackupsRow;
 use namespace::query;
 use namespace::view::ViewError;
 use proto::v1;
@@ -61,7 +62,7 @@ pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<
     let time = leader::time(&state).map_err(failed)?;
     let until = if until == Timestamp::EPOCH { time } else { until.min(time) };
     service.leader.grace.reclaim(period, until);
-    let due = service.leader.grace.due(period, time, Instant::now());
+    let due = service.leader.grace.due(period, time, BackupsRow::load(&state).map_err(failed)?, Instant::now());
     let mut left = u64::from(query::garbage_pending(&state).map_err(failed)?);
     for location in service.datanodes.live_storages() {
         left += due.replicas(&state, location.storage, COUNTED).map_err(failed)?.len() as u64;
@@ -108,7 +109,7 @@ fn count(service: &Service) -> Result<Waiting, ViewError> {
     let period = service.member.settings.now().removal.delete_grace;
     let held = service.replica.store.state();
     let state = held.snapshot();
-    let due = service.leader.grace.due(period, leader::time(&state)?, Instant::now());
+    let due = service.leader.grace.due(period, leader::time(&state)?, BackupsRow::load(&state)?, Instant::now());
     let mut waiting = Waiting { uploads: query::upload_bytes(&state)?, ..Waiting::default() };
     for location in service.datanodes.live_storages() {
         waiting.add(&state, location.storage, due)?;

@@ -30,7 +30,7 @@ impl Assessment {
         let way_out = "review keys, users and nodes, and revoke again what was revoked after the backup";
         let mut finding = HealthFinding::notice(Cause::Restored, what, way_out)
             .so("keys, users and nodes that were revoked, disabled or expelled after the backup have access again")
-            .so("files that were changed, removed or compacted after the backup may have lost their blocks");
+            .so("files that were changed or removed after the backup may have lost their blocks");
         finding.explains.extend(
             (self.facts.namenodes.len() == 1).then(|| "one namenode has the only copy of the metadata".to_owned()),
         );

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use namespace::backup::BackupsRow;
 use namespace::view::ViewError;
 
 use super::{BackgroundTask, LOOK, Next, Task, Timer};
@@ -36,7 +37,7 @@ impl Task for Deletion {
         let period = ctx.effective.now().removal.delete_grace;
         let held = ctx.store.state();
         let state = held.snapshot();
-        let due = ctx.status.grace.due(period, time(&state)?, Instant::now());
+        let due = ctx.status.grace.due(period, time(&state)?, BackupsRow::load(&state)?, Instant::now());
         let orders = &ctx.status.orders;
         for location in ctx.datanodes.live_storages() {
             let room = orders.deletion_room(location.storage, DELETES);
