@@ -23,6 +23,7 @@ use crate::wire;
 
 /// A member that does not answer by then is reported as such.
 const PATIENCE: Duration = Duration::from_secs(5);
+const CHECK_HOST_AFTER: Duration = Duration::from_millis(500);
 
 /// How long a change of the members may take.
 pub(crate) const CHANGE: Duration = Duration::from_secs(15);
@@ -77,7 +78,7 @@ impl Admin {
     /// Every configured namenode, by its address, with what it says of itself or why it does not.
     pub async fn status(&self) -> Vec<(String, Result<MemberStatus, Error>)> {
         let asked = self.config.namenodes.iter().map(|address| async move {
-            let answer = within(self.patience(), self.member_status(address)).await;
+            let answer = within(self.patience(), while_reachable(address, self.member_status(address))).await;
             (address.clone(), answer.map_err(|fault| Error::new("get the status of", address, fault)))
         });
         join_all(asked).await
@@ -120,7 +121,7 @@ impl Admin {
         F: Future<Output = Result<T, tonic::Status>>,
     {
         let asked = async { question(self.dial(address).await?).await.map_err(|status| failed(&status)) };
-        within(self.patience(), asked).await
+        within(self.patience(), while_reachable(address, asked)).await
     }
 
     /// Asks the leader if it is known, and the others in their order as long as none answers.
@@ -359,6 +360,23 @@ impl Admin {
 
     pub(crate) fn patience(&self) -> Duration {
         self.config.op_timeout.min(PATIENCE)
+    }
+}
+
+/// Fails early if the host of a slow namenode accepts no connection.
+async fn while_reachable<T>(address: &str, request: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
+    let started = tokio::time::Instant::now();
+    let reachable = async {
+        tokio::time::sleep(CHECK_HOST_AFTER).await;
+        tls::reachability::check(address).await
+    };
+    tokio::select! {
+        biased;
+        reply = request => reply,
+        Err(_) = reachable => {
+            let after = Duration::from_secs(started.elapsed().as_secs().max(1));
+            Err(Fault::NoAnswer { after, reason: "it is silent".to_owned() })
+        }
     }
 }
 

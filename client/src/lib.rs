@@ -114,7 +114,7 @@ pub use trash::{BURIED, TrashItem, Trashed};
 pub use unnamed::SparseWriter;
 pub use upgrade::{NodeLevel, UpgradeStatus};
 pub use users::{NamedUser, UserChange};
-pub use volumes::VolumeDetails;
+pub use volumes::{VolumeDetails, VolumeDrain};
 pub use watcher::{Changed, ChangedChild, Event, Watcher};
 pub use writable::{Writable, WriteRefusal};
 pub use writer::{FileWriter, StoredBlock};

@@ -24,6 +24,8 @@ pub struct NetworkReport {
     pub silent_datanodes: Vec<NodeId>,
     /// What is wrong with certificates, by their servers.
     pub certificates: BTreeMap<String, String>,
+    /// The gateways that have registered in the last 15 seconds, each with the problem that its own check has found.
+    pub gateways: BTreeMap<String, Option<String>>,
     pub cluster_key: Option<PublicKey>,
     /// The key that it also accepts, while that is being replaced.
     pub old_cluster_key: Option<PublicKey>,
@@ -59,6 +61,11 @@ fn report(reply: v1::ExamineNetworkReply) -> NetworkReport {
         heard_datanodes: reply.heard_datanodes.into_iter().map(NodeId::new).collect(),
         silent_datanodes: reply.silent_datanodes.into_iter().map(NodeId::new).collect(),
         certificates: reply.certificates.into_iter().map(|warning| (warning.server, warning.problem)).collect(),
+        gateways: reply
+            .gateways
+            .into_iter()
+            .map(|report| (report.server, Some(report.problem).filter(|problem| !problem.is_empty())))
+            .collect(),
     }
 }
 
@@ -80,10 +87,20 @@ impl Admin {
         join_all(reports).await
     }
 
+    /// Registers a gateway, with the problem that its own check has found. A namenode keeps that for 15 seconds.
+    pub async fn report_gateway(&self, server: &str, problem: Option<&str>) -> Result<(), Error> {
+        let call = |mut member: AdminClient<_>| {
+            let report =
+                v1::ServerReport { server: server.to_owned(), problem: problem.unwrap_or_default().to_owned() };
+            async move { member.report_gateway(report).await }
+        };
+        self.ask_leader_first(call).await.map(drop).map_err(|fault| Error::new("register", server, fault))
+    }
+
     /// Reports a problem with the certificate of a node or a gateway. A namenode keeps it for 15 seconds.
     pub async fn report_certificate(&self, server: &str, problem: &str) -> Result<(), Error> {
         let call = |mut member: AdminClient<_>| {
-            let warning = v1::CertificateWarning { server: server.to_owned(), problem: problem.to_owned() };
+            let warning = v1::ServerReport { server: server.to_owned(), problem: problem.to_owned() };
             async move { member.report_certificate(warning).await }
         };
         self.ask_leader_first(call)

@@ -20,6 +20,7 @@ use crate::place::Place;
 use crate::store::Client;
 
 use ahead::Ahead;
+pub(crate) use attempt::read_replica;
 use blocks::OpenFile;
 use range::Range;
 

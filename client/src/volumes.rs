@@ -5,6 +5,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
 use proto::v1;
+use serde::Serialize;
 use types::{NodeId, StorageId};
 
 use crate::admin::Admin;
@@ -26,9 +27,35 @@ pub struct VolumeDetails {
     pub obstacle: Option<String>,
     /// Whether a test write does not finish.
     pub stalled: bool,
+    /// Present if an operator has drained it.
+    pub drain: Option<VolumeDrain>,
+}
+
+/// The progress of the drain of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct VolumeDrain {
+    /// Blocks that still need the volume. Only the leader knows, after it has scanned all blocks.
+    pub left: Option<u64>,
+    /// Those of them that have no source or no target for a copy.
+    pub stuck: u64,
+    /// Whether the volume may be removed.
+    pub complete: bool,
 }
 
 impl Admin {
+    /// Starts to drain a volume, or returns it to service. A drained volume gets no new replicas, and those that it has are copied to
+    /// other volumes. The cluster must have level 3.
+    pub async fn drain_volume(&self, storage: StorageId, drain: bool) -> Result<(), Error> {
+        let request = v1::DrainVolumeRequest { storage: storage.as_bytes().to_vec(), drain, by: self.by().to_owned() };
+        let reply = self.ask_leader(|mut leader| {
+            let request = request.clone();
+            async move { leader.drain_volume(request).await }
+        });
+        let action = if drain { "drain" } else { "recommission" };
+        reply.await.map(drop).map_err(|fault| Error::new(action, format!("volume {storage}"), fault))
+    }
+
     /// The volumes of all datanodes that say where they are. Datanodes before version 0.2.0 do not.
     pub async fn volumes(&self) -> Result<Vec<VolumeDetails>, Error> {
         let report = self.report_with_details().await;
@@ -49,5 +76,6 @@ pub(crate) fn details(node: u64, wire: v1::VolumeDetails) -> Result<VolumeDetail
         disk: Some(wire.disk).filter(|disk| *disk != 0),
         obstacle: Some(wire.obstacle).filter(|obstacle| !obstacle.is_empty()),
         stalled: wire.stalled,
+        drain: wire.drain.map(|v1::VolumeDrain { left, stuck, complete }| VolumeDrain { left, stuck, complete }),
     })
 }

@@ -211,6 +211,8 @@ pub(crate) struct NewBlock {
     pub(crate) targets: Vec<Hop>,
     /// To write it.
     pub(crate) token: Token,
+    /// To read it while it is in no file. Only a test write gets one.
+    pub(crate) read_token: Option<Token>,
 }
 
 pub(crate) fn located_block(wire: v1::LocatedBlock) -> Result<LocatedBlock, Fault> {
@@ -247,6 +249,7 @@ pub(crate) fn new_block(wire: v1::NewBlock) -> Result<NewBlock, Fault> {
         generation: GenStamp::new(wire.generation),
         targets,
         token: proto::token(wire.token),
+        read_token: wire.read_token.map(|token| proto::token(Some(token))),
     })
 }
 

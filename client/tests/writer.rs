@@ -179,7 +179,7 @@ impl Cluster {
                 chosen.clone_from(&targets);
             }
             let block = Some(v1::BlockId { inode: 9, number: *next - 1 });
-            v1::NewBlock { block, generation: 1, targets: chosen, token: Some(to_write(1)) }
+            v1::NewBlock { block, generation: 1, targets: chosen, token: Some(to_write(1)), read_token: None }
         };
         let slow = AtomicU32::new(0);
         let namenode = Namenode::lead(move |arrived| match &arrived.op {

@@ -245,6 +245,7 @@ impl Node {
                 disk: volume.disk_id,
                 obstacle: report.and_then(|report| report.obstacle.clone()).unwrap_or_default(),
                 stalled: report.is_some_and(|report| report.stalled),
+                drain: None,
             }
         });
         let unavailable = self.unavailable.iter().map(|volume| v1::VolumeDetails {

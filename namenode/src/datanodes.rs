@@ -119,6 +119,7 @@ struct DatanodeTable {
     rows: BTreeMap<NodeId, NodeRow>,
     /// The keys with which they registered.
     keys: BTreeMap<NodeId, PublicKey>,
+    draining_volumes: BTreeSet<StorageId>,
     heard: BTreeMap<NodeId, DatanodeEntry>,
     /// When each row was first loaded.
     listed: BTreeMap<NodeId, Instant>,
@@ -206,6 +207,29 @@ impl Datanodes {
     pub(crate) fn load_keys(&self, nodes: Vec<KeyedNode>) {
         let key = |node: KeyedNode| Some((node.datanode?, PublicKey::from_bytes(*node.key.as_bytes())));
         self.known().keys = nodes.into_iter().filter_map(key).collect();
+    }
+
+    /// Takes the drained volumes of the state.
+    pub(crate) fn load_drains(&self, volumes: BTreeSet<StorageId>) {
+        self.known().draining_volumes = volumes;
+    }
+
+    /// Returns the number and the host of a datanode, for messages.
+    pub(crate) fn describe(&self, node: NodeId) -> String {
+        let host = self.known().rows.get(&node).map(|row| format!(" ({})", row.host));
+        format!("datanode {}{}", node.get(), host.unwrap_or_default())
+    }
+
+    /// Returns the datanode with this host or number if it has no key and is not in service.
+    pub(crate) fn expelled(&self, name: &str) -> Option<NodeId> {
+        let known = self.known();
+        let mut named = known.rows.values().filter(|row| row.host == name || name.parse() == Ok(row.id.get()));
+        let is_leaving = |row: &NodeRow| matches!(row.service(), Service::Decommissioning | Service::Decommissioned);
+        named.find(|row| is_leaving(row) && !known.keys.contains_key(&row.id)).map(|row| row.id)
+    }
+
+    pub(crate) fn has_volume(&self, storage: StorageId) -> bool {
+        self.known().rows.values().any(|row| row.storages.contains(&storage))
     }
 
     /// Returns the key with which a datanode registered, if it has one.
@@ -393,7 +417,12 @@ impl Datanodes {
         let now = wall_clock();
         let standings = known.rows.values().map(|row| (row.id, row.service().standing(now)));
         let standings = standings.filter(|(_, standing)| *standing != Availability::InService).collect();
-        Facts { members: members.collect(), standings, policy: self.policy }
+        Facts {
+            members: members.collect(),
+            standings,
+            draining_volumes: known.draining_volumes.clone(),
+            policy: self.policy,
+        }
     }
 
     /// The nodes that are to leave, and those whose maintenance has ended, with what they were set to.
@@ -463,9 +492,13 @@ impl Datanodes {
         scrubbed
     }
 
-    /// What is known of each; `tally` is what the leader's last scan counted.
+    /// What is known of each; `tally` is what the leader's last scan counted. The drains of volumes have no progress yet.
     pub(crate) fn report(&self, tally: impl Fn(NodeId) -> Option<Tally>) -> Vec<v1::DatanodeReport> {
         let known = self.known();
+        let volume = |volume: &v1::VolumeDetails| {
+            let is_draining = known.draining_volumes.iter().any(|storage| volume.storage == storage.as_bytes());
+            v1::VolumeDetails { drain: is_draining.then(v1::VolumeDrain::default), ..volume.clone() }
+        };
         let report = |row: &NodeRow| {
             let heard = known.heard.get(&row.id);
             let silence = self.silence(heard);
@@ -494,7 +527,7 @@ impl Datanodes {
                 tally: tally(row.id).map(wire_tally),
                 held_ms: held.map_or(0, |held| u64::try_from(held.left.as_millis()).unwrap_or(u64::MAX)),
                 returns: held.map_or(0, |held| u32::try_from(held.returns).unwrap_or(u32::MAX)),
-                volumes: heard.map_or_else(Vec::new, |heard| heard.volumes.clone()),
+                volumes: heard.map_or_else(Vec::new, |heard| heard.volumes.iter().map(volume).collect()),
                 duplicates: known.duplicates.get(&row.id).map_or_else(Vec::new, |duplicates| {
                     let lately = duplicates
                         .iter()

@@ -16,7 +16,6 @@
 mod active_settings;
 mod audit;
 mod backup;
-mod certificates;
 mod datanodes;
 mod diagnostics;
 mod failure;
@@ -33,6 +32,7 @@ mod raft;
 mod readers;
 mod roster;
 mod rpc;
+mod server_reports;
 mod sessions;
 mod settings;
 mod start;

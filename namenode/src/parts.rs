@@ -11,7 +11,6 @@ use tonic::transport::{Channel, Endpoint, Error};
 
 use crate::active_settings::ActiveSettings;
 use crate::audit::AuditLog;
-use crate::certificates::CertificateWarnings;
 use crate::failure::Failures;
 use crate::identity::Founder;
 use crate::locks::LockQueue;
@@ -22,6 +21,7 @@ use crate::raft::{Exports, Handle};
 use crate::readers::Job;
 use crate::roster::Roster;
 use crate::rpc::AccessControl;
+use crate::server_reports::ServerReports;
 use crate::sessions::Sessions;
 use crate::settings::Config;
 use crate::store::Store;
@@ -70,7 +70,8 @@ pub(crate) struct Clients {
     pub(crate) watches: Arc<Watches>,
     pub(crate) access: Arc<AccessControl>,
     pub(crate) audit: Arc<AuditLog>,
-    pub(crate) certificates: CertificateWarnings,
+    pub(crate) certificates: ServerReports,
+    pub(crate) gateways: ServerReports,
     /// Numbers their streams.
     pub(crate) next_stream: AtomicU64,
 }

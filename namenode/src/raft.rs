@@ -23,6 +23,7 @@ mod watchdog;
 mod watermark;
 mod writer;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
@@ -33,7 +34,7 @@ use crossbeam_channel::{Sender as Notice, TrySendError};
 use namespace::command::{Reply, Request};
 use telemetry::Queue as Waiting;
 use tokio::sync::watch;
-use types::{BlockId, ClusterId, InodeId, SessionId};
+use types::{BlockId, ClusterId, InodeId, SessionId, StorageId};
 
 use crate::failure::Failures;
 use crate::metrics::Metrics;
@@ -321,7 +322,12 @@ pub(crate) fn open_log(home: &MemberDirectory) -> Result<Arc<dyn LogStore>, Raft
 /// What other parts of the namenode want to know of applied entries.
 pub(crate) trait Observer: Send + 'static {
     /// Datanodes were registered, or their public keys are others.
-    fn nodes_changed(&mut self, nodes: Vec<namespace::row::NodeRow>, keyed: Vec<namespace::query::KeyedNode>);
+    fn nodes_changed(
+        &mut self,
+        nodes: Vec<namespace::row::NodeRow>,
+        keyed: Vec<namespace::query::KeyedNode>,
+        draining: BTreeSet<StorageId>,
+    );
     /// The keys of block tokens are others.
     fn keys_changed(&mut self, keys: Vec<namespace::token_key::TokenKey>);
     fn garbage_added(&mut self);

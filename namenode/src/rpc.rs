@@ -23,6 +23,7 @@ mod sessions;
 mod snapshots;
 mod space;
 mod upgrade;
+mod volumes;
 
 use std::sync::Arc;
 use std::thread::JoinHandle;

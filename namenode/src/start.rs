@@ -11,7 +11,6 @@ use tokio::sync::watch;
 
 use crate::active_settings::ActiveSettings;
 use crate::audit::AuditLog;
-use crate::certificates::CertificateWarnings;
 use crate::datanodes::Datanodes;
 use crate::failure::Failures;
 use crate::identity::{self, Identity};
@@ -25,6 +24,7 @@ use crate::raft::{self, Exports, Inbox, MemberDirectory, Membership, Outbox, Raf
 use crate::readers::Readers;
 use crate::roster::{LocalMember, Roster};
 use crate::rpc::{self, AccessControl, Service};
+use crate::server_reports::ServerReports;
 use crate::sessions::Sessions;
 use crate::store::Store;
 use crate::watches::Watches;
@@ -150,7 +150,8 @@ pub(crate) fn open(
             watches,
             access,
             audit,
-            certificates: CertificateWarnings::default(),
+            certificates: ServerReports::default(),
+            gateways: ServerReports::default(),
             next_stream: AtomicU64::new(1),
         },
         datanodes,
@@ -171,6 +172,7 @@ fn open_datanodes(config: &Config, store: &Store) -> Result<Datanodes, StartErro
     let datanodes = Datanodes::open(config.cluster, &config.settings).map_err(StartError::Config)?;
     datanodes.load(namespace::query::nodes(store).map_err(unreadable)?);
     datanodes.load_keys(namespace::query::keyed_nodes(store).map_err(unreadable)?);
+    datanodes.load_drains(namespace::query::draining_volumes(store).map_err(unreadable)?);
     datanodes.tokens.load(namespace::query::token_keys(store).map_err(unreadable)?);
     Ok(datanodes)
 }

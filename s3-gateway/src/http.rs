@@ -25,6 +25,7 @@ use crate::identity::Identities;
 use crate::lenient::Lenient;
 use crate::metrics::Metrics;
 use crate::preflight::Preflight;
+use crate::self_check;
 use crate::server::Server;
 use crate::settings::Settings;
 use access_keys::{SealingKey, SecretError};
@@ -81,9 +82,10 @@ impl Gateway {
         let books = Arc::new(RequestRecorder { metrics: Metrics::new(), log: access_log(&settings)? });
         let sealing = SealingKey::load(&settings.secrets_key)?;
         let superuser = User { uid: 0, gid: 0, groups: Vec::new() };
+        let host = config.host.clone();
         let client = Client::connect(client::Config { user: superuser, ..config }).await?;
         let root = make_root(&client, &settings.root).await?;
-        let identities = Identities::new(client.clone(), sealing);
+        let identities = Identities::new(client.clone(), sealing.clone());
         let buckets = Buckets::new(client.clone());
         let (region, md5_etags) = (settings.region.clone(), settings.md5_etags);
         let context = OperationContext { buckets: buckets.clone(), root, region, md5_etags };
@@ -102,6 +104,8 @@ impl Gateway {
             Server { service, preflight, identities, books, settings, requests: AtomicU64::new(0), started: seed() };
         info!(%address, tls = certificate.is_some(), "the S3 gateway serves");
         let accepting = tokio::spawn(server.run(listener, certificate.clone(), stop.clone()));
+        let check = self_check::run(client.clone(), sealing, format!("the S3 gateway on {host} ({address})"));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(check));
         Ok(Self { address, certificate, stop, accepting, client })
     }
 

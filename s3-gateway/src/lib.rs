@@ -39,6 +39,7 @@ mod presign;
 mod properties;
 mod public_access;
 mod query_headers;
+mod self_check;
 mod server;
 mod settings;
 mod signature_v2;

@@ -27,6 +27,7 @@ mod top;
 mod undelete;
 mod upgrade;
 mod user;
+mod volume_drain;
 mod wait;
 
 use client::{Admin, Config};

@@ -1,6 +1,7 @@
 //! `ashlar admin decommission`, `recommission` and `maintenance`: whether a datanode takes part.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use client::health::{Assessment, Facts, leader_first};
@@ -9,6 +10,7 @@ use types::NodeId;
 
 use super::admin;
 use super::nodes::choose_datanode;
+use super::volume_drain::{self, DrainOptions};
 use crate::exit::Failure;
 use crate::output::{Output, count, local_minutes};
 
@@ -24,6 +26,9 @@ stopping the command does not stop the datanode from leaving."
 pub(crate) struct DecommissionArgs {
     /// Number or host of the datanode, as `admin report` shows them
     node: String,
+    /// Drain only this volume, by its directory on the datanode
+    #[arg(long, value_name = "DIR")]
+    volume: Option<PathBuf>,
     /// Do not wait until it has left
     #[arg(long)]
     no_wait: bool,
@@ -36,6 +41,9 @@ pub(crate) struct DecommissionArgs {
 pub(crate) struct RecommissionArgs {
     /// Number or host of the datanode, as `admin report` shows them
     node: String,
+    /// End the drain of this volume
+    #[arg(long, value_name = "DIR")]
+    volume: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -69,6 +77,15 @@ pub(super) const fn word(service: Service) -> &'static str {
 pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Result<(), Failure> {
     let config = leading(config).await;
     let datanode = find(&config, &args.node).await?;
+    if let Some(volume) = &args.volume {
+        return volume_drain::drain(
+            &config,
+            &datanode,
+            volume,
+            DrainOptions { wait: !args.no_wait, confirm: !args.yes },
+        )
+        .await;
+    }
     if datanode.service != Service::Decommissioned {
         if !args.yes {
             confirm_absence(&config, &datanode, "; do not stop it before it is decommissioned").await?;
@@ -119,6 +136,9 @@ pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Resu
 pub(crate) async fn recommission(config: Config, args: RecommissionArgs) -> Result<(), Failure> {
     let config = leading(config).await;
     let datanode = find(&config, &args.node).await?;
+    if let Some(volume) = &args.volume {
+        return volume_drain::cancel(&config, &datanode, volume).await;
+    }
     admin(&config).recommission(datanode.node).await?;
     let mut out = Output::stdout();
     match datanode.liveness {
@@ -170,12 +190,12 @@ async fn drain_job(config: &Config, node: NodeId) -> Result<Option<Job>, Failure
 }
 
 /// The configuration with the leader in front, which knows what depends on a datanode.
-async fn leading(config: Config) -> Config {
+pub(super) async fn leading(config: Config) -> Config {
     let leader = Facts::ask_namenodes(&config).await.leader_address();
     leader_first(&config, leader)
 }
 
-fn name(datanode: &DatanodeReport) -> String {
+pub(super) fn name(datanode: &DatanodeReport) -> String {
     format!("datanode {} ({})", datanode.node.get(), datanode.host)
 }
 
@@ -186,7 +206,7 @@ pub(super) async fn find(config: &Config, wanted: &str) -> Result<DatanodeReport
 }
 
 /// Asks the operator if data or writes would be unavailable without a datanode.
-async fn confirm_absence(config: &Config, datanode: &DatanodeReport, advice: &str) -> Result<(), Failure> {
+pub(super) async fn confirm_absence(config: &Config, datanode: &DatanodeReport, advice: &str) -> Result<(), Failure> {
     let obstacles = Assessment::ask(config).await.obstacles_to_stopping(config, &[], &[datanode.node]).await;
     let obstacles = obstacles.map_err(|error| Failure::Failed(format!("{error}; try again, or add --yes")))?;
     if obstacles.is_empty() {

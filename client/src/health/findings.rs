@@ -68,6 +68,7 @@ impl Assessment {
         self.check_links(&mut found);
         self.check_links_to_namenodes(&mut found);
         self.check_certificates(&mut found);
+        self.check_gateways(&mut found);
         self.check_space(&mut found);
         self.check_racks(&mut found);
         self.check_files(&mut found);
@@ -113,6 +114,16 @@ impl Assessment {
                     HealthFinding::notice(Cause::PausedTask, what, "resume it when the pause has served its purpose");
                 found.push(finding.run(format!("ashlar admin job resume {}", task.name)));
             }
+        }
+    }
+
+    fn check_gateways(&self, found: &mut Vec<HealthFinding>) {
+        let gateways: BTreeMap<_, _> = self.network.values().flat_map(|report| &report.gateways).collect();
+        for (gateway, problem) in
+            gateways.into_iter().filter_map(|(gateway, problem)| Some((gateway, problem.as_ref()?)))
+        {
+            let way_out = "copy secrets.key from a namenode or another gateway, and restart it";
+            found.push(HealthFinding::degraded(Cause::BrokenGateway, format!("{gateway}: {problem}"), way_out));
         }
     }
 

@@ -20,7 +20,7 @@ const WRITES_AT_ONCE: usize = 32;
 impl Assessment {
     /// Adds the results of tests that no namenode can make for this machine.
     ///
-    /// It connects to each datanode, has the namenodes connect to each other, and stores a block on each datanode in service. These blocks belong
+    /// It connects to each datanode, has the namenodes connect to each other, and stores and reads a block on each datanode in service. These blocks belong
     /// to no file, and are deleted afterwards.
     pub async fn probe(&mut self, config: &Config) {
         let config = self.responding(config);

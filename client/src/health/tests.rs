@@ -123,6 +123,26 @@ fn safe_mode_is_a_reason_that_names_who_began_it_and_the_way_out() {
 }
 
 #[test]
+fn datanode_whose_volumes_are_drained_does_not_count() {
+    let mut cluster = Assessment::from(healthy());
+    let datanode = cluster.datanodes().next().expect("there are three").clone();
+    let drain = Some(crate::VolumeDrain { left: Some(0), stuck: 0, complete: true });
+    let (node, storage, path) = (datanode.node, Some(datanode.storages[0].storage), "/disk".into());
+    cluster.volumes.push(VolumeDetails {
+        node,
+        storage,
+        path,
+        failure: None,
+        disk: None,
+        obstacle: None,
+        stalled: false,
+        drain,
+    });
+    let findings: Vec<_> = cluster.findings().iter().map(|finding| (finding.cause, finding.severity)).collect();
+    assert_eq!(findings, [(Cause::DrainedVolume, Severity::Degraded)]);
+}
+
+#[test]
 fn volumes_are_named_by_their_directory_and_the_reason() {
     let mut facts = healthy();
     let datanodes = facts.datanodes.as_mut().expect("they are known");
@@ -135,6 +155,7 @@ fn volumes_are_named_by_their_directory_and_the_reason() {
         disk: None,
         obstacle: None,
         stalled: false,
+        drain: None,
     };
     let storage = datanodes[2].storages[0].storage;
     let mut cluster = Assessment::from(facts);

@@ -28,6 +28,9 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(25), Duration::from_m
 /// Rounds in which members may still be applying the creation of a key.
 const KEY_ROUNDS: u32 = 3;
 
+/// An error message does not repeat a reason that is longer than this.
+const LONG_REASON: usize = 80;
+
 /// An open stream to a member that says it leads.
 #[derive(Debug)]
 pub(super) struct Live {
@@ -307,8 +310,11 @@ impl Search {
         if self.reasons.is_empty() {
             return "connected, but no operation was answered".to_owned();
         }
-        let each: Vec<String> = self.reasons.iter().map(|(address, reason)| format!("{address} {reason}")).collect();
-        each.join(", ")
+        let describe = |(index, (address, reason)): (usize, &(String, String))| {
+            let is_repeated = index > 0 && self.reasons[index - 1].1 == *reason && reason.len() > LONG_REASON;
+            format!("{address} {}", if is_repeated { "likewise" } else { reason })
+        };
+        self.reasons.iter().enumerate().map(describe).collect::<Vec<_>>().join(", ")
     }
 
     fn note(&mut self, address: &str, reason: String) {
@@ -339,6 +345,13 @@ mod tests {
         search.not_leader("b:1", "c:1", now);
         assert_ne!(search.address(now), "b:1");
         assert_eq!(search.summary(), "a:1 points to c:1, c:1 is silent, b:1 points to c:1");
+    }
+
+    #[test]
+    fn long_reason_is_stated_once() {
+        let (mut search, reason) = (three(), "refuses this client ".repeat(5));
+        ["a:1", "b:1"].into_iter().for_each(|address| search.failed(address, reason.clone(), Instant::now()));
+        assert_eq!(search.summary(), format!("a:1 {reason}, b:1 likewise"));
     }
 
     #[test]

@@ -11,6 +11,7 @@ use transfer::{ASKED_AFTER, Read, ReadError, Reader};
 use types::{BlockOffset, ByteSize, Code};
 
 use crate::datanode::{Class, DataConnection, LinkError, Pool, UnderWay};
+use crate::store::Client;
 use crate::wire::{LocatedBlock, Replica};
 
 /// Why a replica was left.
@@ -48,6 +49,21 @@ impl ReplicaError {
 pub(super) struct ReadRange {
     pub(super) offset: u64,
     pub(super) length: u64,
+}
+
+/// Reads a whole replica over the network. Returns the reason of a failure.
+pub(crate) async fn read_replica(client: &Client, block: LocatedBlock, replica: Replica) -> Result<Vec<u8>, String> {
+    let (pool, range) = (Arc::clone(&client.0.datanodes), ReadRange { offset: 0, length: block.length });
+    let content = async {
+        let (mut read, first) =
+            BlockRead::start(pool, (Arc::new(block), replica), range, client.0.config.op_timeout).await?;
+        let mut content = first.to_vec();
+        while let Some(more) = read.next().await? {
+            content.extend_from_slice(&more);
+        }
+        Ok::<_, ReplicaError>(content)
+    };
+    content.await.map_err(|error| error.to_string())
 }
 
 /// A read under way. Dropped before it is done, its connection is closed: what else would come over it is not known.

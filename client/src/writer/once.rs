@@ -15,10 +15,11 @@ use super::spares::{AllocatedBlock, allocate_one};
 use crate::directory_policy::Copies;
 use crate::error::Fault;
 use crate::store::Client;
-use crate::wire;
+use crate::{reader, wire};
 
 /// Fills many packets of the network, and needs a file of its own on the datanode.
 const PROBE_LENGTH: usize = 256 << 10;
+const PROBE_BYTE: u8 = 0xa5;
 
 /// A block that is complete on its datanodes and waits for its place in a file. Dropped without one, it is given back.
 #[derive(Debug)]
@@ -83,7 +84,7 @@ pub(crate) async fn store(client: &Client, data: Bytes, copies: Copies, level: L
     }
 }
 
-/// Stores a test block durably on a datanode other than `exclude`, and gives it back. Returns the reason of a failure.
+/// Stores a test block durably on a datanode other than `exclude`, reads it, and gives it back. Returns the reason of a failure.
 ///
 /// It succeeds without a write if the leader has no target, which is reported otherwise.
 pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), String> {
@@ -102,11 +103,31 @@ pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), Str
         min_replicas: 1,
         once: true,
     };
-    match write(Pipeline::start(client.clone(), facts, taken.new.clone()), vec![0xa5; PROBE_LENGTH].into()).await {
-        Ok(_) => Ok(()),
+    match write(Pipeline::start(client.clone(), facts, taken.new.clone()), vec![PROBE_BYTE; PROBE_LENGTH].into()).await
+    {
+        Ok(_) => read_back(client, &taken.new).await.map_err(|reason| format!("it cannot be read back: {reason}")),
         Err(PipelineError::Fault(fault)) => Err(fault.to_string()),
         Err(PipelineError::Setup { failed, .. }) => Err(failed.to_string()),
     }
+}
+
+/// Does nothing with a leader that is too old to issue a token for it.
+async fn read_back(client: &Client, written: &wire::NewBlock) -> Result<(), String> {
+    let (Some(token), [hop]) = (written.read_token.clone(), &written.targets[..]) else { return Ok(()) };
+    let replica = wire::Replica { hop: hop.clone(), distance: 0, silent: false, socket: None };
+    let (block, generation, length) = (written.block, written.generation, PROBE_LENGTH as u64);
+    let block = wire::LocatedBlock {
+        block,
+        generation,
+        offset: 0,
+        length,
+        block_offset: 0,
+        writing: false,
+        replicas: Vec::new(),
+        token,
+    };
+    let content = reader::read_replica(client, block, replica).await?;
+    if content == vec![PROBE_BYTE; PROBE_LENGTH] { Ok(()) } else { Err("its content differs".to_owned()) }
 }
 
 async fn write(pipeline: Result<Pipeline, PipelineError>, mut data: Bytes) -> Result<FinishedBlock, PipelineError> {

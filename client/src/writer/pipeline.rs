@@ -102,7 +102,7 @@ pub(super) struct Pipeline {
 impl Pipeline {
     /// Begins to set the chain up.
     pub(super) fn start(client: Client, facts: FileFacts, new: NewBlock) -> Result<Self, PipelineError> {
-        let NewBlock { block, generation, targets, token } = new;
+        let NewBlock { block, generation, targets, token, .. } = new;
         let memory = client.0.write_memory.join();
         let packet = memory.piece();
         let (wanted, least) = (facts.replicas, facts.min_replicas);

@@ -100,7 +100,9 @@ impl Datanodes {
         let volumes = Self::members(&known).filter_map(|(row, heard, candidate)| {
             let disk = heard?.volume(candidate.location.storage).map(|volume| volume.disk).filter(|disk| *disk != 0);
             let liveness = self.volume_liveness(heard, candidate.location.storage, self.dead_after);
-            let serves = row.service().standing(now) == Availability::InService && !exclude.contains(&row.id.get());
+            let serves = row.service().standing(now) == Availability::InService
+                && !exclude.contains(&row.id.get())
+                && !known.draining_volumes.contains(&candidate.location.storage);
             serves.then_some(ServingVolume { candidate, liveness, disk })
         });
         volumes.filter(|volume| volume.liveness <= worst).collect()

@@ -1,12 +1,13 @@
 //! Passes on what the thread sees that applies the log.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use namespace::changes::InodeChange;
 use namespace::query::KeyedNode;
 use namespace::row::NodeRow;
 use namespace::token_key::TokenKey;
-use types::{BlockId, InodeId, SessionId};
+use types::{BlockId, InodeId, SessionId, StorageId};
 
 use super::Event;
 use crate::datanodes::Datanodes;
@@ -39,9 +40,10 @@ impl ApplyObserver {
 }
 
 impl Observer for ApplyObserver {
-    fn nodes_changed(&mut self, nodes: Vec<NodeRow>, keyed: Vec<KeyedNode>) {
+    fn nodes_changed(&mut self, nodes: Vec<NodeRow>, keyed: Vec<KeyedNode>, draining: BTreeSet<StorageId>) {
         self.datanodes.load(nodes);
         self.datanodes.load_keys(keyed);
+        self.datanodes.load_drains(draining);
     }
 
     fn keys_changed(&mut self, keys: Vec<TokenKey>) {

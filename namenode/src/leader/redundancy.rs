@@ -1,6 +1,6 @@
 //! How redundant the blocks are, as the last whole scan found them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Instant;
 
@@ -9,7 +9,7 @@ use namespace::repair::drain::{Counts, Tally};
 use namespace::repair::{self, Facts};
 use namespace::row::{BlockRow, BlockState};
 use proto::v1;
-use types::{BlockId, NodeId};
+use types::{BlockId, NodeId, StorageId};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct BlockCounts {
@@ -46,6 +46,8 @@ struct ScanResult {
     copies: usize,
     /// Datanodes that were to leave when the scan began. What needs the others was not counted.
     leaving: BTreeSet<NodeId>,
+    /// Volumes that were drained during the whole scan, with the number of scans in a row that no block has needed them.
+    volumes: BTreeMap<StorageId, u32>,
     at: Instant,
 }
 
@@ -54,9 +56,41 @@ impl Redundancy {
         *self.0.lock().expect("no holder of this lock panics") = None;
     }
 
-    pub(super) fn set(&self, counted: BlockCounts, counts: Counts, copies: usize, leaving: BTreeSet<NodeId>) {
-        let found = ScanResult { counted, counts, copies, leaving, at: Instant::now() };
-        *self.0.lock().expect("no holder of this lock panics") = Some(found);
+    pub(super) fn set(
+        &self,
+        counted: BlockCounts,
+        counts: Counts,
+        copies: usize,
+        (leaving, volumes): (BTreeSet<NodeId>, BTreeSet<StorageId>),
+    ) {
+        let mut last = self.0.lock().expect("no holder of this lock panics");
+        let clear_scans = |volume| {
+            let before = last.as_ref().and_then(|last| last.volumes.get(&volume)).copied().unwrap_or(0);
+            let is_clear = counts.volumes.get(&volume).is_none_or(|tally| tally.left() == 0);
+            (volume, if is_clear { before.saturating_add(1) } else { 0 })
+        };
+        let volumes = volumes.into_iter().map(clear_scans).collect();
+        *last = Some(ScanResult { counted, counts, copies, leaving, volumes, at: Instant::now() });
+    }
+
+    /// Discards the progress of a drain that has ended.
+    pub(crate) fn forget_drain(&self, volume: StorageId) {
+        if let Some(found) = self.0.lock().expect("no holder of this lock panics").as_mut() {
+            found.volumes.remove(&volume);
+        }
+    }
+
+    /// Returns the progress of a drain. It is complete after two clear scans: a writer that got its targets earlier may allocate a block
+    /// behind the first one.
+    pub(crate) fn drain(&self, volume: StorageId) -> Option<v1::VolumeDrain> {
+        let found = self.0.lock().expect("no holder of this lock panics");
+        let (found, clear_scans) = found.as_ref().and_then(|found| Some((found, *found.volumes.get(&volume)?)))?;
+        let tally = found.counts.volumes.get(&volume).copied().unwrap_or_default();
+        Some(v1::VolumeDrain {
+            left: Some(tally.left()),
+            stuck: tally.no_target + tally.no_source,
+            complete: clear_scans >= 2,
+        })
     }
 
     /// What was counted of a node, if a whole scan was made in this term.
@@ -109,10 +143,24 @@ mod tests {
         assert_eq!((scanned.tally(node), scanned.drain_tally(node)), (None, None));
         let counts =
             || Counts { tallies: [(node, Tally { replicas: 59, ..Tally::default() })].into(), ..Counts::default() };
-        scanned.set(BlockCounts::default(), counts(), 0, BTreeSet::new());
+        scanned.set(BlockCounts::default(), counts(), 0, Default::default());
         assert_eq!(scanned.tally(node).map(|tally| tally.replicas), Some(59));
         assert_eq!(scanned.drain_tally(node), None);
-        scanned.set(BlockCounts::default(), counts(), 0, [node].into());
+        scanned.set(BlockCounts::default(), counts(), 0, ([node].into(), BTreeSet::new()));
         assert_eq!(scanned.drain_tally(node).map(|tally| tally.left()), Some(0));
+    }
+
+    #[test]
+    fn drain_of_a_volume_is_complete_after_two_clear_scans_in_a_row() {
+        let (scanned, volume) = (Redundancy::default(), StorageId::from_bytes([1; 16]));
+        let complete_after_scan = |waiting| {
+            let counts =
+                Counts { volumes: [(volume, Tally { waiting, ..Tally::default() })].into(), ..Counts::default() };
+            scanned.set(BlockCounts::default(), counts, 0, (BTreeSet::new(), [volume].into()));
+            scanned.drain(volume).expect("it was scanned").complete
+        };
+        assert_eq!([0, 1, 0, 0].map(complete_after_scan), [false, false, false, true]);
+        scanned.forget_drain(volume);
+        assert_eq!(scanned.drain(volume), None);
     }
 }

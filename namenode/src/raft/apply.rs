@@ -142,7 +142,8 @@ impl Applier {
         if executed.nodes_changed {
             let nodes = namespace::query::nodes(&*self.store).map_err(|error| error.to_string())?;
             let keyed = namespace::query::keyed_nodes(&*self.store).map_err(|error| error.to_string())?;
-            self.observer.nodes_changed(nodes, keyed);
+            let draining = namespace::query::draining_volumes(&*self.store).map_err(|error| error.to_string())?;
+            self.observer.nodes_changed(nodes, keyed, draining);
         }
         if executed.keys_changed {
             let keys = namespace::query::token_keys(&*self.store).map_err(|error| error.to_string())?;
@@ -175,12 +176,13 @@ impl Applier {
         let cluster = namespace::query::cluster(&*self.store).map_err(|error| text(&error))?;
         let nodes = namespace::query::nodes(&*self.store).map_err(|error| text(&error))?;
         let keyed = namespace::query::keyed_nodes(&*self.store).map_err(|error| text(&error))?;
+        let draining = namespace::query::draining_volumes(&*self.store).map_err(|error| text(&error))?;
         let keys = namespace::query::token_keys(&*self.store).map_err(|error| text(&error))?;
         self.progress.formatted.store(cluster.is_some(), Ordering::Release);
         self.progress.level.raise(self.state.level);
         self.progress.persisted.raise(self.state.index);
         self.progress.applied.raise(self.state.index);
-        self.observer.nodes_changed(nodes, keyed);
+        self.observer.nodes_changed(nodes, keyed, draining);
         self.observer.keys_changed(keys);
         self.observer.regrouped(&self.state.group);
         self.metrics.installed_snapshots.inc();

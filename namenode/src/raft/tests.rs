@@ -11,7 +11,7 @@ use crate::roster::LocalMember;
 struct Nobody;
 
 impl Observer for Nobody {
-    fn nodes_changed(&mut self, _: Vec<NodeRow>, _: Vec<namespace::query::KeyedNode>) {}
+    fn nodes_changed(&mut self, _: Vec<NodeRow>, _: Vec<namespace::query::KeyedNode>, _: BTreeSet<StorageId>) {}
     fn keys_changed(&mut self, _: Vec<namespace::token_key::TokenKey>) {}
     fn garbage_added(&mut self) {}
     fn locks_released(&mut self, _: InodeId) {}

@@ -206,10 +206,18 @@ impl v1::admin_server::Admin for Admin {
 
     async fn report_certificate(
         &self,
-        request: Request<v1::CertificateWarning>,
+        request: Request<v1::ServerReport>,
     ) -> Result<Response<v1::ReportCertificateReply>, Status> {
         self.0.clients.certificates.record(request.get_ref(), Instant::now());
         Ok(Response::new(v1::ReportCertificateReply {}))
+    }
+
+    async fn report_gateway(
+        &self,
+        request: Request<v1::ServerReport>,
+    ) -> Result<Response<v1::ReportGatewayReply>, Status> {
+        self.0.clients.gateways.record(request.get_ref(), Instant::now());
+        Ok(Response::new(v1::ReportGatewayReply {}))
     }
 
     async fn jobs(&self, request: Request<v1::JobsRequest>) -> Result<Response<v1::JobsReply>, Status> {
@@ -257,6 +265,9 @@ impl v1::admin_server::Admin for Admin {
             datanode.refusal =
                 self.0.clients.access.refused.of_datanode(node, host, Instant::now()).unwrap_or_default();
         }
+        if serves {
+            super::volumes::add_progress(&self.0, &mut datanodes);
+        }
         Ok(Response::new(v1::ReportReply { datanodes, removed }))
     }
 
@@ -295,6 +306,18 @@ impl v1::admin_server::Admin for Admin {
         let (from, v1::ForgetDatanodeRequest { node, by }) = (Peer::source_of(&request), request.into_inner());
         let done = self.forget_datanode_now(NodeId::new(node)).await;
         self.0.audit_operator(from, by, "ForgetDatanode", format!("datanode {node}"), done).await.map(Response::new)
+    }
+
+    async fn drain_volume(
+        &self,
+        request: Request<v1::DrainVolumeRequest>,
+    ) -> Result<Response<v1::DrainVolumeReply>, Status> {
+        let (from, v1::DrainVolumeRequest { storage, drain, by }) = (Peer::source_of(&request), request.into_inner());
+        let storage = proto::storage_id(&storage, "DrainVolumeRequest.storage")
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let what = format!("volume {storage}: {}", if drain { "drain" } else { "in service" });
+        let done = super::volumes::drain(&self.0, storage, drain).await.map(|()| v1::DrainVolumeReply {});
+        self.0.audit_operator(from, by, "DrainVolume", what, done).await.map(Response::new)
     }
 
     async fn set_service(

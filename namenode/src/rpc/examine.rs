@@ -67,6 +67,7 @@ pub(super) async fn network(service: &Service, passive: bool) -> v1::ExamineNetw
         heard_datanodes,
         silent_datanodes,
         certificates,
+        gateways: service.clients.gateways.current(Instant::now()),
         cluster_key: config.credentials.as_ref().map(|own| own.cluster_key.to_string()).unwrap_or_default(),
         old_cluster_key: config.old_key.as_ref().map(|old| old.public().to_string()).unwrap_or_default(),
         old_key_peers: service.clients.access.old_key_peers(),

@@ -60,7 +60,15 @@ pub(super) async fn expel(service: &Arc<Service>, request: v1::ExpelNodeRequest)
             return Err(Status::failed_precondition(text));
         }
     }
-    super::jobs::order(service, ExpelNode { name: name.clone(), by: super::jobs::by(by)? }.into()).await?;
+    if let Err(refusal) =
+        super::jobs::order(service, ExpelNode { name: name.clone(), by: super::jobs::by(by)? }.into()).await
+    {
+        // The request may be repeated, as after a lost reply.
+        let is_repeated =
+            service.member.config.credentials.is_some() && refusal.code() == tonic::Code::FailedPrecondition;
+        let datanode = service.datanodes.expelled(&name).filter(|_| is_repeated).ok_or(refusal)?;
+        return Ok(v1::ExpelNodeReply { name, datanode: datanode.get() });
+    }
     if let Some(datanode) = datanode {
         service.datanodes.give_up(datanode);
     }

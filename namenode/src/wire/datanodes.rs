@@ -94,7 +94,7 @@ pub(crate) fn heartbeat(wire: &v1::HeartbeatRequest) -> Result<Heartbeat, WireEr
 
 /// They are for people only: what is too long is cut, rather than the datanode refused.
 fn volume_details(wire: &v1::VolumeDetails) -> v1::VolumeDetails {
-    let v1::VolumeDetails { storage, path, failure, disk, obstacle, stalled } = wire;
+    let v1::VolumeDetails { storage, path, failure, disk, obstacle, stalled, drain: _ } = wire;
     v1::VolumeDetails {
         storage: storage.iter().copied().take(16).collect(),
         path: path.iter().copied().take(MAX_PATH).collect(),
@@ -102,6 +102,7 @@ fn volume_details(wire: &v1::VolumeDetails) -> v1::VolumeDetails {
         disk: *disk,
         obstacle: obstacle[..obstacle.floor_char_boundary(MAX_REASON)].to_owned(),
         stalled: *stalled,
+        drain: None,
     }
 }
 

@@ -34,9 +34,7 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
             // Of which block only the question says: see `renewed`.
             Answer::Generation(v1::Generation { generation: generation.get(), ..Default::default() })
         }
-        Ok(Reply::Blocks { blocks }) => {
-            Answer::Blocks(v1::NewBlocks { blocks: blocks.iter().map(|block| new_block(block, datanodes)).collect() })
-        }
+        Ok(Reply::Blocks { blocks }) => Answer::Blocks(allocated(&blocks, datanodes)),
         Ok(Reply::Written { attributes: row, offset, next }) => {
             Answer::Written(v1::Written { attributes: Some(attributes(&row)), offset, next })
         }
@@ -99,7 +97,19 @@ fn new_block(block: &NewBlock, datanodes: &Datanodes) -> v1::NewBlock {
         generation: block.generation.get(),
         targets: datanodes.for_writer(&block.targets),
         token: sign(datanodes, (block.block, block.generation), Right::Write, &block.targets),
+        read_token: None,
     }
+}
+
+/// A test write allocates one block on one datanode, and reads it back although it is in no file.
+fn allocated(blocks: &[NewBlock], datanodes: &Datanodes) -> v1::NewBlocks {
+    let wire = |block: &NewBlock| {
+        let is_test = blocks.len() == 1 && block.targets.len() == 1;
+        let read_token =
+            is_test.then(|| sign(datanodes, (block.block, block.generation), Right::Read, &block.targets)).flatten();
+        v1::NewBlock { read_token, ..new_block(block, datanodes) }
+    };
+    v1::NewBlocks { blocks: blocks.iter().map(wire).collect() }
 }
 
 /// What `stat` answers.

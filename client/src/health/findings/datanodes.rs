@@ -97,7 +97,8 @@ impl Assessment {
 
     pub(super) fn check_number_of_datanodes(&self, found: &mut Vec<HealthFinding>) {
         let Ok(datanodes) = &self.facts.datanodes else { return };
-        let serving = datanodes.iter().filter(|datanode| is_serving(datanode)).count() as u64;
+        let serving =
+            datanodes.iter().filter(|datanode| is_serving(datanode) && !self.is_drained(datanode)).count() as u64;
         let is_out = |datanode: &&DatanodeReport| {
             matches!(datanode.service, Service::Maintenance { .. } | Service::Decommissioning)
         };
@@ -138,7 +139,13 @@ impl Assessment {
             finding.run(format!("ashlar admin recommission {}", datanode.node.get()))
         };
         let causes: &[Cause] = match out.is_empty() {
-            true => &[Cause::DeadDisk, Cause::RefusedDatanode, Cause::LostDatanode, Cause::BlockedConnection],
+            true => &[
+                Cause::DeadDisk,
+                Cause::RefusedDatanode,
+                Cause::LostDatanode,
+                Cause::BlockedConnection,
+                Cause::DrainedVolume,
+            ],
             false => &[Cause::StuckDecommission],
         };
         found.push(out.iter().fold(finding, recommission).caused_by(causes));

@@ -115,8 +115,10 @@ impl Assessment {
         };
         let way_out = "start it again; if its directory is lost or quarantined, replace it: make a namenode with a new \
                        directory, do what that command prints, and remove the old one";
+        let is_local =
+            seed.starts_with("localhost:") || seed.parse().is_ok_and(|seed: tls::NodeAddress| seed.is_loopback());
         HealthFinding::degraded(Cause::LostNamenode, what, way_out)
-            .run(format!("ashlar init NEWDIR --join {seed}"))
+            .run(format!("ashlar init NEWDIR --join {seed}{}", if is_local { "" } else { " --listen HOST:PORT" }))
             .run(format!("ashlar admin raft remove {node}"))
     }
 

@@ -66,8 +66,13 @@ impl Assessment {
                 format!("{} with too few replicas", count(redundancy.under_replicated, "block", "blocks")),
                 way_out,
             );
-            let others =
-                [Cause::StuckDecommission, Cause::TooFewDatanodes, Cause::FlappingDatanode, Cause::DamagedReplicas];
+            let others = [
+                Cause::StuckDecommission,
+                Cause::DrainedVolume,
+                Cause::TooFewDatanodes,
+                Cause::FlappingDatanode,
+                Cause::DamagedReplicas,
+            ];
             found.push(finding.caused_by(&LOSSES).caused_by(&NO_SPACE).caused_by(&others).caused_by(&held));
         }
     }

@@ -5,7 +5,7 @@ use types::{ByteSize, count, shell_word};
 use super::{Assessment, Cause, HealthFinding, LOW_PERCENT, moment, name};
 use crate::incidents::IncidentKind;
 use crate::object::{DatanodeReport, Liveness, StorageReport};
-use crate::volumes::VolumeDetails;
+use crate::volumes::{VolumeDetails, VolumeDrain};
 
 impl Assessment {
     pub(super) fn check_volumes(&self, datanode: &DatanodeReport, found: &mut Vec<HealthFinding>) {
@@ -19,12 +19,44 @@ impl Assessment {
                 found.push(dead_disk(datanode, &self.path_of(volume), failure));
                 continue;
             }
+            if let Some(drain) = self.details(volume).and_then(|details| details.drain) {
+                found.push(self.drained_volume(datanode, volume, drain));
+                continue;
+            }
             // The last report of a datanode that is away may be outdated.
             if datanode.liveness == Liveness::Alive {
                 found.extend(self.stuck_disk(datanode, volume).or_else(|| self.full_volume(datanode, volume)));
             }
             found.extend(self.damage(datanode, volume));
         }
+    }
+
+    /// Returns whether a datanode takes no blocks because its volumes are drained.
+    pub(super) fn is_drained(&self, datanode: &DatanodeReport) -> bool {
+        let mut volumes = datanode.storages.iter().filter(|volume| !volume.failed).peekable();
+        volumes.peek().is_some()
+            && volumes.all(|volume| self.details(volume).is_some_and(|details| details.drain.is_some()))
+    }
+
+    fn drained_volume(&self, datanode: &DatanodeReport, volume: &StorageReport, drain: VolumeDrain) -> HealthFinding {
+        let (state, way_out) = match drain.stuck {
+            _ if drain.complete => ("is drained".to_owned(), "remove it from `volumes` and restart the datanode"),
+            0 => ("is being drained".to_owned(), "wait until its blocks are copied"),
+            stuck => (
+                format!(
+                    "cannot be drained: {} no source or no target for a copy",
+                    count(stuck, "block has", "blocks have")
+                ),
+                "add a volume or a datanode",
+            ),
+        };
+        let path = self.path_of(volume);
+        let what = format!("volume {path} of {} {state}", name(datanode));
+        HealthFinding::notice(Cause::DrainedVolume, what, format!("{way_out}, or return it to service")).run(format!(
+            "ashlar admin recommission {} --volume {}",
+            datanode.node.get(),
+            shell_word(&path)
+        ))
     }
 
     fn stuck_disk(&self, datanode: &DatanodeReport, volume: &StorageReport) -> Option<HealthFinding> {

@@ -91,6 +91,8 @@ enum Phase {
     /// Those that take part are even, and these datanodes may yet take part.
     Waiting {
         nodes: BTreeSet<NodeId>,
+        /// Of these, for messages.
+        names: Vec<String>,
     },
 }
 
@@ -210,7 +212,7 @@ impl Balance {
                 }
             }
             Phase::Moving { .. } => running.move_on(ctx)?,
-            Phase::Waiting { nodes } => {
+            Phase::Waiting { nodes, .. } => {
                 let awaited = balance::awaited(&ctx.datanodes.repair_facts());
                 if awaited.is_empty() || awaited != *nodes {
                     running.phase = Phase::begin();
@@ -249,9 +251,8 @@ impl Running {
             _ if self.paused => format!("paused; {} moves are on their way", self.under_way.len()),
             Phase::Weighing { .. } => "adding up what every volume holds".to_owned(),
             Phase::Planning { .. } => "looking for what to move".to_owned(),
-            Phase::Waiting { nodes } => {
-                let nodes: Vec<String> = nodes.iter().map(|node| node.get().to_string()).collect();
-                format!("waits for datanode {}, which is not steadily there", nodes.join(", "))
+            Phase::Waiting { names, .. } => {
+                format!("waits for {}, which is not steadily there", names.join(", "))
             }
             Phase::Moving { moves } => {
                 let failed = match self.counts.failed_of_plan {
@@ -273,7 +274,8 @@ impl Running {
         };
         let awaited = balance::awaited(&ctx.datanodes.repair_facts());
         if moves.is_empty() && !awaited.is_empty() {
-            self.phase = Phase::Waiting { nodes: awaited };
+            let names = awaited.iter().map(|node| ctx.datanodes.describe(*node)).collect();
+            self.phase = Phase::Waiting { nodes: awaited, names };
             return;
         }
         if moves.is_empty() {
@@ -282,7 +284,9 @@ impl Running {
             let outside: Vec<String> = plan
                 .volumes()
                 .filter(|volume| plan.is_outside(volume))
-                .map(|volume| format!("datanode {} at {}", volume.location.node.get(), percent(volume.fullness())))
+                .map(|volume| {
+                    format!("{} at {}", ctx.datanodes.describe(volume.location.node), percent(volume.fullness()))
+                })
                 .collect();
             let mean = percent(plan.mean());
             self.ended = Some(if outside.is_empty() {
@@ -291,8 +295,8 @@ impl Running {
                 let outside = outside.join(", ");
                 let why = match plan.volumes().find(|volume| volume.lacks_room()) {
                     Some(volume) => format!(
-                        "the disk of datanode {} has no room for its share, and a balance leaves a tenth of it free",
-                        volume.location.node.get()
+                        "the disk of {} has no room for its share, and a balance leaves a tenth of it free",
+                        ctx.datanodes.describe(volume.location.node)
                     ),
                     None => "no move that keeps copies on different hosts and racks would bring it closer".to_owned(),
                 };

@@ -14,7 +14,7 @@ use namespace::row::{BlockLocation, BlockRow, Service};
 use namespace::view::ViewError;
 use proto::v1;
 use tracing::{debug, info};
-use types::{BlockId, NodeId};
+use types::{BlockId, NodeId, StorageId};
 
 use super::{BackgroundTask, Next, Task};
 use crate::leader::context::Context;
@@ -49,6 +49,8 @@ struct Scan {
     nodes: Counts,
     /// Datanodes that were to leave when it began.
     leaving: BTreeSet<NodeId>,
+    /// Volumes that have been drained since it began.
+    volumes: BTreeSet<StorageId>,
 }
 
 impl Repair {
@@ -99,6 +101,7 @@ impl Task for Repair {
         let mut leaving = Vec::new();
         if let Some(scan) = &mut self.scan {
             let page = query::blocks(&state, scan.after, PAGE)?;
+            scan.volumes.retain(|volume| facts.draining_volumes.contains(volume));
             let counting = ctx.datanodes.health_facts();
             for (block, row) in &page {
                 scan.blocks.add(row, &counting);
@@ -122,14 +125,14 @@ impl Repair {
     /// The datanodes that nothing needs. Two whole scans in a row have found that: a writer who got targets before a node was to
     /// leave may allocate its block where the first one has been already.
     fn end_scan(&mut self, ctx: &Context) -> Vec<NodeId> {
-        let Some(Scan { started, blocks, nodes, leaving, .. }) = self.scan.take() else { return Vec::new() };
+        let Some(Scan { started, blocks, nodes, leaving, volumes, .. }) = self.scan.take() else { return Vec::new() };
         let is_clear = |node: &NodeId| nodes.tallies.get(node).is_none_or(|tally| tally.left() == 0);
         let clear: BTreeSet<NodeId> = leaving.iter().copied().filter(is_clear).collect();
         let twice = clear.intersection(&self.clear).copied().collect();
         self.clear = clear;
         let took = started.elapsed();
         debug!(?blocks, ?took, "a scan has ended");
-        ctx.status.redundancy.set(blocks, nodes, ctx.status.orders.copies(), leaving);
+        ctx.status.redundancy.set(blocks, nodes, ctx.status.orders.copies(), (leaving, volumes));
         self.due = Instant::now() + ctx.settings.repair.scan_interval.max(took.saturating_mul(SHARE));
         twice
     }
@@ -142,7 +145,7 @@ impl Scan {
         let is_alive = |storage| facts.members.get(&storage).is_some_and(|member| member.liveness != Liveness::Dead);
         ctx.status.orders.give_up(is_alive);
         let (blocks, nodes) = (BlockCounts::default(), Counts::default());
-        Self { started: Instant::now(), after: None, blocks, nodes, leaving }
+        Self { started: Instant::now(), after: None, blocks, nodes, leaving, volumes: facts.draining_volumes }
     }
 }
 

@@ -34,9 +34,9 @@ pub(super) fn permission(method: &str) -> Option<Permission> {
         "Admin/SetService" | "Admin/ForgetDatanode" | "Admin/Scrub" | "Admin/Balance" => Superuser,
         "Admin/SetPolicy" | "Admin/ControlJob" | "Admin/FinalizeUpgrade" | "Admin/Reclaim" => Superuser,
         "Admin/InviteNode" | "Admin/ExpelNode" | "Admin/CheckStop" | "Admin/Acknowledge" => Superuser,
-        "Admin/ListSessions" | "Admin/EndSession" => Superuser,
+        "Admin/ListSessions" | "Admin/EndSession" | "Admin/DrainVolume" => Superuser,
 
-        "Admin/ReportCertificate" => Server,
+        "Admin/ReportCertificate" | "Admin/ReportGateway" => Server,
         "Datanodes/Register" | "Datanodes/Heartbeat" => Datanode,
         "Datanodes/Join" => Invitation,
         "Raft/Send" | "Raft/ReadSnapshot" => Namenode,

@@ -59,7 +59,7 @@ fn each_kind_of_caller_may_call_its_methods_and_no_others() {
         "Admin/Writable",
     ]);
     let datanode_methods = named(&["Datanodes/Heartbeat", "Datanodes/Register"]);
-    let report = named(&["Admin/ReportCertificate"]);
+    let report = named(&["Admin/ReportCertificate", "Admin/ReportGateway"]);
     let join = named(&["Datanodes/Join"]);
     let node_methods = &(&datanode_methods | &join) | &named(&["Raft/ReadSnapshot", "Raft/Send"]);
 

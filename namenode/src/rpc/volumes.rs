@@ -1,0 +1,31 @@
+//! Operators drain single volumes.
+
+use namespace::command::DrainVolume;
+use proto::v1;
+use tonic::Status;
+use tracing::info;
+use types::StorageId;
+
+use super::{Service, jobs};
+
+pub(super) async fn drain(service: &Service, storage: StorageId, drain: bool) -> Result<(), Status> {
+    service.check_leads()?;
+    if !service.datanodes.has_volume(storage) {
+        return Err(Status::not_found(format!("no datanode has the volume {storage}")));
+    }
+    jobs::order(service, DrainVolume { storage, drain }.into()).await?;
+    if !drain {
+        service.leader.redundancy.forget_drain(storage);
+    }
+    info!(%storage, drain, "an operator has changed the service of a volume");
+    Ok(())
+}
+
+/// Adds the results of the leader's last scan to the volumes that are drained.
+pub(super) fn add_progress(service: &Service, datanodes: &mut [v1::DatanodeReport]) {
+    for volume in datanodes.iter_mut().flat_map(|datanode| &mut datanode.volumes) {
+        if let (Some(drain), Ok(storage)) = (&mut volume.drain, proto::storage_id(&volume.storage, "storage")) {
+            *drain = service.leader.redundancy.drain(storage).unwrap_or_default();
+        }
+    }
+}

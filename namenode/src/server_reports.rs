@@ -1,0 +1,59 @@
+//! The periodic reports of other servers on their certificates or their function, kept for `admin doctor`.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use proto::v1;
+
+/// A warning that its server does not repeat within this time is over.
+const LIFETIME: Duration = Duration::from_secs(15);
+const MAX_SERVERS: usize = 1024;
+/// Characters of a text.
+const MAX_TEXT: usize = 400;
+
+/// By server: the problem, and when it was reported.
+type Warnings = BTreeMap<String, (String, Instant)>;
+
+#[derive(Debug, Default)]
+pub(crate) struct ServerReports(Mutex<Warnings>);
+
+impl ServerReports {
+    fn unexpired(&self, now: Instant) -> MutexGuard<'_, Warnings> {
+        let mut warnings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        warnings.retain(|_, (_, reported)| now.duration_since(*reported) < LIFETIME);
+        warnings
+    }
+
+    pub(crate) fn record(&self, warning: &v1::ServerReport, now: Instant) {
+        // It is printed on an operator's terminal.
+        let printable =
+            |text: &str| text.chars().filter(|letter| !letter.is_control()).take(MAX_TEXT).collect::<String>();
+        let mut warnings = self.unexpired(now);
+        let server = printable(&warning.server);
+        if warnings.len() < MAX_SERVERS || warnings.contains_key(&server) {
+            warnings.insert(server, (printable(&warning.problem), now));
+        }
+    }
+
+    pub(crate) fn current(&self, now: Instant) -> Vec<v1::ServerReport> {
+        let warnings = self.unexpired(now).clone();
+        warnings.into_iter().map(|(server, (problem, _))| v1::ServerReport { server, problem }).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_are_bounded_printable_and_expire() {
+        let (warnings, now) = (ServerReports::default(), Instant::now());
+        for server in 0..2 * MAX_SERVERS {
+            warnings.record(&v1::ServerReport { server: server.to_string(), problem: "\x1bü".repeat(999) }, now);
+        }
+        let current = warnings.current(now);
+        assert_eq!((current.len(), &current[0].problem), (MAX_SERVERS, &"ü".repeat(MAX_TEXT)));
+        assert_eq!(warnings.current(now + LIFETIME), []);
+    }
+}

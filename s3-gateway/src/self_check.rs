@@ -1,0 +1,34 @@
+//! The gateway checks that it can verify requests, and registers the result with the namenodes, where `status` and `doctor` find it.
+
+use std::time::Duration;
+
+use access_keys::SealingKey;
+use client::Client;
+use tracing::{debug, error};
+
+/// A third of the time for which a namenode keeps a registration.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// The check reads all access keys, so it is repeated less often.
+const REPORTS_PER_CHECK: u32 = 6;
+const WRONG_KEY: &str = "its secrets_key opens none of the secrets in this cluster, so it refuses every signed request";
+
+/// Runs until it is dropped. `name` describes the gateway.
+pub(crate) async fn run(client: Client, sealing: SealingKey, name: String) {
+    let mut problem = None;
+    loop {
+        match client.objects().access_keys().await {
+            Ok(keys) if keys.is_empty() || keys.iter().any(|key| sealing.open(&key.id, &key.sealed).is_ok()) => {
+                problem = None
+            }
+            Ok(_) if problem.replace(WRONG_KEY).is_none() => error!(problem, "the gateway does not work"),
+            Ok(_) => {}
+            Err(error) => debug!(%error, "cannot check the key that opens secrets"),
+        }
+        for _ in 0..REPORTS_PER_CHECK {
+            if let Err(error) = client.admin().report_gateway(&name, problem).await {
+                debug!(%error, "the gateway is not registered");
+            }
+            tokio::time::sleep(REPORT_INTERVAL).await;
+        }
+    }
+}
