@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use client::health::{Facts, leader_first};
-use client::{BalanceOptions, BalanceOutline, Config, JobState};
+use client::{Admin, BalanceOptions, BalanceOutline, Config, JobState, Liveness, Service};
 use serde::Serialize;
 use types::ByteSize;
 
-use super::admin;
 use super::job::{Shown, progress};
+use super::{admin, service};
 use crate::exit::{Failure, complain};
 use crate::output::{Align, Output, Sizes, Table, count};
 
@@ -59,12 +59,12 @@ pub(crate) async fn run(config: Config, args: BalanceArgs) -> Result<(), Failure
         if args.json {
             out.json(&Planned::of(&outline))?;
         } else {
-            show(&outline, &mut out)?;
+            show(&outline, &admin, &mut out).await?;
         }
         return out.flush();
     }
     if !args.json {
-        show(&outline, &mut out)?;
+        show(&outline, &admin, &mut out).await?;
         out.flush()?;
     }
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -89,7 +89,8 @@ pub(crate) async fn run(config: Config, args: BalanceArgs) -> Result<(), Failure
         if said.elapsed() >= LINE {
             said = Instant::now();
             let parts = [progress(&job), job.note.clone()];
-            complain(&parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": "));
+            let line = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
+            complain(if line.is_empty() { "the leader is starting the job" } else { &line });
         }
     }
     if args.json {
@@ -153,15 +154,21 @@ fn percent(part: u64, whole: u64) -> String {
     format!("{:.1}%", part as f64 * 100.0 / whole.max(1) as f64)
 }
 
-fn show(outline: &BalanceOutline, out: &mut Output) -> Result<(), Failure> {
+async fn show(outline: &BalanceOutline, admin: &Admin, out: &mut Output) -> Result<(), Failure> {
     use Align::{Left, Right};
+    let (datanodes, details) = (admin.report().await?, admin.volumes().await?);
     let mut table = Table::new(&[Right, Left, Right, Right, Right, Left]);
     table.row(["NODE", "VOLUME", "CAPACITY", "NOW", "THEN", ""]);
-    for volume in &outline.volumes {
+    let mut volumes: Vec<_> = outline.volumes.iter().collect();
+    volumes.sort_by_key(|volume| volume.node);
+    for volume in volumes {
         let capacity = volume.capacity.get();
+        let host = datanodes.iter().find(|datanode| datanode.node == volume.node).map_or("", |datanode| &datanode.host);
+        let path = details.iter().find(|details| details.storage == Some(volume.storage));
+        let path = path.map_or_else(|| volume.storage.to_string(), |details| details.path.display().to_string());
         table.row([
             volume.node.get().to_string(),
-            volume.storage.to_string(),
+            format!("{host}:{path}"),
             Sizes::Human.show(capacity),
             percent(volume.used.get(), capacity),
             percent(volume.used_after.get(), capacity),
@@ -169,6 +176,17 @@ fn show(outline: &BalanceOutline, out: &mut Output) -> Result<(), Failure> {
         ]);
     }
     table.print(out)?;
+    for datanode in
+        datanodes.iter().filter(|datanode| outline.volumes.iter().all(|volume| volume.node != datanode.node))
+    {
+        let reason = match datanode.service {
+            Service::InService if datanode.held.is_some() => "it has restarted several times",
+            Service::InService if datanode.liveness != Liveness::Alive => "it is silent",
+            Service::InService => "it has no volume in service",
+            other => service::word(other),
+        };
+        out.line(format!("{} is left out: {reason}", service::name(datanode)))?;
+    }
     let mean = percent(outline.mean_millionths, 1_000_000);
     let moves = count(outline.moves, "replica", "replicas");
     let seconds = Duration::from_secs(outline.eta.as_secs());

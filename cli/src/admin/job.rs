@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use client::health::{Facts, leader_first};
-use client::{BackgroundTask, Config, HeldBlock, HoldReason, Job, JobAction, JobPlan, JobState};
+use client::{BackgroundTask, Config, DatanodeReport, HeldBlock, HoldReason, Job, JobAction, JobPlan, JobState};
 use serde::Serialize;
-use types::JobId;
+use types::{JobId, NodeId};
 
-use super::admin;
+use super::{admin, service};
 use crate::exit::Failure;
 use crate::output::{Align, Output, Sizes, Table, count, local_minutes, rfc3339, thousands};
 
@@ -100,7 +100,7 @@ pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), Failure> {
             } else if jobs.is_empty() {
                 out.line("there is no job")?;
             } else {
-                table(&jobs).print(&mut out)?;
+                table(&jobs, &admin.report().await?).print(&mut out)?;
             }
         }
         Command::Tasks { json } => {
@@ -120,7 +120,7 @@ pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), Failure> {
             if json {
                 out.json(&Shown::of(&job))?;
             } else {
-                details(&job).print(&mut out)?;
+                details(&job, &admin.report().await?).print(&mut out)?;
                 held_back(&job).into_iter().try_for_each(|line| out.line(line))?;
             }
         }
@@ -270,21 +270,23 @@ fn eta(job: &Job) -> String {
 }
 
 /// What the job is about, besides its kind.
-fn about(plan: &JobPlan) -> String {
+fn about(plan: &JobPlan, datanodes: &[DatanodeReport]) -> String {
+    let name = |node: &NodeId| {
+        let known = datanodes.iter().find(|datanode| datanode.node == *node);
+        known.map_or_else(|| format!("datanode {}", node.get()), service::name)
+    };
     match plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {
             let percent = f64::from(*threshold_permille) / 10.0;
             format!("within {percent}%, {} in a second", Sizes::Human.show(bandwidth.get()))
         }
-        JobPlan::Decommission { node } => format!("datanode {}", node.get()),
-        JobPlan::Maintenance { node, until } => format!("datanode {} until {}", node.get(), local_minutes(*until)),
-        JobPlan::Scrub { node, .. } => {
-            node.map_or_else(|| "all datanodes".to_owned(), |node| format!("datanode {}", node.get()))
-        }
+        JobPlan::Decommission { node } => name(node),
+        JobPlan::Maintenance { node, until } => format!("{} until {}", name(node), local_minutes(*until)),
+        JobPlan::Scrub { node, .. } => node.as_ref().map_or_else(|| "all datanodes".to_owned(), name),
     }
 }
 
-fn table(jobs: &[Job]) -> Table {
+fn table(jobs: &[Job], datanodes: &[DatanodeReport]) -> Table {
     use Align::{Left, Right};
     let mut table = Table::new(&[Right, Left, Left, Left, Left, Left, Left, Left]);
     table.row(["JOB", "KIND", "ABOUT", "STATE", "OWNER", "STARTED", "DONE", "LEFT"]);
@@ -292,7 +294,7 @@ fn table(jobs: &[Job]) -> Table {
         table.row([
             job.id.get().to_string(),
             job.plan.kind().to_owned(),
-            about(&job.plan),
+            about(&job.plan, datanodes),
             job.state.word().to_owned(),
             job.owner.clone(),
             local_minutes(job.started),
@@ -318,12 +320,12 @@ fn task_table(tasks: &[BackgroundTask]) -> Table {
     table
 }
 
-fn details(job: &Job) -> Table {
+fn details(job: &Job, datanodes: &[DatanodeReport]) -> Table {
     let mut table = Table::new(&[Align::Left, Align::Left]);
     let state = format!("{} since {}", job.state.word(), local_minutes(job.changed));
     let rows = [
         ("job", job.id.get().to_string()),
-        ("kind", format!("{}: {}", job.plan.kind(), about(&job.plan))),
+        ("kind", format!("{}: {}", job.plan.kind(), about(&job.plan, datanodes))),
         ("owner", job.owner.clone()),
         ("reason", job.reason.clone()),
         ("started", local_minutes(job.started)),
@@ -392,7 +394,7 @@ mod tests {
     #[test]
     fn a_job_is_shown_with_what_it_is_about() {
         let balance = JobPlan::Balance { threshold_permille: 25, bandwidth: ByteSize::mib(100) };
-        let lines = table(&[job(balance), job(JobPlan::Scrub { node: None, pass: 3 })]).lines();
+        let lines = table(&[job(balance), job(JobPlan::Scrub { node: None, pass: 3 })], &[]).lines();
         assert!(lines[1].contains("within 2.5%, 100MiB in a second"), "{lines:?}");
         assert!(lines[1].ends_with("1.00MiB of 4.00MiB (25%)  1m 1s"), "{lines:?}");
         assert!(lines[2].contains("scrub    all datanodes"), "{lines:?}");
@@ -419,6 +421,6 @@ mod tests {
         assert_eq!(held_back(&stuck), [line, "  and 2 more blocks"]);
         let json = serde_json::to_value(Shown::of(&stuck)).expect("plain values");
         assert_eq!((&json["held"][0]["reason"], &json["held_total"]), (&"no-source".into(), &3.into()));
-        assert!(!details(&leaving).lines().iter().any(|line| line.starts_with("done")), "nobody knows yet");
+        assert!(!details(&leaving, &[]).lines().iter().any(|line| line.starts_with("done")), "nobody knows yet");
     }
 }

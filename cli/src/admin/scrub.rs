@@ -71,7 +71,7 @@ pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), Failure> 
     } else {
         out.line(state.line())?;
         for node in state.datanodes.iter().filter(|node| node.state == Liveness::Dead) {
-            out.line(format!("datanode {} is dead and was not checked", node.node))?;
+            out.line(format!("datanode {} ({}) is dead and was not checked", node.node, node.host))?;
         }
     }
     out.flush()?;
@@ -92,6 +92,7 @@ struct Scrub {
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Datanode {
     node: u64,
+    host: String,
     state: Liveness,
     checked: u64,
     bytes: u64,
@@ -141,6 +142,7 @@ impl Datanode {
         let begun = !report.storages.is_empty() && passes().count() == volumes().count();
         Self {
             node: report.node.get(),
+            host: report.host.clone(),
             state: report.liveness,
             checked: passes().map(|scrub| scrub.checked.get()).sum(),
             bytes: passes().map(|scrub| scrub.bytes.get()).sum(),
