@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
+use access_keys::SealingKey;
 use clap::builder::TypedValueParser as _;
 use client::{Credentials, Invitation, ParseInvitationError};
 use tls::NodeAddress;
@@ -46,7 +47,7 @@ pub(crate) struct InitArgs {
     /// With --join: make the directory of one more datanode of this name, which is its host
     #[arg(long, value_name = "NAME", requires = "join")]
     datanode: Option<String>,
-    /// With --join: the secrets.key of the cluster, from the directory of any namenode; the new namenode's web page needs it
+    /// With --join: the secrets.key of the cluster, from the directory of any namenode; the new namenode's web page needs it [default: beside the configuration file]
     /// [default: the one in DIR]
     #[arg(long, value_name = "FILE", requires = "join", conflicts_with = "datanode")]
     secrets_key: Option<PathBuf>,
@@ -134,7 +135,14 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
         return join_datanode::run(&args.dir, &wanted).await;
     }
     if let Some(seed) = &args.join {
-        let (listen, http_port, secrets_key) = (args.listen.as_ref(), args.http_port, args.secrets_key.as_deref());
+        let beside = args
+            .config
+            .as_deref()
+            .and_then(Path::parent)
+            .map(s3::secrets_file)
+            .filter(|path| SealingKey::load(path).is_ok());
+        let (listen, http_port) = (args.listen.as_ref(), args.http_port);
+        let secrets_key = args.secrets_key.as_deref().or(beside.as_deref());
         let credentials = args.credentials()?;
         let wanted = NewNamenode { seed, listen, http_port, secrets_key, credentials: credentials.as_ref() };
         return join::run(&args.dir, &wanted).await;

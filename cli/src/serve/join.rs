@@ -114,13 +114,20 @@ pub(super) async fn run(dir: &Path, wanted: &NewNamenode<'_>) -> Result<(), Fail
     let settings = settings_of(&config).await;
     let mut namenodes: Vec<String> = status.members.iter().map(|member| format!("\"{}\"", member.address)).collect();
     namenodes.push(format!("\"{listen}\""));
-    let text = format!(
-        "# Namenode {name}. Run it: ashlar namenode -c node-{name}.toml\n# Relative paths are seen from the directory of \
-         this file.\ncluster = \"{cluster}\"\nnamenodes = [{}]\n{credentials}\n[namenode]\nnode = {node}\nlisten = \
-         \"{listen}\"\ndir = \"{name}\"\n{settings}\n[http]\nlisten = \"{http}\"\n{secrets_key}",
+    let head = format!(
+        "# Relative paths are seen from the directory of this file.\ncluster = \"{cluster}\"\nnamenodes = [{}]\n{credentials}",
         namenodes.join(", "),
     );
+    let text = format!(
+        "# Namenode {name}. Run it: ashlar namenode -c node-{name}.toml\n{head}\n[namenode]\nnode = {node}\nlisten = \
+         \"{listen}\"\ndir = \"{name}\"\n{settings}\n[http]\nlisten = \"{http}\"\n{secrets_key}",
+    );
     layout::write(&file, &text).map_err(|error| Failure::local(&file, &error))?;
+    let client = layout::client_file(&dir);
+    if !client.exists() {
+        let text = format!("# For commands on this host: ASHLAR_CONFIG=client.toml\n{head}");
+        layout::write(&client, &text).map_err(|error| Failure::local(&client, &error))?;
+    }
 
     let mut out = Output::stdout();
     out.line(format!("made the directory of namenode {node}; start it:"))?;
