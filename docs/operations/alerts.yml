@@ -139,3 +139,23 @@ groups:
         annotations:
           summary: More than one request in a hundred fails at the S3 gateways.
           runbook: Look at the health of the cluster first, then at the access log.
+      - alert: AshlarGatewayDown
+        expr: up{job="ashlar-s3"} == 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "S3 gateway {{ $labels.instance }} does not answer."
+          runbook: Start it. Other gateways serve the same buckets.
+      - alert: AshlarCertificateExpiring
+        expr: (ashlar_http_certificate_expiry_timestamp_seconds > 0) - time() < 86400 or (ashlar_s3_certificate_expiry_timestamp_seconds > 0) - time() < 86400
+        labels: { severity: page }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within a day."
+          runbook: Replace the files of the certificate and its key. The server needs no restart.
+      - alert: AshlarCertificateUnusable
+        expr: ashlar_http_certificate_problem == 1 or ashlar_s3_certificate_problem == 1
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the new files of its certificate, and presents the previous one."
+          runbook: "`ashlar admin doctor` names the file and the reason."

@@ -169,7 +169,14 @@ async fn the_first_cluster_is_made_and_kept_as_the_page_says() -> Result<()> {
     for command in hosts.commands("Let users in")? {
         hosts.run(&command)?;
     }
-    hosts.run_on("client", "ASHLAR_CONFIG=alice.toml ashlar fs ls /")?;
+    hosts.run_on("client", "ASHLAR_CONFIG=alice.toml ashlar fs put file /home/alice")?;
+
+    let steps = hosts.commands("Start an S3 gateway")?;
+    let [prepare @ .., gateway] = &steps[..] else { bail!("{steps:?}") };
+    hosts.run(&prepare.join("\n"))?;
+    hosts.serve("client", gateway)?;
+    hosts.run("ASHLAR_CONFIG=alice.toml ashlar object mb photos")?;
+    hosts.stop("s3")?;
 
     replace_the_cluster_key(&mut hosts, &started).await?;
     ensure!(hosts.run(cat)? == content);
@@ -200,6 +207,7 @@ async fn the_first_cluster_is_made_and_kept_as_the_page_says() -> Result<()> {
     hosts.serve("nn4", &start.replace("%i", "nn4"))?;
     hosts.run(add)?;
     hosts.run(remove)?;
+    hosts.run_on("nn4", "ashlar admin --config /srv/ashlar/client.toml key create --user alice")?;
 
     for heading in ["Find and repair damage", "View past operations"] {
         for command in hosts.commands(heading)?.iter().filter(|command| !command.starts_with("ssh ")) {

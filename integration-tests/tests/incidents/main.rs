@@ -9,6 +9,8 @@
 //! | `datanodes` | killed, hanging, copied identity, wrong clock, other version, restarting again and again |
 //! | `disks` | full, read-only, replaced by an empty one; damaged and missing replicas |
 //! | `files` | lost writer, full quota, decommission without room, too few racks, wrong racks, slow datanode |
+//! | `volumes` | a disk that is drained, a disk of a dead host |
+//! | `operators` | too few datanodes, lost writes, wrong key of a gateway, restore, expelled datanode |
 //!
 //! Elsewhere: a mount without its cluster (`mount/outage.rs`), the loss of all namenodes (`cluster/backup.rs`), uploads that the web page
 //! refuses (`cluster/web.rs`), wrong files for TLS (`s3-gateway/src/certificate.rs`).
@@ -18,3 +20,5 @@ mod disks;
 mod doctor;
 mod files;
 mod namenodes;
+mod operators;
+mod volumes;

@@ -1,0 +1,96 @@
+//! Incidents that follow from the actions of operators.
+
+use std::fs;
+
+use anyhow::{Context, Result, bail, ensure};
+use integration_tests::{Cluster, Options, binary, host_address, manual, until};
+
+use crate::doctor::{Finding, diagnosis, well};
+
+async fn follow(cluster: &Cluster, finding: &Finding, heading: &str, values: &[(&str, &str)]) -> Result<()> {
+    for command in finding.by_the_book(heading, values)? {
+        cluster.shell(&command)?;
+    }
+    well(cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn operators() -> Result<()> {
+    let options = Options { namenodes: 1, ..Options::default() }.fast_repair();
+    let mut cluster = Cluster::start(options.set("s3", format!("s3.listen={}:9000", host_address(120)))).await?;
+    cluster.shell("seq 100000 | ashlar fs put - /file")?;
+    too_few_datanodes(&cluster).await.context("too few datanodes")?;
+    lost_writes(&cluster).await.context("lost writes")?;
+    broken_gateway(&mut cluster).await.context("broken gateway")?;
+    restored(&mut cluster).await.context("restored")?;
+    cluster.finish(&["the gateway does not work"]).await
+}
+
+async fn too_few_datanodes(cluster: &Cluster) -> Result<()> {
+    cluster.ashlar(&["admin", "maintenance", "dn2", "--for", "1h"])?;
+    let finding = diagnosis(cluster, "too-few-datanodes").await?;
+    let node = finding.commands[0].rsplit(' ').next().context("a number")?;
+    follow(cluster, &finding, "Too few datanodes", &[("NODE", node)]).await
+}
+
+async fn lost_writes(cluster: &Cluster) -> Result<()> {
+    let client = cluster.client().await?;
+    let file = client.stat(&types::Path::parse(b"/file")?).await?;
+    client.admin().report_lost_writes("the mount on h:/mnt", 2, &[file.inode]).await?;
+    let finding = diagnosis(cluster, "lost-writes").await?;
+    ensure!(finding.what.contains("/file"), "{}", finding.what);
+    follow(cluster, &finding, "Lost writes", &[]).await
+}
+
+async fn broken_gateway(cluster: &mut Cluster) -> Result<()> {
+    cluster.ashlar(&["admin", "key", "create", "--user", "0"])?;
+    let wrong = cluster.root().join("wrong.key");
+    cluster.shell(&format!("umask 77; printf %064d 7 >{}", wrong.display()))?;
+    cluster.spawn_with("s3", binary(), &[("ASHLAR_S3__SECRETS_KEY", wrong.display().to_string())])?;
+    diagnosis(cluster, "broken-gateway").await?;
+    ensure!(cluster.ashlar(&["admin", "status"]).is_err(), "the cluster is degraded");
+    cluster.stop("s3").await?;
+    cluster.spawn("s3")?;
+    well(cluster).await?;
+    cluster.stop("s3").await
+}
+
+async fn restored(cluster: &mut Cluster) -> Result<()> {
+    let (backup, config) = (cluster.root().join("backup"), cluster.config("nn1"));
+    cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
+    cluster.kill("nn1")?;
+    fs::remove_dir_all(cluster.root().join("nn1"))?;
+    cluster.shell(&format!("ashlar restore -c {} {}", config.display(), backup.display()))?;
+    cluster.spawn("nn1")?;
+    for command in diagnosis(cluster, "safe-mode").await?.by_the_book("Safe mode", &[])? {
+        cluster.shell(&command)?;
+    }
+    follow(cluster, &diagnosis(cluster, "restored").await?, "Restored", &[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expelled_datanode_is_admitted_again() -> Result<()> {
+    let mut cluster =
+        Cluster::start(Options { namenodes: 1, init: vec!["--keys"], ..Options::default() }.fast_repair()).await?;
+    cluster.shell("seq 100000 | ashlar fs put - /file")?;
+    let (root, seed) = (cluster.root().display().to_string(), cluster.address("nn1")?);
+    let expelled = cluster.ashlar(&["admin", "expel", "dn3"])?;
+    ensure!(cluster.ashlar(&["admin", "expel", "dn3"])? == expelled, "it can be repeated");
+    diagnosis(&cluster, "refused-datanode").await?;
+
+    cluster.stop("dn3").await?;
+    fs::remove_file(cluster.config("dn3"))?;
+    fs::remove_file(cluster.root().join("dn3.key"))?;
+    let (listen, volume) = (format!("{}:9866", host_address(121)), format!("{root}/dn3"));
+    let values = [("NAME", "dn3"), ("DIR", &root), ("ADDRESS", &seed), ("HOST:PORT", &listen), ("VOLUME", &volume)];
+    let [invite, init, recommission] = &manual::commands("runbook.md", "Refused datanode", &values)?[..] else {
+        bail!("three commands are expected");
+    };
+    cluster.shell(&format!("{invite} | {init}"))?;
+    cluster.spawn("dn3")?;
+    cluster.shell(recommission)?;
+    cluster.until_healthy().await?;
+    until("its replica counts again", async || Ok(cluster.is_whole())).await?;
+    cluster.shell("[ $(ashlar fs cat /file | wc -l) = 100000 ]")?;
+    cluster.finish(&[]).await
+}

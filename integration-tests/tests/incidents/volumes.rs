@@ -1,0 +1,85 @@
+//! Disks that leave a datanode, or move to another one.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use integration_tests::{Cluster, Options, Pattern, manual, until};
+
+use crate::doctor::{diagnosis, well};
+
+const LENGTH: usize = 24 << 20;
+
+fn text(path: &Path) -> Result<&str> {
+    path.to_str().context("a plain name")
+}
+
+/// Stores enough blocks that every volume gets some.
+fn put(cluster: &Cluster, replication: &str) -> Result<()> {
+    let local = cluster.root().join("local");
+    fs::write(&local, Pattern(1).bytes(0, LENGTH))?;
+    cluster
+        .ashlar(&["fs", "put", "--block-size", "512KiB", "--replication", replication, text(&local)?, "/file"])
+        .map(drop)
+}
+
+fn is_readable(cluster: &Cluster) -> bool {
+    cluster.ashlar_raw(&["fs", "cat", "/file"]).stdout == Pattern(1).bytes(0, LENGTH)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn drained_disk_is_removed_without_loss_of_redundancy() -> Result<()> {
+    let mut cluster =
+        Cluster::start(Options { namenodes: 1, datanodes: 3, ..Options::default() }.fast_repair()).await?;
+    let (first, second) = (cluster.root().join("dn1"), cluster.root().join("disk2"));
+    cluster.add_volume("dn1", &second).await?;
+    // Every host has a replica, so only the other disk of the same host can take the copies.
+    put(&cluster, "3")?;
+    ensure!(!cluster.replicas("disk2")?.is_empty());
+    let unknown =
+        cluster.ashlar(&["admin", "decommission", "dn1", "--volume", "/nowhere"]).expect_err("no such volume");
+    ensure!(format!("{unknown:#}").contains(text(&second)?), "{unknown:#}");
+
+    let drain = manual::commands("first-cluster.md", "Remove one disk", &[("/srv/disk2", text(&second)?)])?.concat();
+    ensure!(cluster.shell(&drain)?.contains("is drained"));
+    let finding = diagnosis(&cluster, "drained-volume").await?;
+    let node = finding.commands[0].split(' ').nth(3).context("a number")?.to_owned();
+    for command in finding.by_the_book("Drained volume", &[("NODE", &node), ("DIR", text(&second)?)])? {
+        cluster.shell(&command)?;
+    }
+    well(&cluster).await?;
+
+    cluster.shell(&drain)?;
+    cluster.set_volumes("dn1", &[&first]).await?;
+    fs::remove_dir_all(&second)?;
+    well(&cluster).await?;
+    cluster.kill("dn2")?;
+    cluster.kill("dn3")?;
+    ensure!(is_readable(&cluster), "the remaining disk has all blocks");
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn disk_of_a_dead_host_brings_back_the_only_replicas() -> Result<()> {
+    let options = Options { namenodes: 1, datanodes: 2, ..Options::default() }.fast_repair();
+    let mut cluster = Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    put(&cluster, "1")?;
+    cluster.kill("dn2")?;
+    until("it is dead", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("dead"))).await?;
+    ensure!(!cluster.is_whole(), "blocks are missing");
+    let (own, moved, config) = (cluster.root().join("dn1"), cluster.root().join("disk3"), cluster.config("dn1"));
+    fs::rename(cluster.root().join("dn2"), &moved)?;
+
+    let values = [("/srv/ashlar/node-dn1.toml", text(&config)?), ("/srv/disk3", text(&moved)?)];
+    for command in manual::commands("first-cluster.md", "Move the disks of a dead host", &values)? {
+        cluster.shell(&command)?;
+    }
+    cluster.set_volumes("dn1", &[&own, &moved]).await?;
+    until("no block is missing", async || Ok(cluster.is_whole())).await?;
+    for command in manual::commands("runbook.md", "Lost datanode", &[("NODE", "dn2")])? {
+        cluster.shell(&command)?;
+    }
+    well(&cluster).await?;
+    ensure!(is_readable(&cluster));
+    cluster.finish(&[]).await
+}
