@@ -87,9 +87,13 @@ all)
     build_and_test default binary releases
     step "documentation" check_documentation
     ;;
-cli | cluster)
+cli)
     step "tools" scripts/tools.sh nextest cluster
-    build_and_test "$1" binary
+    build_and_test cli binary
+    ;;
+cluster)
+    step "tools" scripts/tools.sh nextest cluster
+    build_and_test cluster binary releases
     ;;
 s3 | web)
     step "tools" scripts/tools.sh nextest cluster "$1"

@@ -4,7 +4,8 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use integration_tests::{Release, binary};
 
 use crate::checks::{cure, first_finding, statements_hold};
 use crate::world::World;
@@ -91,4 +92,60 @@ pub(crate) async fn damage_replica(world: &mut World) -> Result<()> {
     cure(world, "damaged-replicas", &commands).await?;
     statements_hold(world).await?;
     world.remove(&path)
+}
+
+/// A firewall that drops all packets to one port, until this is dropped.
+struct BlockedPort;
+
+impl Drop for BlockedPort {
+    fn drop(&mut self) {
+        let _ = Command::new("nft").arg("delete table inet thrasher").status();
+    }
+}
+
+/// A datanode sends heartbeats, and nobody reaches it.
+pub(crate) async fn block_port(world: &mut World) -> Result<()> {
+    // The firewall of the machine is not ours.
+    if std::env::var_os("ASHLAR_ISOLATED").is_none() {
+        return Ok(());
+    }
+    let (datanode, report) = (world.any_datanode(), world.admin(&["report"])?);
+    let entry = report["datanodes"].as_array().into_iter().flatten().find(|entry| entry["host"] == datanode);
+    let (_, port) = entry.and_then(|entry| entry["address"].as_str()?.rsplit_once(':')).context("it has an address")?;
+    let rules = format!(
+        "add table inet thrasher; add chain inet thrasher input {{ type filter hook input priority 0; }}; add rule inet thrasher input tcp dport {port} drop"
+    );
+    let _blocked = BlockedPort;
+    ensure!(Command::new("nft").arg(rules).status()?.success(), "nft failed");
+    world.out.insert(datanode);
+    first_finding(world, "blocked-connection", &format!("({datanode})")).await?;
+    statements_hold(world).await?;
+    world.out.clear();
+    Ok(())
+}
+
+/// A datanode is started with a program that does not support the level of the cluster.
+pub(crate) async fn old_program(world: &mut World) -> Result<()> {
+    let (datanode, program) = (world.any_datanode(), Release::V0_2.binary()?);
+    world.cluster.stop(datanode).await?;
+    world.cluster.spawn_with(datanode, &program, &[])?;
+    world.out.insert(datanode);
+    first_finding(world, "refused-datanode", &format!("({datanode})")).await?;
+    statements_hold(world).await?;
+    world.out.clear();
+    world.cluster.kill(datanode)?;
+    world.cluster.spawn(datanode)
+}
+
+/// A gateway is started with the `secrets.key` of another cluster.
+pub(crate) async fn wrong_secrets_key(world: &mut World) -> Result<()> {
+    let wrong = world.cluster.root().join("wrong.key").display().to_string();
+    world.cluster.shell(&format!("umask 77; printf %064d 7 >{wrong}"))?;
+    world.cluster.spawn_with("s3", binary(), &[("ASHLAR_S3__SECRETS_KEY", wrong)])?;
+    first_finding(world, "broken-gateway", "secrets_key").await?;
+    statements_hold(world).await?;
+    world.cluster.stop("s3").await?;
+    world.cluster.spawn("s3")?;
+    cure(world, "broken-gateway", &[]).await?;
+    world.cluster.stop("s3").await
 }

@@ -38,15 +38,22 @@ episodes! {
     faults::exhaust_inodes,
     faults::freeze_disk,
     faults::damage_replica,
+    faults::block_port,
+    faults::old_program,
+    faults::wrong_secrets_key,
     operations::maintenance,
     operations::forced_maintenance,
     operations::decommission,
     operations::lower_replication,
     operations::balance,
+    operations::drain_volume,
+    operations::excessive_policy,
     writers::safe_mode,
     writers::fill_quota,
     writers::fill_cluster,
     writers::suspend_mount,
+    writers::abandon_upload,
+    writers::map_file,
 }
 
 fn number(variable: &str) -> Result<Option<u64>> {
@@ -77,5 +84,6 @@ async fn statements_stay_true_under_faults_and_operations() -> Result<()> {
         play(episode, &mut world).await.with_context(|| format!("seed {seed}, in {episode}"))?;
         checks::recovered(&world).await.with_context(|| format!("seed {seed}, after {episode}"))?;
     }
+    operations::restore(&mut world).await.with_context(|| format!("seed {seed}, in the restore"))?;
     world.finish().await
 }

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 
 use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
-use crate::world::World;
+use crate::world::{SECOND_VOLUME, World};
 
 const HARMLESS: &str = "check 6: a command without --yes keeps files readable and writes possible";
 
@@ -89,4 +89,41 @@ pub(crate) async fn balance(world: &mut World) -> Result<()> {
     world.cluster.until_healthy().await.context("check 6: a balance fills no disk")?;
     is_usable(world).await?;
     world.cluster.disk(datanode)?.empty()
+}
+
+pub(crate) async fn drain_volume(world: &mut World) -> Result<()> {
+    let volume = world.cluster.root().join(if world.rng.roll(2) == 0 { "dn1" } else { SECOND_VOLUME });
+    world.cluster.shell(&format!("ashlar admin decommission dn1 --volume {} --no-wait", volume.display()))?;
+    is_usable(world).await?;
+    let commands = first_finding(world, "drained-volume", "(dn1) is drained").await?;
+    statements_hold(world).await?;
+    cure(world, "drained-volume", &commands).await
+}
+
+/// New files want more replicas than there are hosts.
+pub(crate) async fn excessive_policy(world: &mut World) -> Result<()> {
+    let replication = world.datanodes.len() + 1;
+    world.cluster.shell(&format!("ashlar admin policy set replication {replication}"))?;
+    is_usable(world).await?;
+    first_finding(world, "too-few-datanodes", &format!("{replication} replicas")).await?;
+    statements_hold(world).await?;
+    world.cluster.shell(&format!("ashlar admin policy set replication {}", world.replication))?;
+    // This replaces the file that has too few replicas.
+    world.try_write()
+}
+
+/// All namenodes are lost after a backup. One is restored, so no episode can follow.
+pub(crate) async fn restore(world: &mut World) -> Result<()> {
+    let (backup, config) = (world.cluster.root().join("backup"), world.cluster.config("nn1"));
+    world.cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
+    ["nn1", "nn2", "nn3"].into_iter().try_for_each(|namenode| world.cluster.kill(namenode))?;
+    std::fs::remove_dir_all(world.cluster.root().join("nn1"))?;
+    world.cluster.shell(&format!("ashlar restore -c {} {}", config.display(), backup.display()))?;
+    world.cluster.spawn("nn1")?;
+    let commands = first_finding(world, "safe-mode", "ashlar restore").await?;
+    settled("check 5: the data of the backup is readable in safe mode", async || world.try_read_all()).await?;
+    cure(world, "safe-mode", &commands).await?;
+    let commands = first_finding(world, "restored", "from a backup of").await?;
+    cure(world, "restored", &commands).await?;
+    is_usable(world).await
 }

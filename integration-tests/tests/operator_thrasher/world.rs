@@ -7,11 +7,13 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::thrasher::SeededRng;
-use integration_tests::{Cluster, Mounted, Options, Pattern};
+use integration_tests::{Cluster, Mounted, Options, Pattern, host_address};
 use serde_json::Value;
 
 const DATANODES: [&str; 5] = ["dn1", "dn2", "dn3", "dn4", "dn5"];
 const DISK_MIB: [u64; 4] = [40, 48, 64, 96];
+/// On the disk of dn1, below the directory of the cluster.
+pub(crate) const SECOND_VOLUME: &str = "dn1/second";
 /// Files that exist from the start, and their length.
 const FILES: u64 = 4;
 const LENGTH: usize = 2_500_000;
@@ -23,7 +25,7 @@ pub(crate) struct World {
     pub(crate) rng: SeededRng,
     /// The name of each datanode, and the size of its disk in MiB.
     pub(crate) datanodes: Vec<(&'static str, u64)>,
-    replication: u64,
+    pub(crate) replication: u64,
     /// The content of files that was acknowledged, by path.
     pub(crate) stored: BTreeMap<String, Vec<u8>>,
     /// Nodes that are stopped, or may stop at any time.
@@ -43,8 +45,12 @@ impl World {
             .with("ASHLAR_NAMENODE__HOLD_DOWN", "0s")
             .with("ASHLAR_DATANODE__HEARTBEAT", "300ms")
             .with("ASHLAR_DATANODE__RESERVE", "2MiB");
-        let cluster =
+        let options = options.set("s3", format!("s3.listen={}:9000", host_address(1)));
+        let mut cluster =
             Cluster::start(datanodes.iter().fold(options, |options, (name, mib)| options.on_disk(name, *mib))).await?;
+        cluster.add_volume("dn1", &cluster.root().join(SECOND_VOLUME)).await?;
+        cluster.until_healthy().await?;
+        cluster.ashlar(&["admin", "key", "create", "--user", "0"])?;
         let mounts = [Mounted::start(&cluster, &[])?, Mounted::start(&cluster, &["-o", "durability=fsync"])?];
         let mut world = Self {
             mounts,
@@ -66,7 +72,7 @@ impl World {
 
     pub(crate) async fn finish(self) -> Result<()> {
         drop(self.mounts);
-        self.cluster.finish(&[]).await
+        self.cluster.finish(&["the gateway does not work"]).await
     }
 
     /// Returns a path below the root that was never used.

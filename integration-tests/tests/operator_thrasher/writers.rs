@@ -1,10 +1,11 @@
 //! Episodes in which programs write while the cluster refuses or loses writes.
 
 use std::fs::{self, File};
-use std::process::Command;
+use std::io::Read as _;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::Pattern;
+use integration_tests::{Pattern, manual};
 
 use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
 use crate::world::World;
@@ -84,7 +85,7 @@ pub(crate) async fn fill_cluster(world: &mut World) -> Result<()> {
     })
     .await?;
     // A block on each volume, and the headers, checksums and directories of the replicas.
-    let tolerance = world.datanodes.len() as u64 + announced / 20;
+    let tolerance = world.datanodes.len() as u64 + 1 + announced / 20;
     ensure!(
         written.abs_diff(announced) <= tolerance,
         "check 4: df showed {announced} MiB, and {written} MiB could be written"
@@ -116,4 +117,60 @@ pub(crate) async fn suspend_mount(world: &mut World) -> Result<()> {
     }
     drop(barrier);
     world.remove(&tree)
+}
+
+/// The parts of an upload fill the cluster.
+pub(crate) async fn abandon_upload(world: &mut World) -> Result<()> {
+    let bucket = format!("bucket{}", world.new_path().replace('/', "-"));
+    world.cluster.shell(&format!("ashlar fs mkdir -p /s3 && ashlar object mb {bucket}"))?;
+    let client = world.cluster.client().await?;
+    let (objects, content) = (client.objects(), Pattern(9).bytes(0, MIB as usize));
+    let upload = objects.create_upload(&bucket, b"key", Vec::new()).await?;
+    for number in 1.. {
+        let part = async {
+            let mut part = objects.part_writer(&upload, number).await?;
+            part.write(content.clone()).await?;
+            part.finish(number.to_string(), Vec::new()).await
+        };
+        if part.await.is_err() {
+            break;
+        }
+    }
+    client.close().await?;
+    first_finding(world, "uploads", "incomplete uploads").await?;
+    let (object, id) = (format!("{bucket}/key"), upload.id.to_string());
+    let commands =
+        manual::commands("runbook.md", "Uploads", &[("BUCKET", &bucket), ("BUCKET/KEY", &object), ("UPLOAD", &id)])?;
+    cure(world, "uploads", &commands).await
+}
+
+/// Changes a mapped file, syncs or renames it, and keeps the mapping until its input ends.
+const MAPPER: &str = "import mmap, os, sys
+path, length, step = sys.argv[1], int(sys.argv[2]), sys.argv[3]
+name = path if step == 'sync' else path + '.new'
+file = os.open(name, os.O_CREAT | os.O_RDWR)
+os.ftruncate(file, length)
+pages = mmap.mmap(file, length)
+pages[:] = b'm' * length
+pages.flush() if step == 'sync' else os.rename(name, path)
+print(flush=True)
+sys.stdin.read()";
+
+/// A program writes through a mapping, and still has it when others read.
+pub(crate) async fn map_file(world: &mut World) -> Result<()> {
+    let (path, mount, length) = (world.new_path(), world.rng.roll(2) as usize, world.rng.between(1, 3 * MIB) as usize);
+    let step = ["sync", "rename"][world.rng.roll(2) as usize];
+    let mut mapper = Command::new("python3");
+    mapper.args(["-c", MAPPER]).arg(world.on_mount(mount, &path)).args([&length.to_string(), step]);
+    let mut mapper = mapper.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    mapper
+        .stdout
+        .take()
+        .context("it is piped")?
+        .read_exact(&mut [0])
+        .context("a healthy cluster takes a mapped file")?;
+    world.stored.insert(path.clone(), vec![b'm'; length]);
+    world.try_read_all().with_context(|| format!("check 5: {step} of a mapped file succeeded"))?;
+    ensure!(mapper.wait()?.success());
+    world.remove(&path)
 }
