@@ -191,8 +191,8 @@ def a_body_that_drips_is_cut():
 
 
 def stalled_document_is_the_fault_of_its_client() -> None:
-    parameters = {"Bucket": BUCKET, "Tagging": {"TagSet": []}}
-    url = urllib.parse.urlparse(s3.generate_presigned_url("put_bucket_tagging", Params=parameters))
+    # boto3 presigns no operation with a document.
+    url = urllib.parse.urlparse(s3.generate_presigned_url("delete_bucket_tagging", Params={"Bucket": BUCKET}, HttpMethod="PUT"))
     with connect() as stalled:
         stalled.sendall(f"PUT {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: 100\r\n\r\n<".encode())
         answer = stalled.makefile("rb").read()
