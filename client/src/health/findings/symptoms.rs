@@ -1,6 +1,6 @@
 //! Refused writes and blocks without their replicas, each with the causes that can produce it.
 
-use types::count;
+use types::{Code, count};
 
 use super::{Assessment, Cause, HealthFinding, name};
 
@@ -26,8 +26,17 @@ impl Assessment {
         for datanode in self.datanodes() {
             if let Some(reason) = self.failed_writes.get(&datanode.node) {
                 let what = format!("a test write from this machine to {} failed: {reason}", name(datanode));
-                let way_out = "read its log; if it has no error, check that the network passes large packets (MTU)";
-                found.push(HealthFinding::degraded(Cause::FailedWrite, what, way_out));
+                // The leader learns of a full volume with the next heartbeat, and offers it until then.
+                let is_full = reason.contains(&Code::NoSpace.to_string());
+                found.push(match is_full {
+                    true => HealthFinding::degraded(Cause::FailedWrite, what, "free space on its disks, or add a disk")
+                        .caused_by(&NO_SPACE),
+                    false => {
+                        let way_out =
+                            "read its log; if it has no error, check that the network passes large packets (MTU)";
+                        HealthFinding::degraded(Cause::FailedWrite, what, way_out)
+                    }
+                });
             }
         }
     }
