@@ -67,7 +67,8 @@ async fn the_space_of_removed_files_is_free_at_once_as_the_doctor_says() -> Resu
         Ok(Some(said).filter(|said| said.contains("192MiB in the trash")))
     })
     .await?;
-    let (_, command) = said.split_once("ashlar ").context("a way out")?;
+    let (_, finding) = said.split_once("192MiB in the trash").context("the finding")?;
+    let (_, command) = finding.split_once("ashlar ").context("a way out")?;
     let command: Vec<&str> = command.lines().next().context("a command")?.split(' ').collect();
     let asked = cluster.ashlar_raw(&command);
     ensure!(String::from_utf8_lossy(&asked.stderr).contains("add --yes to do it"), "{asked:?}");
@@ -80,10 +81,12 @@ async fn the_space_of_removed_files_is_free_at_once_as_the_doctor_says() -> Resu
 
     // What is removed for good leaves the disks when its time is over, or at once.
     cluster.ashlar(&["fs", "rm", "--skip-trash", "/second"])?;
-    ensure!(!cluster.replicas("dn1")?.is_empty());
+    // The write may have left out a datanode whose heartbeat had not reported the free space yet.
+    let stored =
+        || ["dn1", "dn2", "dn3"].into_iter().map(|node| Ok(cluster.replicas(node)?.len())).sum::<Result<usize>>();
+    ensure!(stored()? > 0);
     cluster.ashlar(&["admin", "policy", "set", "delete_grace", "0s"])?;
-    until("a shorter grace period holds for what was removed before", async || Ok(cluster.replicas("dn1")?.is_empty()))
-        .await?;
+    until("a shorter grace period holds for what was removed before", async || Ok(stored()? == 0)).await?;
     let ended = cluster.finish(&[]).await;
     drop(disks);
     ended
