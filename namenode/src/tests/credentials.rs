@@ -90,7 +90,7 @@ async fn cve_2021_39231_users_and_gateways_call_no_method_of_nodes_or_operators(
     let mut operator = keyed.greet(&keyed.operator.key_pair, 0).await;
     operator.open_session().await;
     let all = vec![v1::UidRange { first: 0, last: u32::MAX }];
-    let of_gateways = OF_USERS.replace("Report ", "Report ReportCertificate ");
+    let of_gateways = OF_USERS.replace("Report ", "Report ReportCertificate ReportGateway ");
     for (sequence, uid, acts_for, expected) in [(1, 1001, Vec::new(), OF_USERS), (3, 0, all, &of_gateways)] {
         let (pair, id) = (KeyPair::generate(), format!("KEY{uid}"));
         let principal = Some(v1::Principal { uid, gid: uid, groups: Vec::new() });
@@ -120,7 +120,7 @@ async fn invitations_and_datanodes_call_their_own_methods_alone() {
     assert_stream_is_useless(invited).await;
 
     let datanode = keyed.channel(&own).await;
-    assert_eq!(admitted(&datanode).await, "ReportCertificate Heartbeat Register Stream");
+    assert_eq!(admitted(&datanode).await, "ReportCertificate ReportGateway Heartbeat Register Stream");
     assert_stream_is_useless(datanode.clone()).await;
     keyed.admin().await.expel_node(v1::ExpelNodeRequest { name, ..Default::default() }).await.expect("expelled");
     assert_eq!(admitted(&datanode).await, "");
