@@ -19,7 +19,7 @@ use tracing::{debug, info, warn};
 
 use crate::dice;
 use crate::execute::Committed;
-use crate::lease::Lease;
+use crate::lease::{ELECTION_TICKS, Lease, PAUSE_TICKS};
 use crate::log::{LogError, LogStore};
 use crate::manifest::{AppliedState, Manifest};
 use crate::reads::Reads;
@@ -32,7 +32,6 @@ use proposals::Waiting;
 use reading::ForwardedReads;
 
 const HEARTBEAT_TICKS: usize = 2;
-pub(crate) const ELECTION_TICKS: usize = 16;
 /// What the library writes into the request for a vote of a member that was told to take over.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 /// Ticks between two looks at what the log may forget.
@@ -41,8 +40,6 @@ const TRUNCATE_TICKS: u64 = 100;
 const CHANGE_TICKS: u64 = 4;
 /// A member that is told nothing sleeps over so many ticks at most.
 const IDLE_TICKS: u64 = 4;
-/// A pause of so many ticks (a stopped process, a suspended machine) counts as one.
-pub(crate) const PAUSE_TICKS: u32 = 8;
 
 /// What a member needs to take part.
 #[derive(Debug, Clone)]

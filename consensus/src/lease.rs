@@ -18,8 +18,6 @@
 
 use std::time::Duration;
 
-use crate::core::{ELECTION_TICKS, PAUSE_TICKS};
-
 /// How long a lease lasts from the beginning of its round.
 pub(crate) const LEASE_TICKS: u32 = ELECTION_TICKS as u32 - PAUSE_TICKS - 2;
 /// Reads that come so long before its end have it renewed.
@@ -74,3 +72,8 @@ impl Lease {
         self.barred = term;
     }
 }
+
+pub(crate) const ELECTION_TICKS: usize = 16;
+
+/// A pause of so many ticks (a stopped process, a suspended machine) counts as one.
+pub(crate) const PAUSE_TICKS: u32 = 8;

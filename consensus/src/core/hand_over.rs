@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 use raft::ProgressState;
 use tracing::{debug, info};
 
-use super::{Core, Duration, ELECTION_TICKS};
+use super::{Core, Duration};
+use crate::lease::ELECTION_TICKS;
 
 /// What one member has to take over, once its turn has come.
 const TRY_TICKS: u64 = 6;

@@ -7,8 +7,9 @@
 use raft::eraftpb::{Message, MessageType};
 use tracing::debug;
 
-use super::{Core, ELECTION_TICKS, Output};
+use super::{Core, Output};
 use crate::Refusal;
+use crate::lease::ELECTION_TICKS;
 use crate::reads::Askers;
 
 /// A member that got no answer from the leader asks again after so many ticks.

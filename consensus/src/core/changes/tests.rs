@@ -7,8 +7,8 @@ use raft::eraftpb::{EntryType, Message};
 use types::DiskId;
 
 use super::*;
-use crate::core::ELECTION_TICKS;
 use crate::group::Member;
+use crate::lease::ELECTION_TICKS;
 use crate::tests::{List, NoSnapshots};
 use crate::{AppliedState, LogStore, Output, Progressed, Refusal, Settings};
 
