@@ -25,6 +25,7 @@ mod metrics;
 mod namenodes;
 mod node;
 mod pace;
+mod probe;
 mod pull;
 mod replica;
 mod scrub;
@@ -53,7 +54,7 @@ use tracing::info;
 use types::{NodeId, StorageId};
 
 pub use identity::{IdentityError, adopt, format};
-pub use metrics::Probe;
+pub use probe::Probe;
 pub use settings::{Config, Settings};
 
 use crate::local::LocalListener;

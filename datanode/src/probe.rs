@@ -1,0 +1,128 @@
+//! The view of a running datanode for its HTTP server: current metrics and health.
+
+use std::fmt;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use types::ByteSize;
+
+use crate::node::Node;
+use crate::store::Report;
+
+/// Looks into a running datanode, and keeps nothing of it alive.
+#[derive(Clone)]
+pub struct Probe(Weak<Node>);
+
+impl fmt::Debug for Probe {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Probe")
+    }
+}
+
+impl Probe {
+    pub(crate) fn of(node: &Arc<Node>) -> Self {
+        Self(Arc::downgrade(node))
+    }
+
+    /// Brings the numbers up to date.
+    pub fn observe(&self) {
+        let Some(node) = self.0.upgrade() else { return };
+        let metrics = &node.metrics;
+        metrics.writers.set(i64::from(node.writers()));
+        metrics.waiting_results.set(node.waiting_results() as i64);
+        metrics.silence.set(node.leader_silence().as_secs_f64());
+        for (volume, report) in volumes(&node) {
+            metrics.show(volume, &report);
+        }
+    }
+
+    /// Whether it can serve at all, and what is wrong, the worst first.
+    pub fn complaints(&self) -> (bool, Vec<String>) {
+        match self.0.upgrade() {
+            Some(node) => complaints(
+                node.id().is_some(),
+                (node.leader_silence(), node.call_error()),
+                node.refusal(),
+                &volumes(&node),
+            ),
+            None => (false, vec!["this process is stopping".to_owned()]),
+        }
+    }
+}
+
+fn volumes(node: &Node) -> Vec<(String, Report)> {
+    let name = |report: &Report| node.volumes.get(&report.storage).map(|volume| volume.root.display().to_string());
+    node.reports().into_iter().map(|report| (name(&report).unwrap_or_default(), report)).collect()
+}
+
+/// The judgement: a pure function of what is known.
+fn complaints(
+    registered: bool,
+    (silence, call_error): (Duration, Option<String>),
+    refusal: Option<String>,
+    volumes: &[(String, Report)],
+) -> (bool, Vec<String>) {
+    let mut reasons = Vec::new();
+    let serves = volumes.iter().any(|(_, report)| !report.failed);
+    if !serves {
+        reasons.push("no volume works".to_owned());
+    }
+    let cause = call_error.map_or_else(String::new, |error| format!(": {error}"));
+    if let Some(refusal) = refusal {
+        reasons.push(format!("the leader refuses this datanode: {refusal}"));
+    } else if !registered {
+        reasons.push(format!("no leader has registered this datanode yet{cause}"));
+    } else if silence > SILENCE {
+        reasons.push(format!("no leader has answered for {} s{cause}", silence.as_secs()));
+    }
+    for (volume, report) in volumes {
+        if report.failed {
+            reasons.push(format!("volume {volume} has failed"));
+        } else if let Some(obstacle) = &report.obstacle {
+            reasons.push(format!("volume {volume} stores no new replicas: {obstacle}"));
+        } else if report.stalled {
+            reasons.push(format!("volume {volume} does not finish writes"));
+        } else if report.free < report.capacity / 100 * LOW_PERCENT {
+            let free = ByteSize::new(report.free).human();
+            reasons.push(format!("volume {volume} has only {free} left"));
+        }
+    }
+    (serves, reasons)
+}
+
+/// A leader that was not heard for so long is missed.
+const SILENCE: Duration = Duration::from_secs(10);
+
+/// A volume with less room than this share of it will soon refuse writes.
+const LOW_PERCENT: u64 = 5;
+
+#[cfg(test)]
+mod tests {
+    use types::StorageId;
+
+    use super::*;
+
+    fn report(free: u64, failed: bool) -> (String, Report) {
+        let storage = StorageId::from_bytes([1; 16]);
+        let (capacity, used, replicas, scrub) = (1000, 10, 1, Default::default());
+        (
+            "/d".to_owned(),
+            Report { storage, capacity, used, free, replicas, failed, obstacle: None, stalled: false, scrub },
+        )
+    }
+
+    #[test]
+    fn a_datanode_says_what_is_wrong_with_it() {
+        let moment = Duration::from_secs(1);
+        assert_eq!(complaints(true, (moment, None), None, &[report(500, false)]), (true, vec![]));
+        let (serves, reasons) =
+            complaints(true, (Duration::from_secs(60), None), None, &[report(5, false), report(500, true)]);
+        assert!(serves, "one volume works");
+        assert_eq!(reasons, ["no leader has answered for 60 s", "volume /d has only 5B left", "volume /d has failed"]);
+        let refused = complaints(true, (moment, None), Some("a copy".to_owned()), &[report(500, false)]);
+        assert_eq!(refused, (true, vec!["the leader refuses this datanode: a copy".to_owned()]));
+        let (serves, reasons) = complaints(false, (moment, None), None, &[report(500, true)]);
+        assert!(!serves);
+        assert_eq!(reasons[..2], ["no volume works", "no leader has registered this datanode yet"]);
+    }
+}
