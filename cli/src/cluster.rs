@@ -9,6 +9,7 @@ use client::health::AddressOrigin;
 use client::{Client, ReadFrom};
 use types::shell_word;
 
+use crate::address_source::{SOURCE, Source};
 use crate::config;
 use crate::exit::Failure;
 use crate::session;
@@ -31,36 +32,6 @@ pub(crate) struct ClusterArgs {
 
 const NO_CLUSTER: &str = "no cluster is named; say which one with `--cluster HOST:PORT,...`, with the environment \
 variable ASHLAR_CLUSTER, or with `--config FILE` (or ASHLAR_CONFIG) and the client.toml that `ashlar quickstart` wrote";
-
-/// What named the cluster of this command.
-static SOURCE: OnceLock<Source> = OnceLock::new();
-
-/// Where the addresses of the namenodes are written, for people who may have to correct them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Source {
-    /// None: on the command line, or in the environment.
-    pub(crate) file: Option<PathBuf>,
-    /// What another command needs to reach the same cluster, unless the environment says it.
-    pub(crate) flags: String,
-}
-
-impl Source {
-    /// Of the cluster that this process was started for.
-    pub(crate) fn of_process() -> &'static Self {
-        static NONE: Source = Source { file: None, flags: String::new() };
-        SOURCE.get().unwrap_or(&NONE)
-    }
-
-    pub(crate) fn origin(&self) -> AddressOrigin {
-        self.file.clone().map_or(AddressOrigin::CommandLine, AddressOrigin::File)
-    }
-}
-
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.origin().fmt(f)
-    }
-}
 
 impl ClusterArgs {
     /// Names the cluster where the command line did not.

@@ -9,7 +9,7 @@ pub(crate) fn confirm(what: &str, otherwise: &str) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::Failed(format!("{what}; add --yes to do it")));
     }
-    crate::output::to_stderr(&format!("ashlar: {what}. Go on? [y/N] "));
+    crate::exit::to_stderr(&format!("ashlar: {what}. Go on? [y/N] "));
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
     match (read, answer.trim().to_lowercase().as_str()) {

@@ -1,10 +1,10 @@
 //! How the process ends: its exit code, and the line on stderr that says why.
 
 use std::fmt;
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 
-use types::Code;
+use types::{Code, Printable};
 
 /// Why a command did not do all that was asked.
 #[derive(Debug)]
@@ -87,12 +87,6 @@ impl From<client::Error> for Failure {
     }
 }
 
-impl From<crate::config::ConfigError> for Failure {
-    fn from(error: crate::config::ConfigError) -> Self {
-        Self::Usage(error.to_string())
-    }
-}
-
 impl From<anyhow::Error> for Failure {
     fn from(error: anyhow::Error) -> Self {
         if let Some(io) = error.downcast_ref::<io::Error>()
@@ -106,7 +100,7 @@ impl From<anyhow::Error> for Failure {
 
 /// Prints one line of trouble.
 pub(crate) fn complain(line: &str) {
-    crate::output::to_stderr(&format!("ashlar: {line}\n"));
+    crate::exit::to_stderr(&format!("ashlar: {line}\n"));
 }
 
 /// The reason of a local error in the words of the operating system, without its number.
@@ -131,6 +125,12 @@ pub(crate) fn advise(error: &client::Error, advice: &[(Code, &str)]) -> Failure 
         }
         None => Failure::remote(error.code(), line),
     }
+}
+
+/// Writes a message for the user to the standard error, escaped.
+#[expect(clippy::print_stderr, reason = "the one place that writes messages there")]
+pub(crate) fn to_stderr(text: &str) {
+    eprint!("{}", Printable::message(text).to_string().as_str());
 }
 
 #[cfg(test)]

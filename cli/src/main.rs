@@ -2,6 +2,7 @@
 //!
 //! Names, files, JSON keys and exit codes are an interface: scripts depend on them (see `docs/operations/cli.md`).
 
+mod address_source;
 mod admin;
 mod allocator;
 mod args;
@@ -23,7 +24,7 @@ mod session;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::Parser as _;
+use clap::{CommandFactory as _, Parser as _};
 
 use args::{Arguments, Command};
 use exit::Failure;
@@ -57,8 +58,8 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Restore(args) => serve::restore::run(args).await,
         Command::S3(args) => serve::s3::run(args).await,
         Command::Mount(args) => mount::run(args).await,
-        Command::Completions(args) => manual::completions(&args),
-        Command::Man(args) => manual::pages(&args),
+        Command::Completions(args) => manual::completions(&args, Arguments::command()),
+        Command::Man(args) => manual::pages(&args, Arguments::command()),
         Command::Fs(args) => {
             log_for_clients()?;
             fs::run(args).await

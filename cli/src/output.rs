@@ -58,12 +58,6 @@ impl Output {
     }
 }
 
-/// Writes a message for the user to the standard error, escaped.
-#[expect(clippy::print_stderr, reason = "the one place that writes messages there")]
-pub(crate) fn to_stderr(text: &str) {
-    eprint!("{}", Printable::message(text).to_string().as_str());
-}
-
 pub(crate) fn stdout_failed(error: &io::Error) -> Failure {
     match error.kind() {
         io::ErrorKind::BrokenPipe => Failure::OutputClosed,

@@ -135,7 +135,7 @@ impl Progress {
 }
 
 fn note(line: &str) {
-    crate::output::to_stderr(&format!("{line}\n"));
+    crate::exit::to_stderr(&format!("{line}\n"));
 }
 
 /// `stored 3 files, 1.50MiB in 0.5 s (3.00MiB/s)`

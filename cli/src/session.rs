@@ -8,7 +8,7 @@ use client::{Client, Config};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::task::TaskTracker;
 
-use crate::cluster::Source;
+use crate::address_source::Source;
 use crate::exit::{self, Failure};
 
 /// A person who waits for longer is told what for: longer than an election takes.

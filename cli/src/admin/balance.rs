@@ -9,6 +9,7 @@ use types::ByteSize;
 
 use super::job::{Shown, progress};
 use super::{admin, service};
+use crate::admin::nodes;
 use crate::exit::{Failure, complain};
 use crate::output::{Align, Output, Sizes, Table, count};
 
@@ -183,9 +184,9 @@ async fn show(outline: &BalanceOutline, admin: &Admin, out: &mut Output) -> Resu
             Service::InService if datanode.held.is_some() => "it has restarted several times",
             Service::InService if datanode.liveness != Liveness::Alive => "it is silent",
             Service::InService => "it has no volume in service",
-            other => service::word(other),
+            other => nodes::word(other),
         };
-        out.line(format!("{} is left out: {reason}", service::name(datanode)))?;
+        out.line(format!("{} is left out: {reason}", nodes::name(datanode)))?;
     }
     let mean = percent(outline.mean_millionths, 1_000_000);
     let moves = count(outline.moves, "replica", "replicas");

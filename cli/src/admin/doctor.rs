@@ -4,7 +4,7 @@ use client::health::{Assessment, HealthFinding};
 use client::{Admin, Config};
 use types::shell_word;
 
-use crate::cluster::Source;
+use crate::address_source::Source;
 use crate::exit::Failure;
 use crate::output::Output;
 

@@ -50,5 +50,5 @@ pub(crate) async fn run(config: Config, file: Option<PathBuf>, args: InviteArgs)
 
 /// The standard output has the invitation alone, for a pipe to the new node.
 fn explain(text: &str) {
-    crate::output::to_stderr(&format!("{text}\n"));
+    crate::exit::to_stderr(&format!("{text}\n"));
 }

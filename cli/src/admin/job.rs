@@ -8,6 +8,7 @@ use serde::Serialize;
 use types::{JobId, NodeId};
 
 use super::{admin, service};
+use crate::admin::nodes;
 use crate::exit::Failure;
 use crate::output::{Align, Output, Sizes, Table, count, local_minutes, rfc3339, thousands};
 
@@ -273,7 +274,7 @@ fn eta(job: &Job) -> String {
 fn about(plan: &JobPlan, datanodes: &[DatanodeReport]) -> String {
     let name = |node: &NodeId| {
         let known = datanodes.iter().find(|datanode| datanode.node == *node);
-        known.map_or_else(|| format!("datanode {}", node.get()), service::name)
+        known.map_or_else(|| format!("datanode {}", node.get()), nodes::name)
     };
     match plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {

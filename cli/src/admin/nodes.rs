@@ -1,7 +1,7 @@
 //! Nodes as operators name them.
 
-use client::DatanodeReport;
-use client::health::Assessment;
+use client::health::{Assessment, Facts, leader_first};
+use client::{Config, DatanodeReport, Service};
 use types::NodeId;
 
 use crate::exit::Failure;
@@ -47,5 +47,38 @@ pub(super) fn choose_datanode(report: Vec<DatanodeReport>, wanted: &str) -> Resu
         (Some(found), None) => Ok(found),
         (Some(_), Some(_)) => Err(format!("{wanted}: several datanodes are there; name one by its number")),
         (None, _) => Err(format!("there is no datanode {wanted}; see ashlar admin report")),
+    }
+}
+
+/// The configuration with the leader in front, which knows what depends on a datanode.
+pub(crate) async fn leading(config: Config) -> Config {
+    let leader = Facts::ask_namenodes(&config).await.leader_address();
+    leader_first(&config, leader)
+}
+
+pub(crate) fn name(datanode: &DatanodeReport) -> String {
+    format!("datanode {} ({})", datanode.node.get(), datanode.host)
+}
+
+/// Asks the operator if data or writes would be unavailable without a datanode.
+pub(crate) async fn confirm_absence(config: &Config, datanode: &DatanodeReport, advice: &str) -> Result<(), Failure> {
+    let obstacles = Assessment::ask(config).await.obstacles_to_stopping(config, &[], &[datanode.node]).await;
+    let obstacles = obstacles.map_err(|error| Failure::Failed(format!("{error}; try again, or add --yes")))?;
+    if obstacles.is_empty() {
+        return Ok(());
+    }
+    crate::confirm::confirm(
+        &format!("without {}, {}{advice}", name(datanode), obstacles.join(", and ")),
+        "nothing was changed",
+    )
+}
+
+/// What a service is called.
+pub(crate) const fn word(service: Service) -> &'static str {
+    match service {
+        Service::InService => "in-service",
+        Service::Decommissioning => "decommissioning",
+        Service::Decommissioned => "decommissioned",
+        Service::Maintenance { .. } => "maintenance",
     }
 }

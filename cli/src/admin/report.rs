@@ -5,6 +5,7 @@ use client::{Admin, Config, DatanodeReport, Liveness, Service};
 use serde::Serialize;
 
 use super::{reclaim, service};
+use crate::admin::nodes;
 use crate::exit::Failure;
 use crate::output::{Align, Output, Sizes, Table, rfc3339, thousands};
 
@@ -115,7 +116,7 @@ impl Datanode {
             used: volumes.iter().map(|volume| volume.used).sum(),
             free: volumes.iter().map(|volume| volume.free).sum(),
             replicas: volumes.iter().map(|volume| volume.replicas).sum(),
-            service: service::word(report.service),
+            service: nodes::word(report.service),
             maintenance_until: match report.service {
                 Service::Maintenance { until } => Some(rfc3339(until)),
                 Service::InService | Service::Decommissioning | Service::Decommissioned => None,

@@ -11,6 +11,7 @@ use types::NodeId;
 use super::admin;
 use super::nodes::choose_datanode;
 use super::volume_drain::{self, DrainOptions};
+use crate::admin::nodes::{confirm_absence, leading, name, word};
 use crate::exit::Failure;
 use crate::output::{Output, count, local_minutes};
 
@@ -62,16 +63,6 @@ pub(crate) struct MaintenanceArgs {
     /// Do not ask, even if data or writes would be unavailable without it
     #[arg(short, long)]
     yes: bool,
-}
-
-/// What a service is called.
-pub(super) const fn word(service: Service) -> &'static str {
-    match service {
-        Service::InService => "in-service",
-        Service::Decommissioning => "decommissioning",
-        Service::Decommissioned => "decommissioned",
-        Service::Maintenance { .. } => "maintenance",
-    }
 }
 
 pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Result<(), Failure> {
@@ -189,33 +180,10 @@ async fn drain_job(config: &Config, node: NodeId) -> Result<Option<Job>, Failure
     Ok(jobs.into_iter().find(|job| job.plan == JobPlan::Decommission { node } && !job.state.has_ended()))
 }
 
-/// The configuration with the leader in front, which knows what depends on a datanode.
-pub(super) async fn leading(config: Config) -> Config {
-    let leader = Facts::ask_namenodes(&config).await.leader_address();
-    leader_first(&config, leader)
-}
-
-pub(super) fn name(datanode: &DatanodeReport) -> String {
-    format!("datanode {} ({})", datanode.node.get(), datanode.host)
-}
-
 /// The datanode of this number, or else the only one on this host.
 pub(super) async fn find(config: &Config, wanted: &str) -> Result<DatanodeReport, Failure> {
     let report = admin(&leading(config.clone()).await).report().await?;
     choose_datanode(report, wanted).map_err(Failure::Failed)
-}
-
-/// Asks the operator if data or writes would be unavailable without a datanode.
-pub(super) async fn confirm_absence(config: &Config, datanode: &DatanodeReport, advice: &str) -> Result<(), Failure> {
-    let obstacles = Assessment::ask(config).await.obstacles_to_stopping(config, &[], &[datanode.node]).await;
-    let obstacles = obstacles.map_err(|error| Failure::Failed(format!("{error}; try again, or add --yes")))?;
-    if obstacles.is_empty() {
-        return Ok(());
-    }
-    crate::confirm::confirm(
-        &format!("without {}, {}{advice}", name(datanode), obstacles.join(", and ")),
-        "nothing was changed",
-    )
 }
 
 /// What is left of a datanode that leaves, and why.

@@ -4,7 +4,7 @@ use client::Config;
 use client::health::{Assessment, Datanodes, DetailedOverview, Health, Overview, Severity, Space};
 
 use super::{reclaim, upgrade};
-use crate::cluster::Source;
+use crate::address_source::Source;
 use crate::exit::Failure;
 use crate::output::{Align, Output, Sizes, Table, count, thousands};
 

@@ -7,7 +7,7 @@ use client::{Config, DatanodeReport, VolumeDetails, VolumeDrain};
 use types::StorageId;
 
 use super::admin;
-use super::service::{confirm_absence, leading, name};
+use crate::admin::nodes::{confirm_absence, leading, name};
 use crate::exit::Failure;
 use crate::output::{Output, count};
 

@@ -18,6 +18,8 @@ use tls::NodeAddress;
 use types::ClusterId;
 use types::text::{self, TextError};
 
+use crate::exit::Failure;
+
 pub(crate) use config_tree::{Node, Origin, Problem};
 pub(crate) use edit::{ConfigEditor, write_key_like};
 pub(crate) use explain::{Explained, explain};
@@ -312,6 +314,12 @@ impl File {
 
     pub(crate) fn other_role(&self, path: &Path, section: &'static str) -> ConfigError {
         ConfigError::OtherRole { path: path.to_owned(), section, is: self.role() }
+    }
+}
+
+impl From<crate::config::ConfigError> for Failure {
+    fn from(error: crate::config::ConfigError) -> Self {
+        Self::Usage(error.to_string())
     }
 }
 

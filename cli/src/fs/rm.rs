@@ -111,7 +111,7 @@ pub(super) fn confirm(DeletionTotals { files, bytes }: DeletionTotals) -> Result
     if !std::io::stdin().is_terminal() {
         return Err(Failure::Failed(format!("this would remove {what} for good; add --yes to do it")));
     }
-    crate::output::to_stderr(&format!("ashlar: remove {what} for good? [y/N] "));
+    crate::exit::to_stderr(&format!("ashlar: remove {what} for good? [y/N] "));
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
     match (read, answer.trim().to_lowercase().as_str()) {

@@ -1,0 +1,37 @@
+//! The origin of the addresses of the namenodes, for error messages.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+use client::health::AddressOrigin;
+
+/// What named the cluster of this command.
+pub(crate) static SOURCE: OnceLock<Source> = OnceLock::new();
+
+/// Where the addresses of the namenodes are written, for people who may have to correct them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Source {
+    /// None: on the command line, or in the environment.
+    pub(crate) file: Option<PathBuf>,
+    /// What another command needs to reach the same cluster, unless the environment says it.
+    pub(crate) flags: String,
+}
+
+impl Source {
+    /// Of the cluster that this process was started for.
+    pub(crate) fn of_process() -> &'static Self {
+        static NONE: Source = Source { file: None, flags: String::new() };
+        SOURCE.get().unwrap_or(&NONE)
+    }
+
+    pub(crate) fn origin(&self) -> AddressOrigin {
+        self.file.clone().map_or(AddressOrigin::CommandLine, AddressOrigin::File)
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.origin().fmt(f)
+    }
+}
