@@ -7,11 +7,13 @@ use futures::FutureExt as _;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use http_body_util::Full;
 
-use crate::cors::Rules;
+use crate::auth::policy::{Facts, Policy, Record, Requester, actions};
+use crate::auth::{signature, signature_v2};
+use crate::http::lenient;
 use crate::operations::put;
-use crate::parts::{Kept as _, PartList};
-use crate::policy::{Facts, Policy, Record, Requester, actions};
-use crate::{authorization, document, form as forms, lenient, signature_v2, tagging};
+use crate::protocol::cors::Rules;
+use crate::protocol::parts::{Kept as _, PartList};
+use crate::protocol::{document, form as forms, tagging};
 
 const BUCKET: &str = "photos";
 
@@ -51,11 +53,11 @@ pub fn headers(input: &[u8]) -> bool {
     let Ok(uri) = format!("/photos/key?{query}").parse::<Uri>() else { return false };
     let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
     lenient::ignored(&headers);
-    authorization::signature(&headers, &uri, 1.7e9);
+    signature::signature(&headers, &uri, 1.7e9);
     let checked = [
         document::expected(&Method::PUT, uri.query(), &headers).is_ok(),
         signature_v2::check(uri.query(), &mut headers, now).is_ok(),
-        authorization::check(&mut headers).is_ok(),
+        signature::check(&mut headers).is_ok(),
     ];
     checked == [true; 3]
 }

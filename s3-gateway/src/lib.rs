@@ -9,47 +9,23 @@
 //! 3. A condition is decided in the same step as the change that it guards.
 //! 4. Bytes that do not match a checksum, a digest or a length that came with them are not stored.
 //! 5. What is not supported is answered with `NotImplemented`, never with success.
+//!
+//! The layers, from the bottom: `protocol`, `auth`, `operations` and `http`, `service`, `gateway`.
 
-mod access;
-mod access_log;
-mod acl;
-mod authorization;
-mod buckets;
-mod condition;
-mod context;
-mod cors;
-mod digest;
-mod document;
-mod exchange;
-mod failure;
-mod form;
+mod auth;
 #[doc(hidden)]
 pub mod fuzzing;
+mod gateway;
 mod http;
-mod identity;
-mod key;
-mod leftover;
-mod lenient;
-mod metrics;
 mod operations;
-mod parts;
-mod policy;
-mod preflight;
-mod presign;
-mod properties;
-mod public_access;
-mod query_headers;
+mod protocol;
 mod self_check;
-mod server;
+mod service;
 mod settings;
-mod signature_v2;
-mod tagging;
-mod users;
-mod xml;
 
-pub use http::{Error, Gateway};
+pub use auth::presign::{MAX_LIFETIME, Presign, PresignError};
+pub use gateway::{Error, Gateway};
 pub use http_listener::TlsSettings;
-pub use presign::{MAX_LIFETIME, Presign, PresignError};
 pub use settings::Settings;
 
 /// Where buckets are unless settings say otherwise.

@@ -3,13 +3,13 @@
 use s3s::dto::{AccessControlPolicy, GetBucketAclOutput, GetObjectAclOutput};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use super::bucket::owner;
 use super::settings::own;
-use crate::access::Caller;
-use crate::acl::{Readers, Wanted};
-use crate::buckets::Buckets;
-use crate::failure;
-use crate::key;
+use crate::auth::access::Caller;
+use crate::auth::acl::{Readers, Wanted};
+use crate::auth::buckets::Buckets;
+use crate::protocol::dto::owner;
+use crate::protocol::failure;
+use crate::protocol::key;
 
 /// An object, by bucket and key.
 pub(crate) struct Named<'a> {

@@ -7,13 +7,13 @@ use s3s::dto::{
     ObjectPart, StorageClass,
 };
 
-use super::bucket::timestamp;
 use super::complete::checksum_type;
-use crate::access::Caller;
-use crate::failure::{self, invalid, not_implemented};
-use crate::key;
-use crate::parts::{Kept as _, PartList};
-use crate::properties::{Properties, set_checksum};
+use crate::auth::access::Caller;
+use crate::protocol::dto::timestamp;
+use crate::protocol::failure::{self, invalid, not_implemented};
+use crate::protocol::key;
+use crate::protocol::parts::{Kept as _, PartList};
+use crate::protocol::properties::{Properties, set_checksum};
 
 /// Parts of one answer.
 const MAX_PARTS: usize = 1000;

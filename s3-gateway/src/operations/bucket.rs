@@ -2,7 +2,7 @@
 
 use s3s::dto::{
     Bucket, BucketLocationConstraint, CreateBucketInput, CreateBucketOutput, DeleteBucketInput,
-    GetBucketLocationOutput, HeadBucketOutput, ListBucketsInput, ListBucketsOutput, Owner, Tag, Timestamp,
+    GetBucketLocationOutput, HeadBucketOutput, ListBucketsInput, ListBucketsOutput, Tag,
 };
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::{Code, Path};
@@ -10,10 +10,11 @@ use types::{Code, Path};
 use super::list::{from_token, to_token};
 use super::ownership;
 use super::unsupported::granted;
-use crate::access::Caller;
-use crate::acl::{Ownership, Readers};
-use crate::failure::{self, invalid, not_implemented};
-use crate::tagging;
+use crate::auth::access::Caller;
+use crate::auth::acl::{Ownership, Readers};
+use crate::protocol::dto::{owner, timestamp};
+use crate::protocol::failure::{self, invalid, not_implemented};
+use crate::protocol::tagging;
 
 /// Others have no right in a bucket unless its owner gives it, by mode or by policy.
 const BUCKET_MODE: u32 = 0o700;
@@ -137,14 +138,4 @@ pub(crate) async fn list(caller: &Caller, region: &str, input: ListBucketsInput)
         owner: Some(owner(caller.user.uid)),
         prefix,
     })
-}
-
-/// An owner as S3 names one.
-pub(crate) fn owner(uid: u32) -> Owner {
-    Owner { id: Some(uid.to_string()), display_name: Some(format!("uid-{uid}")) }
-}
-
-pub(crate) fn timestamp(at: types::Timestamp) -> Timestamp {
-    let at = time::OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.nanos()));
-    Timestamp::from(at.unwrap_or(time::OffsetDateTime::UNIX_EPOCH))
 }

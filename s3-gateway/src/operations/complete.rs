@@ -8,13 +8,13 @@ use types::Code;
 
 use super::put;
 use super::upload;
-use crate::access::Caller;
-use crate::acl::Readers;
-use crate::condition;
-use crate::digest::raw;
-use crate::failure::{self, not_implemented};
-use crate::parts::{Begun, ChecksumKind, Kept as _, PartList, PartNotes, whole};
-use crate::properties::{Algorithm, Checksum, Properties, given_checksums, set_checksum};
+use crate::auth::access::Caller;
+use crate::auth::acl::Readers;
+use crate::protocol::condition;
+use crate::protocol::digest::raw;
+use crate::protocol::failure::{self, not_implemented};
+use crate::protocol::parts::{Begun, ChecksumKind, Kept as _, PartList, PartNotes, whole};
+use crate::protocol::properties::{Algorithm, Checksum, Properties, given_checksums, set_checksum};
 
 /// Of a part that is not the last.
 const MIN_PART: u64 = 5 << 20;
@@ -246,7 +246,7 @@ mod tests {
     use types::{InodeId, Timestamp};
 
     use super::*;
-    use crate::digest;
+    use crate::protocol::digest;
 
     fn named(number: i32, etag: &str) -> CompletedPart {
         let e_tag = Some(ETag::Strong(etag.to_owned()));

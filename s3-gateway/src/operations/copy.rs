@@ -10,18 +10,18 @@ use s3s::dto::{
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::Code;
 
-use super::bucket::timestamp;
 use super::complete::checksum_type;
 use super::put;
 use super::unsupported::{acl_of, properties_of, unsupported};
 use super::upload;
-use crate::access::{Caller, SourceReader};
-use crate::condition::{self, Verdict, Wanted};
-use crate::digest::{self, Digested, Digester};
-use crate::failure::{self, invalid, not_implemented};
-use crate::key;
-use crate::parts::{Begun, Kept as _, PartNotes};
-use crate::properties::{Algorithm, Checksum, Properties, set_checksum};
+use crate::auth::access::{Caller, SourceReader};
+use crate::protocol::condition::{self, Verdict, Wanted};
+use crate::protocol::digest::{self, Digested, Digester};
+use crate::protocol::dto::timestamp;
+use crate::protocol::failure::{self, invalid, not_implemented};
+use crate::protocol::key;
+use crate::protocol::parts::{Begun, Kept as _, PartNotes};
+use crate::protocol::properties::{Algorithm, Checksum, Properties, set_checksum};
 
 /// How often a source that changes meanwhile is looked at anew.
 const ATTEMPTS: usize = 8;

@@ -6,9 +6,9 @@ use s3s::dto::Payer;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use super::settings::own;
-use crate::access::Caller;
-use crate::buckets::Buckets;
-use crate::failure::{self, not_implemented};
+use crate::auth::access::Caller;
+use crate::auth::buckets::Buckets;
+use crate::protocol::failure::{self, not_implemented};
 
 /// The bucket must be there, and the caller may look at it.
 pub(crate) async fn check(caller: &Caller, bucket: &str) -> S3Result<()> {

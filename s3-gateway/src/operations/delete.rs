@@ -8,12 +8,12 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use crate::access::Caller;
-use crate::condition;
-use crate::document;
-use crate::failure::{self, not_implemented};
-use crate::key;
-use crate::policy;
+use crate::auth::access::Caller;
+use crate::auth::policy;
+use crate::protocol::condition;
+use crate::protocol::document;
+use crate::protocol::failure::{self, not_implemented};
+use crate::protocol::key;
 
 /// Objects that one request removes at a time.
 const AT_ONCE: usize = 16;

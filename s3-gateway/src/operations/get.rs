@@ -10,14 +10,14 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use super::bucket::timestamp;
 use super::complete::checksum_type;
-use crate::access::Caller;
-use crate::condition::{Verdict, Wanted};
-use crate::failure::{self, not_implemented};
-use crate::key;
-use crate::parts::{Kept as _, PartList};
-use crate::properties::{Checksum, Properties, set_checksum};
+use crate::auth::access::Caller;
+use crate::protocol::condition::{Verdict, Wanted};
+use crate::protocol::dto::timestamp;
+use crate::protocol::failure::{self, not_implemented};
+use crate::protocol::key;
+use crate::protocol::parts::{Kept as _, PartList};
+use crate::protocol::properties::{Checksum, Properties, set_checksum};
 
 /// What S3 says of an object that was stored without a type.
 const NO_TYPE: &str = "binary/octet-stream";

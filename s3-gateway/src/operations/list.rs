@@ -11,9 +11,9 @@ use s3s::dto::{
     ObjectVersionStorageClass,
 };
 
-use super::bucket::{owner, timestamp};
-use crate::access::Caller;
-use crate::failure::{self, invalid};
+use crate::auth::access::Caller;
+use crate::protocol::dto::{owner, timestamp};
+use crate::protocol::failure::{self, invalid};
 
 const STANDARD: &str = "STANDARD";
 

@@ -4,10 +4,10 @@ use s3s::dto::{ObjectOwnership, OwnershipControls, OwnershipControlsRule, PutBuc
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use super::settings::own;
-use crate::access::Caller;
-use crate::acl::{Ownership, Readers};
-use crate::buckets::Buckets;
-use crate::failure;
+use crate::auth::access::Caller;
+use crate::auth::acl::{Ownership, Readers};
+use crate::auth::buckets::Buckets;
+use crate::protocol::failure;
 
 pub(crate) async fn get(caller: &Caller, name: &str) -> S3Result<OwnershipControls> {
     caller.objects.bucket(name).await.map_err(failure::of)?;

@@ -1,27 +1,24 @@
 //! Storing an object.
 
-use std::collections::BTreeMap;
-
 use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use client::objects::{ObjectWriter, PartWriter, PutOptions, Stored, TAGS};
 use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode};
-use s3s::dto::{ChecksumType, ETag, Metadata, PutObjectInput, PutObjectOutput, StreamingBlob, Tag, Tagging};
+use s3s::dto::{ChecksumType, ETag, PutObjectInput, PutObjectOutput, StreamingBlob};
 use s3s::stream::aws_chunked_stream::AwsChunkedStreamError;
 use s3s::stream::upload_stream::UploadStreamError;
-use s3s::xml::Deserialize as _;
-use s3s::{BodySizeLimitExceeded, S3Error, S3ErrorCode, S3Request, S3Result, StdError, TrailingHeaders};
+use s3s::{BodySizeLimitExceeded, S3Error, S3ErrorCode, S3Request, S3Result, StdError};
 
 use super::unsupported::{acl_of, properties_of, unsupported};
-use crate::access::Caller;
-use crate::condition;
-use crate::digest::{Digested, Digester, Wanted};
-use crate::failure::{self, invalid, not_implemented};
-use crate::key;
-use crate::properties::{Algorithm, Checksum, Properties, given_checksums, set_checksum};
-use crate::tagging;
+use crate::auth::access::Caller;
+use crate::protocol::condition;
+use crate::protocol::digest::{Digested, Digester, Wanted};
+use crate::protocol::expected::Expected;
+use crate::protocol::failure::{self, invalid, not_implemented};
+use crate::protocol::key;
+use crate::protocol::properties::{Checksum, Properties, set_checksum};
+use crate::protocol::tagging::{self, given_tags};
 
 /// Of the user's metadata, as S3 has it.
 const MAX_METADATA: usize = 2 << 10;
@@ -186,16 +183,6 @@ pub(crate) fn check_metadata(properties: &Properties) -> S3Result<()> {
     Ok(())
 }
 
-pub(crate) fn metadata(metadata: Option<&Metadata>) -> BTreeMap<String, String> {
-    metadata.into_iter().flatten().map(|(name, value)| (name.clone(), value.clone())).collect()
-}
-
-/// `aws-chunked` says how the request is framed and nothing of the object. The rest is kept as it was given.
-pub(crate) fn without_framing(encoding: &str) -> Option<String> {
-    let others: Vec<&str> = encoding.split(',').filter(|one| !matches!(one.trim(), "" | "aws-chunked")).collect();
-    (!others.is_empty()).then(|| others.join(",").trim().to_owned())
-}
-
 /// Tags as an attribute; none for no tags.
 pub(crate) fn tags(header: Option<&str>) -> S3Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let tags = given_tags(header)?;
@@ -203,148 +190,10 @@ pub(crate) fn tags(header: Option<&str>) -> S3Result<Vec<(Vec<u8>, Vec<u8>)>> {
     Ok(if tags.is_empty() { Vec::new() } else { vec![(TAGS.to_vec(), tagging::query(&tags))] })
 }
 
-/// Names and values of the tags that a form brings.
-pub(crate) fn new_tags(field: Option<&str>) -> S3Result<Vec<(String, String)>> {
-    let tags = given_tags(field)?.into_iter();
-    Ok(tags.map(|tag| (tag.key.unwrap_or_default(), tag.value.unwrap_or_default())).collect())
-}
-
-fn given_tags(header: Option<&str>) -> S3Result<Vec<Tag>> {
-    match header {
-        None | Some("") => Ok(Vec::new()),
-        // A form brings them as the document that is put otherwise.
-        Some(document) if document.starts_with('<') => of_document(document),
-        Some(query) => tagging::parse(query),
-    }
-}
-
-fn of_document(xml: &str) -> S3Result<Vec<Tag>> {
-    let mut deserializer = s3s::xml::Deserializer::new(xml.as_bytes());
-    let read = Tagging::deserialize(&mut deserializer).and_then(|read| deserializer.expect_eof().map(|()| read));
-    read.map(|read| read.tag_set).map_err(|_| S3Error::new(S3ErrorCode::MalformedXML))
-}
-
-/// What came with the body for it to be held against.
-#[derive(Debug)]
-pub(crate) struct Expected {
-    pub(crate) algorithm: Algorithm,
-    md5: Option<Vec<u8>>,
-    /// In a header.
-    value: Option<String>,
-    /// Or promised behind the body.
-    in_trailer: bool,
-}
-
-const MD5: &str = "content-md5";
-/// The headers of checksums.
-pub(crate) const HEADERS: [(Algorithm, &str); 5] = [
-    (Algorithm::Crc32, "x-amz-checksum-crc32"),
-    (Algorithm::Crc32c, "x-amz-checksum-crc32c"),
-    (Algorithm::Crc64Nvme, "x-amz-checksum-crc64nvme"),
-    (Algorithm::Sha1, "x-amz-checksum-sha1"),
-    (Algorithm::Sha256, "x-amz-checksum-sha256"),
-];
-
-fn header_of(algorithm: Algorithm) -> &'static str {
-    HEADERS.iter().find(|(other, _)| *other == algorithm).map(|(_, name)| *name).expect("each has one")
-}
-
-impl Expected {
-    fn of(input: &PutObjectInput, headers: &HeaderMap) -> S3Result<Self> {
-        Self::read(input.content_md5.as_deref(), given_checksums!(input), headers)
-    }
-
-    /// As for a request that is not read by the S3 library.
-    pub(crate) fn of_headers(headers: &HeaderMap) -> S3Result<Self> {
-        let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        let given = HEADERS.map(|(algorithm, name)| (algorithm, text(name)));
-        let given = given.each_ref().map(|(algorithm, value)| (*algorithm, value));
-        Self::read(text(MD5).as_deref(), given, headers)
-    }
-
-    /// What is to be computed for the comparison, and besides it the MD5 if that is wanted.
-    pub(crate) fn wanted(&self, md5: bool) -> Wanted {
-        Wanted { algorithm: self.algorithm, md5: md5 || self.md5.is_some() }
-    }
-
-    /// Whether there is a checksum to compare with, besides the MD5.
-    pub(crate) fn is_given(&self) -> bool {
-        self.value.is_some() || self.in_trailer
-    }
-
-    pub(crate) fn read(
-        md5: Option<&str>,
-        given: [(Algorithm, &Option<String>); 5],
-        headers: &HeaderMap,
-    ) -> S3Result<Self> {
-        // The library passes over a header without a value.
-        let md5 = md5.or_else(|| headers.get(MD5).filter(|value| value.is_empty()).map(|_| ""));
-        let md5 = md5.map(|text| match BASE64_STANDARD.decode(text) {
-            Ok(bytes) if bytes.len() == 16 => Ok(bytes),
-            Ok(_) | Err(_) => Err(S3Error::new(S3ErrorCode::InvalidDigest)),
-        });
-        let md5 = md5.transpose()?;
-        let mut found =
-            given.into_iter().filter_map(|(algorithm, value)| value.clone().map(|value| (algorithm, value)));
-        let first = found.next();
-        if found.next().is_some() {
-            return Err(S3Error::with_message(
-                S3ErrorCode::InvalidRequest,
-                "expecting a single x-amz-checksum- header",
-            ));
-        }
-        let trailer = Self::trailer(headers)?;
-        Ok(match (first, trailer) {
-            (Some((algorithm, value)), _) => Self { algorithm, md5, value: Some(value), in_trailer: false },
-            (None, Some(algorithm)) => Self { algorithm, md5, value: None, in_trailer: true },
-            // As S3 itself, which computes this one where none is brought.
-            (None, None) => Self { algorithm: Algorithm::Crc64Nvme, md5, value: None, in_trailer: false },
-        })
-    }
-
-    /// The checksum that is promised behind the body.
-    fn trailer(headers: &HeaderMap) -> S3Result<Option<Algorithm>> {
-        let named = headers.get_all("x-amz-trailer").iter().filter_map(|value| value.to_str().ok());
-        for name in named.flat_map(|value| value.split(',')).map(str::trim) {
-            if let Some((algorithm, _)) = HEADERS.iter().find(|(_, header)| name.eq_ignore_ascii_case(header)) {
-                return Ok(Some(*algorithm));
-            }
-            if name.to_ascii_lowercase().starts_with("x-amz-checksum-") {
-                return Err(not_implemented("this checksum algorithm"));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Refuses bytes that are not those that were meant (invariant 4).
-    pub(crate) fn check(&self, digested: &Digested, trailers: Option<&TrailingHeaders>) -> S3Result<()> {
-        if self.md5.as_ref().is_some_and(|md5| digested.md5.is_none_or(|found| md5.as_slice() != found)) {
-            return Err(S3Error::new(S3ErrorCode::BadDigest));
-        }
-        let promised = if self.in_trailer {
-            let name = header_of(self.algorithm);
-            let found = trailers.and_then(|trailers| {
-                trailers.read(|headers| headers.get(name).and_then(|value| value.to_str().ok().map(str::to_owned)))
-            });
-            let message = "The request contained trailing data that was not well-formed or did not conform to our published schema.";
-            let missing = || failure::custom("MalformedTrailerError", StatusCode::BAD_REQUEST, message);
-            Some(found.flatten().ok_or_else(missing)?)
-        } else {
-            self.value.clone()
-        };
-        match promised {
-            Some(value) if value != digested.checksum.value => {
-                let name = header_of(self.algorithm);
-                Err(S3Error::with_message(S3ErrorCode::BadDigest, format!("the body does not match its {name}")))
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::properties::Algorithm;
 
     #[tokio::test]
     async fn without_an_md5_no_two_objects_have_one_etag() {
@@ -354,8 +203,6 @@ mod tests {
         assert!(one.len() == 19 && one.ends_with("-ff") && one != other, "{one} {other}");
         let digested = Digester::new(Wanted { md5: true, ..wanted }).finish().await.expect("here");
         assert_eq!(etag(&digested, 0).expect("computed"), "d41d8cd98f00b204e9800998ecf8427e");
-        let given = Expected { algorithm: Algorithm::Crc32, md5: Some(vec![0; 16]), value: None, in_trailer: false };
-        assert!(given.wanted(false).md5, "what came with the body is compared in any case");
     }
 
     #[test]
@@ -381,37 +228,5 @@ mod tests {
         );
         assert_eq!(tags(Some("<Tagging>")).expect_err("refused").code(), &S3ErrorCode::MalformedXML);
         assert_eq!(tags(None).ok(), Some(Vec::new()));
-    }
-
-    #[test]
-    fn framing_is_no_encoding_of_the_object() {
-        assert_eq!(without_framing("aws-chunked"), None);
-        assert_eq!(without_framing("gzip,aws-chunked"), Some("gzip".to_owned()));
-        assert_eq!(without_framing("gzip, br"), Some("gzip, br".to_owned()));
-        assert_eq!(without_framing("aws-chunked, gzip"), Some("gzip".to_owned()));
-    }
-
-    #[tokio::test]
-    async fn a_body_that_is_not_what_was_meant_is_refused() {
-        let none = || None;
-        let given =
-            |value: Option<String>| Expected { algorithm: Algorithm::Crc32, md5: None, value, in_trailer: false };
-        let mut digester = Digester::new(Wanted { algorithm: Algorithm::Crc32, md5: true });
-        digester.update(Bytes::from_static(b"123456789")).await.expect("here");
-        let digested = digester.finish().await.expect("here");
-        let right = BASE64_STANDARD.encode([0xcb, 0xf4, 0x39, 0x26]);
-        assert!(given(Some(right)).check(&digested, None).is_ok());
-        let wrong = given(Some("AAAAAA==".to_owned())).check(&digested, None);
-        assert_eq!(*wrong.expect_err("refused").code(), S3ErrorCode::BadDigest);
-        let promised = Expected { in_trailer: true, ..given(none()) };
-        assert_eq!(promised.check(&digested, None).expect_err("refused").code().as_str(), "MalformedTrailerError");
-        let md5 = Expected { md5: Some(vec![0; 16]), ..given(none()) };
-        assert_eq!(*md5.check(&digested, None).expect_err("refused").code(), S3ErrorCode::BadDigest);
-        let headers = HeaderMap::new();
-        let nothing = None;
-        let none = [(Algorithm::Crc32, &nothing); 5];
-        assert_eq!(*Expected::read(Some("x"), none, &headers).expect_err("refused").code(), S3ErrorCode::InvalidDigest);
-        let empty = [(http::header::HeaderName::from_static(MD5), "".parse().expect("legal"))].into_iter().collect();
-        assert_eq!(*Expected::read(None, none, &empty).expect_err("refused").code(), S3ErrorCode::InvalidDigest);
     }
 }

@@ -4,25 +4,14 @@ use client::objects::RenameConditions;
 use s3s::S3Result;
 use s3s::dto::{ETagCondition, RenameObjectInput};
 
-use crate::access::Caller;
-use crate::condition;
-use crate::failure::{self, invalid, not_implemented};
-use crate::key;
-
-/// The key that is renamed. It may come with its bucket in front, which is then that of the request.
-pub(crate) fn source(bucket: &str, header: &str) -> S3Result<String> {
-    let decoded = urlencoding::decode(header).map_err(|_| invalid("x-amz-rename-source is not encoded as a URL"))?;
-    let key = match decoded.strip_prefix('/') {
-        None => &*decoded,
-        Some(rest) => rest.strip_prefix(bucket).and_then(|rest| rest.strip_prefix('/')).unwrap_or(rest),
-    };
-    key::check(key)?;
-    Ok(key.to_owned())
-}
+use crate::auth::access::Caller;
+use crate::protocol::condition;
+use crate::protocol::failure::{self, invalid, not_implemented};
+use crate::protocol::key::{self, rename_source};
 
 pub(crate) async fn rename(caller: &Caller, input: &RenameObjectInput) -> S3Result<()> {
     key::check(&input.key)?;
-    let from = source(&input.bucket, &input.rename_source)?;
+    let from = rename_source(&input.bucket, &input.rename_source)?;
     let dates = input.source_if_modified_since.is_some()
         || input.source_if_unmodified_since.is_some()
         || input.destination_if_modified_since.is_some()
@@ -41,24 +30,4 @@ pub(crate) async fn rename(caller: &Caller, input: &RenameObjectInput) -> S3Resu
     };
     let renamed = caller.objects.rename(&input.bucket, from.as_bytes(), input.key.as_bytes(), conditions).await;
     renamed.map_err(|error| caller.absence(failure::of(error)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_source_is_a_key_with_or_without_its_bucket() {
-        for (header, key) in [
-            ("a/b", "a/b"),
-            ("/b/a%20b", "a b"),
-            ("b/a", "b/a"),
-            ("/b/b/a", "b/a"),
-            ("/other/a", "other/a"),
-            ("a+b", "a+b"),
-        ] {
-            assert_eq!(source("b", header).expect("legal"), key, "{header}");
-        }
-        assert!(source("b", "").is_err() && source("b", "/b/").is_err() && source("b", "%ff").is_err());
-    }
 }

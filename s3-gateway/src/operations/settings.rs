@@ -10,13 +10,13 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use crate::access::Caller;
-use crate::buckets::{Bucket, BucketPolicy, Buckets};
-use crate::cors::Rules;
-use crate::failure;
-use crate::policy::{Policy, Record};
-use crate::public_access::PublicAccessBlock;
-use crate::users::Users;
+use crate::auth::access::Caller;
+use crate::auth::buckets::{Bucket, BucketPolicy, Buckets};
+use crate::auth::policy::{Policy, Record};
+use crate::auth::public_access::PublicAccessBlock;
+use crate::auth::users::Users;
+use crate::protocol::cors::Rules;
+use crate::protocol::failure;
 
 /// The bucket as it is now, for its owner.
 pub(super) async fn own(caller: &Caller, buckets: &Buckets, name: &str) -> S3Result<std::sync::Arc<Bucket>> {

@@ -5,10 +5,10 @@ use s3s::dto::{Tag, Tagging};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::Code;
 
-use crate::access::Caller;
-use crate::failure;
-use crate::key;
-use crate::tagging::{self, Limits};
+use crate::auth::access::Caller;
+use crate::protocol::failure;
+use crate::protocol::key;
+use crate::protocol::tagging::{self, Limits};
 
 /// An object's, by bucket and key.
 pub(crate) struct Tagged<'a> {

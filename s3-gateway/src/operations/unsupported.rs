@@ -2,7 +2,7 @@
 
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use crate::failure::not_implemented;
+use crate::protocol::failure::not_implemented;
 
 /// What the request asks for besides storing an object.
 pub(crate) struct Unsupported<'a> {
@@ -51,7 +51,7 @@ pub(crate) use unsupported;
 /// The access control list that a request on an object brings.
 macro_rules! acl_of {
     ($input:expr) => {
-        $crate::acl::Wanted {
+        $crate::auth::acl::Wanted {
             canned: $input.acl.as_ref().map(|acl| acl.as_str()),
             granted: $input.grant_full_control.is_some()
                 || $input.grant_read.is_some()
@@ -65,14 +65,17 @@ pub(crate) use acl_of;
 /// What a request says of the object, to be kept with it.
 macro_rules! properties_of {
     ($input:expr) => {
-        $crate::properties::Properties {
+        $crate::protocol::properties::Properties {
             content_type: $input.content_type.clone(),
             cache_control: $input.cache_control.clone(),
             content_disposition: $input.content_disposition.clone(),
-            content_encoding: $input.content_encoding.as_deref().and_then($crate::operations::put::without_framing),
+            content_encoding: $input
+                .content_encoding
+                .as_deref()
+                .and_then($crate::protocol::properties::without_framing),
             content_language: $input.content_language.clone(),
             expires: $input.expires.clone(),
-            metadata: $crate::operations::put::metadata($input.metadata.as_ref()),
+            metadata: $crate::protocol::properties::metadata($input.metadata.as_ref()),
             checksum: None,
         }
     };
@@ -82,7 +85,7 @@ pub(crate) use properties_of;
 /// The access control list that a request names by headers, where it is about nothing else.
 macro_rules! granted {
     ($input:expr) => {
-        $crate::acl::Wanted {
+        $crate::auth::acl::Wanted {
             canned: $input.acl.as_ref().map(|acl| acl.as_str()),
             granted: $input.grant_full_control.is_some()
                 || $input.grant_read.is_some()

@@ -9,14 +9,15 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
-use super::put::{self, Expected};
+use super::put;
 use super::unsupported::{acl_of, properties_of, unsupported};
-use crate::access::Caller;
-use crate::acl::Readers;
-use crate::failure::{self, invalid, not_implemented};
-use crate::key;
-use crate::parts::{Begun, ChecksumKind, Kept as _, PartNotes};
-use crate::properties::{Algorithm, given_checksums, set_checksum};
+use crate::auth::access::Caller;
+use crate::auth::acl::Readers;
+use crate::protocol::expected::Expected;
+use crate::protocol::failure::{self, invalid, not_implemented};
+use crate::protocol::key;
+use crate::protocol::parts::{Begun, ChecksumKind, Kept as _, PartNotes};
+use crate::protocol::properties::{Algorithm, given_checksums, set_checksum};
 
 /// As for S3 itself.
 const MAX_PARTS: i32 = 10_000;

@@ -7,13 +7,13 @@ use s3s::dto::{
     ListMultipartUploadsOutput, ListPartsInput, ListPartsOutput, MultipartUpload, Part, StorageClass,
 };
 
-use super::bucket::{owner, timestamp};
 use super::list::Encoding;
 use super::upload;
-use crate::access::Caller;
-use crate::failure::{self, invalid};
-use crate::parts::{Begun, Kept as _, PartNotes};
-use crate::properties::set_checksum;
+use crate::auth::access::Caller;
+use crate::protocol::dto::{owner, timestamp};
+use crate::protocol::failure::{self, invalid};
+use crate::protocol::parts::{Begun, Kept as _, PartNotes};
+use crate::protocol::properties::set_checksum;
 
 const STANDARD: &str = "STANDARD";
 /// No part has a higher number.

@@ -1,0 +1,42 @@
+//! The reasons for which a policy is refused.
+
+/// Of a policy's text, as for S3.
+pub(crate) const MAX_POLICY: usize = 20 << 10;
+
+/// Everything that a bucket of a name is.
+pub(crate) const ARN: &str = "arn:<partition>:s3:::<bucket>[/<key>]";
+
+/// Why a text is no policy.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Malformed {
+    #[error("the policy is longer than {MAX_POLICY} bytes")]
+    TooLong,
+    #[error("the policy does not read: {0}")]
+    Json(String),
+    #[error("the version {0:?} is not known; write \"2012-10-17\"")]
+    Version(String),
+    #[error("the policy has no statement")]
+    NoStatement,
+    #[error("a statement needs exactly one of {0} and {1}, and a value for it")]
+    OneOf(&'static str, &'static str),
+    #[error("the principal {0:?} is not known here; write \"*\", a number of a user, or arn:aws:iam:::user/<name>")]
+    Principal(String),
+    #[error("a statement that allows cannot have a NotPrincipal")]
+    AllowsNotPrincipal,
+    #[error("the action {0:?} is not known")]
+    Action(String),
+    #[error("the resource {0:?} is not of this bucket; write {ARN}")]
+    Resource(String),
+    #[error(
+        "the action {0:?} applies to no resource of its statement, so nothing would be denied; objects are <bucket>/*"
+    )]
+    DeniesNothing(String),
+    #[error("{0:?} is too long, or has a variable that is not known; ${{aws:username}} is one")]
+    Variable(String),
+    #[error("the condition key {0:?} is not supported")]
+    ConditionKey(String),
+    #[error("the condition {0} of {1} is not supported, or its value is not of its kind")]
+    Condition(String, String),
+    #[error("the condition on {0} has no value")]
+    NoValue(String),
+}

@@ -1,0 +1,193 @@
+//! A gateway's start and its end.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use client::{Client, MkdirOptions, User};
+use http_listener::{ServerCertificate, TlsError};
+use s3s::config::{S3Config, StaticConfigProvider};
+use s3s::host::MultiDomain;
+use s3s::service::S3ServiceBuilder;
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, info};
+use types::{Code, Path};
+
+use crate::auth::access::Access;
+use crate::auth::buckets::Buckets;
+use crate::auth::identity::Identities;
+use crate::auth::signature;
+use crate::http::access_log::AccessLog;
+use crate::http::exchange::RequestRecorder;
+use crate::http::lenient::Lenient;
+use crate::http::metrics::Metrics;
+use crate::http::preflight::Preflight;
+use crate::http::server::Server;
+use crate::self_check;
+use crate::service::OperationContext;
+use crate::settings::Settings;
+use access_keys::{SealingKey, SecretError};
+
+/// Everybody may make a bucket, and remove only one's own.
+const ROOT_MODE: u32 = 0o1777;
+/// Of a request's XML.
+const MAX_XML: usize = 2 << 20;
+/// A signed chunk is held until its signature is verified.
+const MAX_CHUNK: usize = 16 << 20;
+
+/// Why a gateway does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(
+        "{address} is reached by others: give it a certificate with `tls`, or listen on 127.0.0.1; inside a private network \
+         `plain_from` lists clients that need no TLS"
+    )]
+    NeedsTls { address: SocketAddr },
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error("cannot listen on {address}: {error}")]
+    Listen { address: SocketAddr, error: std::io::Error },
+    #[error("the access log {path} cannot be written: {error}")]
+    AccessLog { path: String, error: std::io::Error },
+    #[error("{0} cannot be 0")]
+    Zero(&'static str),
+    #[error(transparent)]
+    Secret(#[from] SecretError),
+    #[error("{root:?} cannot be the directory of buckets: {problem}")]
+    Root { root: String, problem: String },
+    #[error("{0:?} is no domain: {1}")]
+    Domain(Vec<String>, String),
+    #[error(transparent)]
+    Client(#[from] client::Error),
+}
+
+/// A running gateway.
+#[derive(Debug)]
+pub struct Gateway {
+    address: SocketAddr,
+    certificate: Option<ServerCertificate>,
+    stop: CancellationToken,
+    accepting: JoinHandle<()>,
+    client: Client,
+}
+
+impl Gateway {
+    /// Connects to the cluster and begins to serve. The client's own user is not used: a gateway speaks for the users of
+    /// its access keys, and so is the superuser's.
+    pub async fn start(settings: Settings, config: client::Config) -> Result<Self, Error> {
+        settings.check()?;
+        let certificate = settings.tls.as_ref().map(ServerCertificate::open).transpose()?;
+        let books = Arc::new(RequestRecorder { metrics: Metrics::new(), log: access_log(&settings)? });
+        let sealing = SealingKey::load(&settings.secrets_key)?;
+        let superuser = User { uid: 0, gid: 0, groups: Vec::new() };
+        let host = config.host.clone();
+        let client = Client::connect(client::Config { user: superuser, ..config }).await?;
+        let root = make_root(&client, &settings.root).await?;
+        let identities = Identities::new(client.clone(), sealing.clone());
+        let buckets = Buckets::new(client.clone());
+        let (region, md5_etags) = (settings.region.clone(), settings.md5_etags);
+        let context = OperationContext { buckets: buckets.clone(), root, region, md5_etags };
+        let access = Access { identities: identities.clone(), buckets: buckets.clone() };
+        let lenient = Lenient(service(context.clone(), access.clone(), &settings)?.build());
+        let mut service = service(context, access, &settings)?;
+        service.set_route(lenient);
+        let service = service.build();
+        let preflight = Preflight { buckets, domains: domains(&settings)? };
+        let listener = TcpListener::bind(settings.listen)
+            .await
+            .map_err(|error| Error::Listen { address: settings.listen, error })?;
+        let address = listener.local_addr().map_err(|error| Error::Listen { address: settings.listen, error })?;
+        let stop = CancellationToken::new();
+        let server =
+            Server { service, preflight, identities, books, settings, requests: AtomicU64::new(0), started: seed() };
+        info!(%address, tls = certificate.is_some(), "the S3 gateway serves");
+        let accepting = tokio::spawn(server.run(listener, certificate.clone(), stop.clone()));
+        let check = self_check::run(client.clone(), sealing, format!("the S3 gateway on {host} ({address})"));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(check));
+        Ok(Self { address, certificate, stop, accepting, client })
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Returns the certificate that it presents, if it uses TLS.
+    pub fn certificate(&self) -> Option<ServerCertificate> {
+        self.certificate.clone()
+    }
+
+    /// Lets requests under way end, for a while, and leaves.
+    pub async fn shutdown(self) {
+        self.stop.cancel();
+        // A panic of the task has been reported by the runtime.
+        self.accepting.await.ok();
+        if let Err(error) = self.client.close().await {
+            debug!(%error, "the session was not closed in order");
+        }
+    }
+}
+
+/// The directory of buckets, made at the first start of the first gateway.
+async fn make_root(client: &Client, root: &str) -> Result<Path, Error> {
+    let wrong = |problem: String| Error::Root { root: root.to_owned(), problem };
+    let path = Path::parse(root.as_bytes()).map_err(|error| wrong(error.to_string()))?;
+    if path.is_root() {
+        return Ok(path);
+    }
+    match client.stat(&path).await {
+        Ok(attributes) if attributes.is_directory() => return Ok(path),
+        Ok(_) => return Err(wrong("it is a file".to_owned())),
+        Err(error) if error.code() == Code::NotFound => {}
+        Err(error) => return Err(error.into()),
+    }
+    let options = MkdirOptions { parents: true, mode: ROOT_MODE, ..MkdirOptions::default() };
+    client.mkdir(&path, options).await?;
+    Ok(path)
+}
+
+fn service(context: OperationContext, access: Access, settings: &Settings) -> Result<S3ServiceBuilder, Error> {
+    let mut config = S3Config::default();
+    config.xml_max_body_size = MAX_XML;
+    config.aws_chunked_stream_max_chunk_size = MAX_CHUNK;
+    // `Lenient` passes bodies on without reading them, and the limits of their operations apply then.
+    config.custom_route_max_body_size = None;
+    // Whether a length was said is looked at here.
+    config.normalize_content_length = false;
+    // In URLs and forms; `signature` refuses it in headers.
+    config.enable_sig_v2 = true;
+    // Set by `signature` where `Date` is signed in its place. The signature is over its value in any case.
+    config.unsigned_amz_header_allowlist = vec![signature::DATE.to_owned()];
+    let mut builder = S3ServiceBuilder::new(context);
+    builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
+    builder.set_auth(access.identities.clone());
+    builder.set_access(access);
+    if let Some(domains) = domains(settings)? {
+        builder.set_host(domains);
+    }
+    Ok(builder)
+}
+
+fn domains(settings: &Settings) -> Result<Option<MultiDomain>, Error> {
+    if settings.domains.is_empty() {
+        return Ok(None);
+    }
+    let domains = MultiDomain::new(&settings.domains);
+    domains.map(Some).map_err(|error| Error::Domain(settings.domains.clone(), error.to_string()))
+}
+
+fn access_log(settings: &Settings) -> Result<Option<AccessLog>, Error> {
+    let Some(path) = &settings.access_log else { return Ok(None) };
+    let opened = AccessLog::open(path.clone());
+    opened.map(Some).map_err(|error| Error::AccessLog { path: path.display().to_string(), error })
+}
+
+/// Sets the request ids of one start apart from those of others.
+fn seed() -> u32 {
+    let mut bytes = [0; 4];
+    match getrandom::fill(&mut bytes) {
+        Ok(()) => u32::from_ne_bytes(bytes),
+        Err(_) => std::process::id(),
+    }
+}

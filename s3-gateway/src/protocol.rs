@@ -1,0 +1,17 @@
+//! The S3 protocol without a cluster: errors, documents, digests, keys and stored properties.
+
+pub(crate) mod condition;
+pub(crate) mod cors;
+pub(crate) mod digest;
+pub(crate) mod document;
+pub(crate) mod dto;
+pub(crate) mod expected;
+pub(crate) mod failure;
+pub(crate) mod form;
+pub(crate) mod key;
+pub(crate) mod parts;
+pub(crate) mod properties;
+pub(crate) mod query_headers;
+pub(crate) mod request_details;
+pub(crate) mod tagging;
+pub(crate) mod xml;

@@ -1,0 +1,169 @@
+//! The digests that a request declares for its body, and their verification.
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use futures::StreamExt as _;
+use http::{HeaderMap, StatusCode};
+use s3s::dto::PutObjectInput;
+use s3s::{S3Error, S3ErrorCode, S3Result, TrailingHeaders};
+
+use crate::protocol::digest::{Digested, Wanted};
+use crate::protocol::failure::{self, not_implemented};
+use crate::protocol::properties::{Algorithm, given_checksums};
+
+/// What came with the body for it to be held against.
+#[derive(Debug)]
+pub(crate) struct Expected {
+    pub(crate) algorithm: Algorithm,
+    md5: Option<Vec<u8>>,
+    /// In a header.
+    value: Option<String>,
+    /// Or promised behind the body.
+    in_trailer: bool,
+}
+
+pub(crate) const MD5: &str = "content-md5";
+
+/// The headers of checksums.
+pub(crate) const HEADERS: [(Algorithm, &str); 5] = [
+    (Algorithm::Crc32, "x-amz-checksum-crc32"),
+    (Algorithm::Crc32c, "x-amz-checksum-crc32c"),
+    (Algorithm::Crc64Nvme, "x-amz-checksum-crc64nvme"),
+    (Algorithm::Sha1, "x-amz-checksum-sha1"),
+    (Algorithm::Sha256, "x-amz-checksum-sha256"),
+];
+
+pub(crate) fn header_of(algorithm: Algorithm) -> &'static str {
+    HEADERS.iter().find(|(other, _)| *other == algorithm).map(|(_, name)| *name).expect("each has one")
+}
+
+impl Expected {
+    pub(crate) fn of(input: &PutObjectInput, headers: &HeaderMap) -> S3Result<Self> {
+        Self::read(input.content_md5.as_deref(), given_checksums!(input), headers)
+    }
+
+    /// As for a request that is not read by the S3 library.
+    pub(crate) fn of_headers(headers: &HeaderMap) -> S3Result<Self> {
+        let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        let given = HEADERS.map(|(algorithm, name)| (algorithm, text(name)));
+        let given = given.each_ref().map(|(algorithm, value)| (*algorithm, value));
+        Self::read(text(MD5).as_deref(), given, headers)
+    }
+
+    /// What is to be computed for the comparison, and besides it the MD5 if that is wanted.
+    pub(crate) fn wanted(&self, md5: bool) -> Wanted {
+        Wanted { algorithm: self.algorithm, md5: md5 || self.md5.is_some() }
+    }
+
+    /// Whether there is a checksum to compare with, besides the MD5.
+    pub(crate) fn is_given(&self) -> bool {
+        self.value.is_some() || self.in_trailer
+    }
+
+    pub(crate) fn read(
+        md5: Option<&str>,
+        given: [(Algorithm, &Option<String>); 5],
+        headers: &HeaderMap,
+    ) -> S3Result<Self> {
+        // The library passes over a header without a value.
+        let md5 = md5.or_else(|| headers.get(MD5).filter(|value| value.is_empty()).map(|_| ""));
+        let md5 = md5.map(|text| match BASE64_STANDARD.decode(text) {
+            Ok(bytes) if bytes.len() == 16 => Ok(bytes),
+            Ok(_) | Err(_) => Err(S3Error::new(S3ErrorCode::InvalidDigest)),
+        });
+        let md5 = md5.transpose()?;
+        let mut found =
+            given.into_iter().filter_map(|(algorithm, value)| value.clone().map(|value| (algorithm, value)));
+        let first = found.next();
+        if found.next().is_some() {
+            return Err(S3Error::with_message(
+                S3ErrorCode::InvalidRequest,
+                "expecting a single x-amz-checksum- header",
+            ));
+        }
+        let trailer = Self::trailer(headers)?;
+        Ok(match (first, trailer) {
+            (Some((algorithm, value)), _) => Self { algorithm, md5, value: Some(value), in_trailer: false },
+            (None, Some(algorithm)) => Self { algorithm, md5, value: None, in_trailer: true },
+            // As S3 itself, which computes this one where none is brought.
+            (None, None) => Self { algorithm: Algorithm::Crc64Nvme, md5, value: None, in_trailer: false },
+        })
+    }
+
+    /// The checksum that is promised behind the body.
+    fn trailer(headers: &HeaderMap) -> S3Result<Option<Algorithm>> {
+        let named = headers.get_all("x-amz-trailer").iter().filter_map(|value| value.to_str().ok());
+        for name in named.flat_map(|value| value.split(',')).map(str::trim) {
+            if let Some((algorithm, _)) = HEADERS.iter().find(|(_, header)| name.eq_ignore_ascii_case(header)) {
+                return Ok(Some(*algorithm));
+            }
+            if name.to_ascii_lowercase().starts_with("x-amz-checksum-") {
+                return Err(not_implemented("this checksum algorithm"));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Refuses bytes that are not those that were meant (invariant 4).
+    pub(crate) fn check(&self, digested: &Digested, trailers: Option<&TrailingHeaders>) -> S3Result<()> {
+        if self.md5.as_ref().is_some_and(|md5| digested.md5.is_none_or(|found| md5.as_slice() != found)) {
+            return Err(S3Error::new(S3ErrorCode::BadDigest));
+        }
+        let promised = if self.in_trailer {
+            let name = header_of(self.algorithm);
+            let found = trailers.and_then(|trailers| {
+                trailers.read(|headers| headers.get(name).and_then(|value| value.to_str().ok().map(str::to_owned)))
+            });
+            let message = "The request contained trailing data that was not well-formed or did not conform to our published schema.";
+            let missing = || failure::custom("MalformedTrailerError", StatusCode::BAD_REQUEST, message);
+            Some(found.flatten().ok_or_else(missing)?)
+        } else {
+            self.value.clone()
+        };
+        match promised {
+            Some(value) if value != digested.checksum.value => {
+                let name = header_of(self.algorithm);
+                Err(S3Error::with_message(S3ErrorCode::BadDigest, format!("the body does not match its {name}")))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::protocol::digest::Digester;
+
+    #[tokio::test]
+    async fn a_body_that_is_not_what_was_meant_is_refused() {
+        let none = || None;
+        let given =
+            |value: Option<String>| Expected { algorithm: Algorithm::Crc32, md5: None, value, in_trailer: false };
+        let mut digester = Digester::new(Wanted { algorithm: Algorithm::Crc32, md5: true });
+        digester.update(Bytes::from_static(b"123456789")).await.expect("here");
+        let digested = digester.finish().await.expect("here");
+        let right = BASE64_STANDARD.encode([0xcb, 0xf4, 0x39, 0x26]);
+        assert!(given(Some(right)).check(&digested, None).is_ok());
+        let wrong = given(Some("AAAAAA==".to_owned())).check(&digested, None);
+        assert_eq!(*wrong.expect_err("refused").code(), S3ErrorCode::BadDigest);
+        let promised = Expected { in_trailer: true, ..given(none()) };
+        assert_eq!(promised.check(&digested, None).expect_err("refused").code().as_str(), "MalformedTrailerError");
+        let md5 = Expected { md5: Some(vec![0; 16]), ..given(none()) };
+        assert_eq!(*md5.check(&digested, None).expect_err("refused").code(), S3ErrorCode::BadDigest);
+        let headers = HeaderMap::new();
+        let nothing = None;
+        let none = [(Algorithm::Crc32, &nothing); 5];
+        assert_eq!(*Expected::read(Some("x"), none, &headers).expect_err("refused").code(), S3ErrorCode::InvalidDigest);
+        let empty = [(http::header::HeaderName::from_static(MD5), "".parse().expect("legal"))].into_iter().collect();
+        assert_eq!(*Expected::read(None, none, &empty).expect_err("refused").code(), S3ErrorCode::InvalidDigest);
+    }
+
+    #[test]
+    fn declared_md5_is_computed_even_if_md5_is_disabled() {
+        let given = Expected { algorithm: Algorithm::Crc32, md5: Some(vec![0; 16]), value: None, in_trailer: false };
+        assert!(given.wanted(false).md5);
+    }
+}

@@ -1,0 +1,103 @@
+//! The rules of keys, checked before anything is read or sent.
+
+use s3s::{S3Error, S3ErrorCode, S3Result};
+use types::MAX_NAME;
+
+use crate::protocol::failure::invalid;
+
+/// Of a key in bytes.
+const MAX_KEY: usize = 1024;
+
+/// Refuses a key that cannot have a file below its bucket; nothing is rewritten.
+pub(crate) fn check(key: &str) -> S3Result<()> {
+    if key.len() > MAX_KEY {
+        return Err(S3Error::new(S3ErrorCode::KeyTooLongError));
+    }
+    if key.is_empty() {
+        return Err(invalid("the key is empty"));
+    }
+    if key.contains('\0') {
+        return Err(invalid("the key holds a NUL byte"));
+    }
+    if let Some(component) = key.split('/').find(|component| component.len() > MAX_NAME) {
+        let message = format!("the component {component:?} of the key is longer than {MAX_NAME} bytes");
+        return Err(S3Error::with_message(S3ErrorCode::KeyTooLongError, message));
+    }
+    match key.rsplit('/').next() {
+        Some(last @ ("." | "..")) => {
+            Err(invalid(format!("the key {key:?} ends with {last:?}, which cannot name a file")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses any version but the only one there is.
+pub(crate) fn check_version(version: Option<&str>) -> S3Result<()> {
+    match version {
+        None | Some("null" | "") => Ok(()),
+        Some(_) => Err(S3Error::new(S3ErrorCode::NoSuchVersion)),
+    }
+}
+
+/// The key that is renamed. It may come with its bucket in front, which is then that of the request.
+pub(crate) fn rename_source(bucket: &str, header: &str) -> S3Result<String> {
+    let decoded = urlencoding::decode(header).map_err(|_| invalid("x-amz-rename-source is not encoded as a URL"))?;
+    let key = match decoded.strip_prefix('/') {
+        None => &*decoded,
+        Some(rest) => rest.strip_prefix(bucket).and_then(|rest| rest.strip_prefix('/')).unwrap_or(rest),
+    };
+    check(key)?;
+    Ok(key.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_refused_rather_than_rewritten() {
+        for key in [
+            "a",
+            "a/b",
+            "a/",
+            " ",
+            "a b/\u{e9}",
+            &"k/".repeat(512),
+            "...",
+            "~",
+            "/",
+            "/a",
+            "a//b",
+            "a//",
+            "./a",
+            "../a",
+        ] {
+            assert!(check(key).is_ok(), "{key:?}");
+        }
+        for key in ["", ".", "a/..", "a/.", "a\0"] {
+            let error = check(key).expect_err("must be refused");
+            assert_eq!(*error.code(), S3ErrorCode::InvalidArgument, "{key:?}");
+        }
+        for key in ["k/".repeat(513), "n".repeat(256), "n".repeat(256) + "/a"] {
+            assert_eq!(*check(&key).expect_err("too long").code(), S3ErrorCode::KeyTooLongError);
+        }
+        assert!(check_version(Some("null")).is_ok() && check_version(Some("1")).is_err());
+    }
+
+    #[test]
+    fn the_source_is_a_key_with_or_without_its_bucket() {
+        for (header, key) in [
+            ("a/b", "a/b"),
+            ("/b/a%20b", "a b"),
+            ("b/a", "b/a"),
+            ("/b/b/a", "b/a"),
+            ("/other/a", "other/a"),
+            ("a+b", "a+b"),
+        ] {
+            assert_eq!(rename_source("b", header).expect("legal"), key, "{header}");
+        }
+        assert!(
+            rename_source("b", "").is_err() && rename_source("b", "/b/").is_err() && rename_source("b", "%ff").is_err()
+        );
+    }
+}

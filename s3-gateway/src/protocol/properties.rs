@@ -1,0 +1,61 @@
+//! What is kept with an object, between the requests of S3 and the form that all interfaces share.
+
+use std::collections::BTreeMap;
+
+use futures::StreamExt as _;
+use s3s::dto::Metadata;
+
+pub(crate) use client::objects::{Algorithm, Checksum, Properties};
+
+/// Inputs and outputs have a field for each algorithm, and no type in common.
+macro_rules! set_checksum {
+    ($output:expr, $checksum:expr) => {{
+        let client::objects::Checksum { algorithm, value } = $checksum;
+        let value = Some(value);
+        match algorithm {
+            client::objects::Algorithm::Crc32 => $output.checksum_crc32 = value,
+            client::objects::Algorithm::Crc32c => $output.checksum_crc32c = value,
+            client::objects::Algorithm::Crc64Nvme => $output.checksum_crc64nvme = value,
+            client::objects::Algorithm::Sha1 => $output.checksum_sha1 = value,
+            client::objects::Algorithm::Sha256 => $output.checksum_sha256 = value,
+        }
+    }};
+}
+pub(crate) use set_checksum;
+
+/// What was given of each algorithm.
+macro_rules! given_checksums {
+    ($input:expr) => {
+        [
+            (client::objects::Algorithm::Crc32, &$input.checksum_crc32),
+            (client::objects::Algorithm::Crc32c, &$input.checksum_crc32c),
+            (client::objects::Algorithm::Crc64Nvme, &$input.checksum_crc64nvme),
+            (client::objects::Algorithm::Sha1, &$input.checksum_sha1),
+            (client::objects::Algorithm::Sha256, &$input.checksum_sha256),
+        ]
+    };
+}
+pub(crate) use given_checksums;
+
+pub(crate) fn metadata(metadata: Option<&Metadata>) -> BTreeMap<String, String> {
+    metadata.into_iter().flatten().map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+/// `aws-chunked` says how the request is framed and nothing of the object. The rest is kept as it was given.
+pub(crate) fn without_framing(encoding: &str) -> Option<String> {
+    let others: Vec<&str> = encoding.split(',').filter(|one| !matches!(one.trim(), "" | "aws-chunked")).collect();
+    (!others.is_empty()).then(|| others.join(",").trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn framing_is_no_encoding_of_the_object() {
+        assert_eq!(without_framing("aws-chunked"), None);
+        assert_eq!(without_framing("gzip,aws-chunked"), Some("gzip".to_owned()));
+        assert_eq!(without_framing("gzip, br"), Some("gzip, br".to_owned()));
+        assert_eq!(without_framing("aws-chunked, gzip"), Some("gzip".to_owned()));
+    }
+}
