@@ -1,25 +1,40 @@
-//! What an administrator asks: every namenode for itself, and the leader about the datanodes.
+//! The administration API. This module sends requests to namenodes, and the others add the operations.
 
-use std::collections::BTreeMap;
+pub(crate) mod audit;
+pub(crate) mod backup;
+pub(crate) mod balance;
+pub(crate) mod examine;
+pub(crate) mod fsck;
+pub(crate) mod identities;
+pub(crate) mod incidents;
+pub(crate) mod jobs;
+pub(crate) mod namenodes;
+pub(crate) mod network;
+pub(crate) mod policies;
+pub(crate) mod report;
+pub(crate) mod sessions;
+pub(crate) mod space;
+pub(crate) mod status;
+pub(crate) mod upgrade;
+pub(crate) mod users;
+pub(crate) mod volumes;
+pub(crate) mod writable;
+
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use proto::v1;
 use proto::v1::admin_client::AdminClient;
 use tonic::transport::{Channel, Endpoint};
-use types::{Code, NodeId, Path};
+use types::{Code, NodeId};
 
-use crate::config::Config;
-use crate::credentials::NamenodeConnector;
-use crate::error::{Error, Fault};
-use crate::fsck::Fsck;
-use crate::health::{Absence, Duplicate};
-use crate::object::{DatanodeReport, Defaults, MemberStatus};
-use crate::other_server;
-use crate::space::{self, RemovedSpace};
-use crate::store::Client;
-use crate::volumes::{self, VolumeDetails};
-use crate::wire;
+use crate::client::Client;
+use crate::metadata::credentials::NamenodeConnector;
+use crate::metadata::other_server;
+use crate::model::attributes::Defaults;
+use crate::model::config::Config;
+use crate::model::error::{Error, Fault};
+use status::MemberStatus;
 
 /// A member that does not answer by then is reported as such.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -31,16 +46,6 @@ pub(crate) const CHANGE: Duration = Duration::from_secs(15);
 const ELECTION: Duration = Duration::from_secs(5);
 /// Between two attempts to make one.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
-
-/// The datanodes, with what [`DatanodeReport`] has no fields for.
-#[derive(Debug, Default)]
-pub(crate) struct DetailedReport {
-    pub(crate) datanodes: Vec<DatanodeReport>,
-    pub(crate) volumes: Vec<VolumeDetails>,
-    pub(crate) duplicates: Vec<Duplicate>,
-    pub(crate) absences: BTreeMap<NodeId, Absence>,
-    pub(crate) removed: Option<RemovedSpace>,
-}
 
 /// Questions about the cluster itself.
 #[derive(Debug, Clone)]
@@ -84,31 +89,20 @@ impl Admin {
         join_all(asked).await
     }
 
-    /// The datanodes, as the leader sees them; as the first of the other members that answers while none is known.
-    pub async fn report(&self) -> Result<Vec<DatanodeReport>, Error> {
-        let report = self.report_with_details().await;
-        report.map(|report| report.datanodes).map_err(|fault| Error::new("get the report on", "the datanodes", fault))
-    }
-
-    pub(crate) async fn report_with_details(&self) -> Result<DetailedReport, Fault> {
-        let asked = |mut member: AdminClient<_>| async move { member.report(v1::ReportRequest {}).await };
-        let mut report = DetailedReport::default();
-        let v1::ReportReply { datanodes, removed } = self.ask_leader_first(asked).await?.into_inner();
-        report.removed = removed.map(space::removed);
-        for mut datanode in datanodes {
-            for volume in std::mem::take(&mut datanode.volumes) {
-                report.volumes.push(volumes::details(datanode.node, volume)?);
-            }
-            let node = NodeId::new(datanode.node);
-            report.duplicates.extend(datanode.duplicates.drain(..).map(|address| Duplicate { node, address }));
-            if !datanode.refusal.is_empty() {
-                report.absences.insert(node, Absence::Refused(std::mem::take(&mut datanode.refusal)));
-            } else if datanode.stopped {
-                report.absences.insert(node, Absence::Stopped);
-            }
-            report.datanodes.push(wire::datanode(datanode)?);
+    /// As [`Self::status`], including the members that are not configured.
+    pub(crate) async fn status_of_all_members(&self) -> Vec<(String, Result<MemberStatus, Error>)> {
+        let mut answers = self.status().await;
+        // Members that the configuration does not list are known to those it does.
+        let known = answers.iter().filter_map(|(_, status)| status.as_ref().ok()).flat_map(|status| &status.members);
+        let mut others: Vec<_> = known.map(|member| member.address.clone()).collect();
+        // Of a member that has just been added, others may not know the address yet.
+        others.retain(|address| !address.is_empty() && !self.config.namenodes.contains(address));
+        others.sort();
+        others.dedup();
+        if !others.is_empty() {
+            answers.extend(Admin::unconnected(&Config { namenodes: others, ..self.config.clone() }).status().await);
         }
-        Ok(report)
+        answers
     }
 
     /// Asks one namenode.
@@ -203,19 +197,6 @@ impl Admin {
             Ok(answer.into_inner().index)
         };
         within(CHANGE, asked).await.map_err(|fault| Error::new("make a snapshot of", address, fault))
-    }
-
-    /// Checks what is at `path` and below: the invariants of the namespace, and each block against its replicas. `blocks`
-    /// tells of every block, not only of those that are not well. `verify` has datanodes read every replica: damage that they find
-    /// is repaired. Nothing else is changed, and the check sees one state.
-    pub async fn fsck(&self, path: &Path, blocks: bool, verify: bool) -> Result<Fsck, Error> {
-        let request = v1::FsckRequest { path: path.to_bytes(), blocks, verify };
-        let answer = self.ask_leader(|mut leader| {
-            let request = request.clone();
-            async move { leader.fsck(request).await }
-        });
-        let stream = answer.await.map_err(|fault| Error::new("check", path, fault))?;
-        Ok(Fsck::new(path.clone(), stream.into_inner()))
     }
 
     /// Has a datanode leave: it gets nothing new, and what it has is copied to others. When nothing needs it any more the
@@ -316,10 +297,6 @@ impl Admin {
         }))
     }
 
-    pub(crate) const fn config(&self) -> &Config {
-        &self.config
-    }
-
     /// Returns the defaults of the cluster, if this belongs to a client.
     pub(crate) fn defaults(&self) -> Option<&Defaults> {
         self.client.as_ref().map(Client::defaults)
@@ -348,7 +325,7 @@ impl Admin {
                 });
             }
         };
-        wire::status(answer.into_inner())
+        status::status(answer.into_inner())
     }
 
     async fn transfer_from(&self, address: &str, node: Option<NodeId>) -> Result<(NodeId, u64), Fault> {
@@ -410,4 +387,11 @@ pub(crate) fn failed(status: &tonic::Status) -> Fault {
 
 fn user(config: &Config) -> String {
     format!("uid {}", config.user.uid)
+}
+
+impl Client {
+    /// What an administrator asks.
+    pub fn admin(&self) -> Admin {
+        Admin::new(self.clone())
+    }
 }

@@ -21,12 +21,12 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde::Serialize;
 use types::Timestamp;
 
-use crate::object::{DatanodeReport, MemberStatus, SafeMode};
+use crate::admin::status::{DatanodeReport, MemberStatus, SafeMode};
 
-pub(crate) use assessment::Absence;
-pub use assessment::{AddressOrigin, Assessment, Duplicate};
+pub(crate) use crate::admin::report::Absence;
+pub use crate::admin::report::Duplicate;
+pub use assessment::{AddressOrigin, Assessment};
 pub use finding::{Cause, HealthFinding, Severity};
-pub(crate) use findings::is_serving;
 pub use look::leader_first;
 pub use occupancy::{DetailedOverview, Occupancy};
 pub use overview::{Blocks, Datanodes, MemberLine, Overview, Space};

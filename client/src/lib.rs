@@ -4,7 +4,7 @@
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use client::{Client, Config, CreateOptions, Path};
 //!
-//! let config = Config { namenodes: vec!["127.0.0.1:7400".to_owned()], ..Config::default() };
+//! let config = Config { namenodes: vec!["127.0.0.1:8020".to_owned()], ..Config::default() };
 //! let client = Client::connect(config).await?;
 //!
 //! let path = Path::parse(b"/reports/today")?;
@@ -35,89 +35,59 @@
 //! 6. Memory and queues are bounded: operations in flight, unacknowledged packets of a writer, read-ahead of a reader.
 //! 7. A replica is reported as holding a block only if it acknowledged every byte of it at the durability level asked for.
 
-mod acl;
 mod admin;
-mod audit;
-mod backup;
-mod balance;
-mod config;
-mod content;
-mod credentials;
-mod datanode;
-mod deferral;
-mod directory_policy;
-mod error;
-mod examine;
-mod fsck;
+mod blocks;
+mod client;
+mod files;
 pub mod health;
-mod identities;
-mod incidents;
-mod jobs;
-mod listing;
-mod local;
-mod memory;
 mod metadata;
-mod namenodes;
-mod network;
-mod object;
+mod model;
 pub mod objects;
-mod other_server;
-mod place;
-mod policies;
-mod reader;
-mod session;
-mod session_list;
-mod space;
-mod store;
-mod trash;
-mod unnamed;
-mod upgrade;
-mod users;
-mod volumes;
-mod watcher;
-mod wire;
-mod writable;
-mod writer;
 
 pub use admin::Admin;
-pub use audit::AuditEntry;
-pub use backup::Backup;
-pub use balance::{BalanceOptions, BalanceOutline, BalanceVolume};
-pub use config::{Config, ReadFrom, User};
-pub use content::{ContentOptions, Edit, ExtentMap, Written};
-pub use credentials::{use_credentials, use_old_cluster_key};
-pub use directory_policy::{Copies, DirectoryPolicy, DirectorySetting, InForce, ParseSpreadError, Spread};
-pub use error::Error;
-pub use examine::{BrokenLink, DatanodeSigns, Examined, StuckFile};
-pub use fsck::{CheckedBlock, Finding, Found, Fsck, Looked, ReplicaPlace};
-pub use identities::{ExpelledNode, Invitation, JoinedNode, KeyOwner, ParseInvitationError};
-pub use incidents::{Incident, IncidentKind};
-pub use jobs::{
+pub use admin::audit::AuditEntry;
+pub use admin::backup::Backup;
+pub use admin::balance::{BalanceOptions, BalanceOutline, BalanceVolume};
+pub use admin::examine::{BrokenLink, DatanodeSigns, Examined, StuckFile};
+pub use admin::fsck::{CheckedBlock, Finding, Found, Fsck, Looked, ReplicaPlace};
+pub use admin::identities::{ExpelledNode, Invitation, JoinedNode, KeyOwner, ParseInvitationError};
+pub use admin::incidents::{Incident, IncidentKind};
+pub use admin::jobs::{
     Background, BackgroundTask, HeldBlock, HoldReason, Job, JobAction, JobPlan, JobState, StandingJob, TaskPause,
 };
-pub use listing::Listing;
-pub use namenodes::{NamenodeDetails, StopNotice};
-pub use network::{NetworkReport, OldKeyPeer};
-pub use object::{
-    AppendOptions, AttrChange, Attributes, CreateOptions, DatanodeReport, Defaults, Durability, Entry, HandleOptions,
-    Held, HeldLock, Kind, Liveness, LockFamily, LockKind, LockRequest, LogStatistics, Member, MemberStatus,
-    MkdirOptions, NewHandleFile, NodeOptions, ParseDurabilityError, Quota, Redundancy, SafeMode, ScrubPass, Service,
-    StorageReport, Tally, Usage, XattrMode,
+pub use admin::namenodes::{NamenodeDetails, StopNotice};
+pub use admin::network::{NetworkReport, OldKeyPeer};
+pub use admin::policies::PolicyState;
+pub use admin::sessions::ClientSession;
+pub use admin::space::{Reclaimed, RemovedSpace};
+pub use admin::status::{
+    DatanodeReport, Held, Liveness, LogStatistics, Member, MemberStatus, Redundancy, SafeMode, ScrubPass, Service,
+    StorageReport, Tally,
 };
-pub use place::Place;
-pub use policies::PolicyState;
-pub use reader::FileReader;
-pub use session_list::ClientSession;
-pub use space::{Reclaimed, RemovedSpace};
-pub use store::Client;
-pub use trash::{BURIED, TrashItem, Trashed};
-pub use unnamed::SparseWriter;
-pub use upgrade::{NodeLevel, UpgradeStatus};
-pub use users::{NamedUser, UserChange};
-pub use volumes::{VolumeDetails, VolumeDrain};
-pub use watcher::{Changed, ChangedChild, Event, Watcher};
-pub use writable::{Writable, WriteRefusal};
-pub use writer::{FileWriter, StoredBlock};
+pub use admin::upgrade::{NodeLevel, UpgradeStatus};
+pub use admin::users::{NamedUser, UserChange};
+pub use admin::volumes::{VolumeDetails, VolumeDrain};
+pub use admin::writable::{Writable, WriteRefusal};
+pub use client::Client;
+pub use files::content::{Edit, ExtentMap, Written};
+pub use files::listing::Listing;
+pub use files::reader::FileReader;
+pub use files::trash::{BURIED, TrashItem, Trashed};
+pub use files::unnamed::SparseWriter;
+pub use files::watcher::Watcher;
+pub use files::writer::{FileWriter, StoredBlock};
+pub use metadata::credentials::{use_credentials, use_old_cluster_key};
+pub use metadata::watching::{Changed, ChangedChild, Event};
+pub use model::attributes::{Attributes, Defaults, Durability, Entry, Kind, ParseDurabilityError, Quota, Usage};
+pub use model::config::{Config, ReadFrom, User};
+pub use model::error::Error;
+pub use model::lock::{HeldLock, LockFamily, LockKind, LockRequest};
+pub use model::options::ContentOptions;
+pub use model::options::{
+    AppendOptions, AttrChange, CreateOptions, HandleOptions, MkdirOptions, NewHandleFile, NodeOptions, XattrMode,
+};
+pub use model::place::Place;
+pub use model::placement::{Copies, DirectoryPolicy, DirectorySetting, InForce, ParseSpreadError, Spread};
 
 // What the signatures of this crate need.
 pub use bytes::Bytes;

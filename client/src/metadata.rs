@@ -2,10 +2,13 @@
 //! stream to any member.
 
 mod connection;
+pub(crate) mod credentials;
 mod deferred;
 mod dial;
 mod follow;
 mod operations;
+pub(crate) mod other_server;
+pub(crate) mod watching;
 
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -18,12 +21,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use types::{ClusterId, Code, SessionId};
 
-use crate::config::{Config, ReadFrom};
-use crate::credentials::NamenodeConnector;
-use crate::error::Fault;
-use crate::object::{Attributes, Defaults};
-use crate::watcher::Watching;
-use crate::wire;
+use crate::model::attributes::{Attributes, Defaults};
+use crate::model::config::{Config, ReadFrom};
+use crate::model::error::Fault;
+use crate::model::wire;
+use credentials::NamenodeConnector;
+use watching::Watching;
 
 use connection::{Connection, Lead, Welcome};
 use deferred::Deferral;

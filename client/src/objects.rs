@@ -19,14 +19,14 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use types::{Code, InodeId, Path, Timestamp};
 
-use crate::config::User;
-use crate::error::{Error, Fault};
+use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
-use crate::object::Attributes;
-use crate::store::Client;
-use crate::wire;
+use crate::model::attributes::Attributes;
+use crate::model::config::User;
+use crate::model::error::{Error, Fault};
+use crate::model::{error, wire};
 
-pub use crate::writer::StoredPart;
+pub use crate::files::writer::StoredPart;
 pub use properties::{Algorithm, Checksum, Properties};
 pub use reader::ObjectReader;
 pub use sparse::SparseObjectWriter;
@@ -243,7 +243,7 @@ impl Objects {
     pub async fn bucket(&self, bucket: &str) -> Result<Bucket, Error> {
         let kind = v1::find_buckets::Kind::Name(bucket.to_owned());
         let found = self.find_buckets(kind).await.and_then(|found| {
-            found.into_iter().next().ok_or_else(|| wire::broken("a bucket was found and is not in the answer"))
+            found.into_iter().next().ok_or_else(|| error::broken("a bucket was found and is not in the answer"))
         });
         found.map_err(|fault| Error::new("look at bucket", bucket, fault))
     }
@@ -443,7 +443,7 @@ impl Objects {
 
     pub async fn access_key(&self, id: &str) -> Result<AccessKey, Error> {
         let found = self.find_access_keys(v1::find_access_keys::Kind::Id(id.to_owned())).await.and_then(|found| {
-            found.into_iter().next().ok_or_else(|| wire::broken("an access key was found and is not in the answer"))
+            found.into_iter().next().ok_or_else(|| error::broken("an access key was found and is not in the answer"))
         });
         found.map_err(|fault| Error::new("look up access key", id, fault))
     }
@@ -472,7 +472,7 @@ impl Objects {
 }
 
 fn bucket(wire: v1::Bucket) -> Result<Bucket, Fault> {
-    let attributes = wire.attributes.ok_or_else(|| wire::broken("a bucket has no attributes"))?;
+    let attributes = wire.attributes.ok_or_else(|| error::broken("a bucket has no attributes"))?;
     let created = Timestamp::from_nanos(wire.created);
     // A kind of a later version is not for this one.
     let setting = |setting: v1::BucketSetting| Some((BucketSetting::of(setting.kind())?, setting.value));
@@ -482,7 +482,7 @@ fn bucket(wire: v1::Bucket) -> Result<Bucket, Fault> {
 
 fn access_key(wire: v1::AccessKey) -> Result<AccessKey, Fault> {
     let v1::Principal { uid, gid, groups } =
-        wire.principal.ok_or_else(|| wire::broken("an access key has no principal"))?;
+        wire.principal.ok_or_else(|| error::broken("an access key has no principal"))?;
     let created = Timestamp::from_nanos(wire.created);
     let name = Some(wire.user).filter(|name| !name.is_empty());
     let user = User { uid, gid, groups };
@@ -490,10 +490,10 @@ fn access_key(wire: v1::AccessKey) -> Result<AccessKey, Fault> {
 }
 
 fn item(wire: v1::KeyItem) -> Result<KeyItem, Fault> {
-    match wire.kind.ok_or_else(|| wire::broken("a listed key is empty"))? {
+    match wire.kind.ok_or_else(|| error::broken("a listed key is empty"))? {
         v1::key_item::Kind::Prefix(prefix) => Ok(KeyItem::Prefix(key::from_path(&prefix))),
         v1::key_item::Kind::Key(v1::Key { key, attributes, etag }) => {
-            let attributes = attributes.ok_or_else(|| wire::broken("a listed key has no attributes"))?;
+            let attributes = attributes.ok_or_else(|| error::broken("a listed key has no attributes"))?;
             Ok(KeyItem::Object { key: key::from_path(&key), attributes: Box::new(wire::attributes(attributes)?), etag })
         }
     }

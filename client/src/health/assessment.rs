@@ -8,30 +8,23 @@ use std::time::Duration;
 use types::NodeId;
 
 use super::{Answer, Facts, Overview, Space, leader_first};
-use crate::admin::{Admin, DetailedReport};
-use crate::config::Config;
-use crate::examine::{BrokenLink, Examined};
-use crate::incidents::Incident;
-use crate::jobs::BackgroundTask;
-use crate::namenodes::{NamenodeDetails, StopNotice};
-use crate::network::NetworkReport;
-use crate::object::Defaults;
-use crate::space::RemovedSpace;
-use crate::store::Client;
-use crate::volumes::VolumeDetails;
-use crate::writable::Writable;
+use crate::admin::Admin;
+use crate::admin::examine::{BrokenLink, Examined};
+use crate::admin::incidents::Incident;
+use crate::admin::jobs::BackgroundTask;
+use crate::admin::namenodes::{NamenodeDetails, StopNotice};
+use crate::admin::network::NetworkReport;
+use crate::admin::report::DetailedReport;
+use crate::admin::report::{Absence, Duplicate};
+use crate::admin::space::RemovedSpace;
+use crate::admin::volumes::VolumeDetails;
+use crate::admin::writable::Writable;
+use crate::client::Client;
+use crate::model::attributes::Defaults;
+use crate::model::config::Config;
 
 /// The cluster's defaults come from its leader, which may be slow to answer or absent.
 const PATIENCE: Duration = Duration::from_secs(3);
-
-/// A process with the identity of a datanode that runs elsewhere: one of the two has a copy of the other's disk.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Duplicate {
-    pub node: NodeId,
-    /// Where it listens.
-    pub address: String,
-}
 
 /// Where the addresses of the namenodes are written, for findings that ask to correct them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -51,13 +44,6 @@ impl fmt::Display for AddressOrigin {
             Self::CommandLine => f.write_str("--cluster (or ASHLAR_CLUSTER)"),
         }
     }
-}
-
-/// Why a datanode is not alive.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Absence {
-    Stopped,
-    Refused(String),
 }
 
 /// [`Facts`], and what newer versions tell besides.

@@ -20,8 +20,8 @@ use std::time::Duration;
 use types::NodeId;
 
 use super::{Assessment, Cause, Health, HealthFinding, Severity, moment};
-use crate::examine::{DatanodeSigns, Examined};
-use crate::object::{DatanodeReport, Liveness, MemberStatus, Service};
+use crate::admin::examine::{DatanodeSigns, Examined};
+use crate::admin::status::{DatanodeReport, MemberStatus};
 
 /// A disk with a smaller share of free space counts as full.
 const LOW_PERCENT: u64 = 5;
@@ -138,11 +138,6 @@ impl Assessment {
 
 fn name(datanode: &DatanodeReport) -> String {
     format!("datanode {} ({})", datanode.node.get(), datanode.host)
-}
-
-/// Returns whether a datanode gets new blocks.
-pub(crate) fn is_serving(datanode: &DatanodeReport) -> bool {
-    datanode.liveness == Liveness::Alive && datanode.service == Service::InService
 }
 
 fn seconds(time: Duration) -> humantime::FormattedDuration {

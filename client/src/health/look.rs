@@ -2,8 +2,8 @@
 
 use super::{Answer, Assessment, Facts};
 use crate::admin::Admin;
-use crate::config::Config;
-use crate::error::Error;
+use crate::model::config::Config;
+use crate::model::error::Error;
 
 impl Facts {
     /// Asks everyone.
@@ -18,17 +18,7 @@ impl Facts {
 
     /// Also returns what is configured, does not answer, and is no member as far as the leader knows.
     pub(super) async fn ask_namenodes_and_strangers(config: &Config) -> (Self, Vec<Answer>) {
-        let mut answers = Admin::unconnected(config).status().await;
-        // Members that the configuration does not list are known to those it does.
-        let known = answers.iter().filter_map(|(_, status)| status.as_ref().ok()).flat_map(|status| &status.members);
-        let mut others: Vec<_> = known.map(|member| member.address.clone()).collect();
-        // Of a member that has just been added, others may not know the address yet.
-        others.retain(|address| !address.is_empty() && !config.namenodes.contains(address));
-        others.sort();
-        others.dedup();
-        if !others.is_empty() {
-            answers.extend(Admin::unconnected(&Config { namenodes: others, ..config.clone() }).status().await);
-        }
+        let answers = Admin::unconnected(config).status_of_all_members().await;
         let namenodes = answers.into_iter().map(|(address, status)| {
             let status = status.map_err(|error: Error| reason_alone(&error.brief(), &address));
             Answer { address, status }

@@ -6,7 +6,7 @@ use serde::{Serialize, Serializer};
 use types::Timestamp;
 
 use super::{Assessment, Facts, HealthFinding, Overview, Space};
-use crate::space::RemovedSpace;
+use crate::admin::space::RemovedSpace;
 
 /// Bytes on all datanodes that are not dead. The keys are an interface.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::{Answer, Facts, Health};
-use crate::object::{DatanodeReport, Liveness, MemberStatus, Service, StorageReport};
+use crate::admin::status::{DatanodeReport, Liveness, MemberStatus, Service, StorageReport};
 
 /// The word, and the numbers behind it.
 #[derive(Debug, Serialize)]

@@ -6,12 +6,13 @@ use futures::{StreamExt as _, stream};
 use types::NodeId;
 
 use super::assessment::successes;
-use super::{Assessment, Health, is_serving};
+use super::{Assessment, Health};
 use crate::admin::Admin;
-use crate::config::Config;
-use crate::examine;
-use crate::store::Client;
-use crate::writer;
+use crate::admin::examine;
+use crate::admin::status::is_serving;
+use crate::client::Client;
+use crate::files::writer;
+use crate::model::config::Config;
 
 /// Longer than `slow_hop_after` is by default.
 const WRITE_DEADLINE: Duration = Duration::from_secs(15);

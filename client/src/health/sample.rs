@@ -5,7 +5,7 @@ use std::time::Duration;
 use types::{ByteSize, ClusterId, NodeId, StorageId};
 
 use super::{Answer, Facts};
-use crate::object::{
+use crate::admin::status::{
     DatanodeReport, Liveness, LogStatistics, Member, MemberStatus, Redundancy, Service, StorageReport,
 };
 

@@ -5,9 +5,9 @@ use types::{Code, NodeId, count};
 
 use super::Assessment;
 use crate::admin::Admin;
-use crate::config::Config;
-use crate::error::{Error, Fault};
-use crate::object::{Liveness, Service};
+use crate::admin::status::{Liveness, Service};
+use crate::model::config::Config;
+use crate::model::error::{Error, Fault};
 
 /// The leader reads all blocks.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(600);

@@ -2,8 +2,8 @@ use types::{ByteSize, NodeId, Timestamp};
 
 use super::sample::{healthy, member};
 use super::*;
-use crate::object::{Liveness, Service};
-use crate::volumes::VolumeDetails;
+use crate::admin::status::{Liveness, Service};
+use crate::admin::volumes::VolumeDetails;
 
 fn verdict(facts: &Facts) -> (Health, Vec<String>) {
     facts.health()

@@ -15,12 +15,12 @@ use types::{ClusterId, ClusterLevel, SessionId};
 use super::Request;
 use super::dial::{DialError, Live, Search, dial};
 use super::operations::{LatestIndex, Operations, Verdict};
-use crate::config::Config;
-use crate::credentials::NamenodeConnector;
-use crate::error::Fault;
-use crate::object::Defaults;
-use crate::watcher::Watching;
-use crate::wire;
+use crate::metadata::credentials::NamenodeConnector;
+use crate::metadata::watching::Watching;
+use crate::model::attributes::Defaults;
+use crate::model::config::Config;
+use crate::model::error::Fault;
+use crate::model::wire;
 
 /// Operations taken in at a time, beyond which callers wait.
 const TAKEN: usize = 4096;

@@ -31,7 +31,7 @@ use tracing::debug;
 use types::InodeId;
 
 use super::{Answer, Metadata, Scope};
-use crate::error::Fault;
+use crate::model::error::Fault;
 use cache::Miss;
 use footprint::{Footprint, Target, Ticket};
 use state::State;

@@ -12,8 +12,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::credentials::{self, NamenodeConnector};
-use crate::other_server;
+use crate::metadata::credentials::{self, NamenodeConnector};
+use crate::metadata::other_server;
 
 /// Batches that wait for the socket.
 const OUTGOING: usize = 8;

@@ -5,7 +5,7 @@ use proto::v1::op::Kind as Op;
 use types::Code;
 
 use super::{Answer, Metadata, Scope};
-use crate::error::Fault;
+use crate::model::error::Fault;
 
 /// As on Linux.
 const MAX_LINKS: u32 = 40;

@@ -18,7 +18,7 @@ use tracing::{debug, warn};
 use types::{Code, SessionId};
 
 use super::{Answer, Request, Scope};
-use crate::error::Fault;
+use crate::model::error::Fault;
 
 /// No more sequences are unanswered at a time: the namenode remembers that many results of a session.
 const SEQUENCES: u64 = 1024;

@@ -5,8 +5,8 @@ use proto::v1::op::Kind as Op;
 use types::{Code, InodeId};
 
 use super::Objects;
-use crate::error::{Error, Fault};
 use crate::metadata::{Metadata, Scope};
+use crate::model::error::{Error, Fault};
 
 impl Objects {
     /// An attribute, if there is one. Those that begin with `trusted.` are for the superuser.

@@ -5,11 +5,11 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 
 use super::{Found, key, show};
-use crate::error::{Error, Fault};
+use crate::client::Client;
+use crate::files::reader::FileReader;
 use crate::metadata::{Metadata, Scope};
-use crate::reader::FileReader;
-use crate::store::Client;
-use crate::wire;
+use crate::model::error::{Error, Fault};
+use crate::model::{error, wire};
 
 /// An object open for reading.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ pub(super) async fn ask(
     match client.0.metadata.call(Op::OpenKey(op), Scope::Read).await?.0 {
         v1::reply::Result::Object(object) => {
             let v1::Object { attributes, etag, as_given, properties, opened, tags, part_list } = object;
-            let attributes = attributes.ok_or_else(|| wire::broken("an object has no attributes"))?;
+            let attributes = attributes.ok_or_else(|| error::broken("an object has no attributes"))?;
             let (attributes, opened) = (wire::attributes(attributes)?, opened.unwrap_or_default());
             let is_inline = opened.inline.is_some();
             Ok((Found { attributes, etag, as_given, properties, tags, is_inline, part_list }, opened))

@@ -6,9 +6,9 @@ use proto::v1::intended_path::Kind as IntendedPath;
 
 use super::writer::{self, FILE_MODE};
 use super::{Objects, PutOptions, Stored, key, show};
-use crate::error::Error;
-use crate::object::CreateOptions;
-use crate::unnamed::UnnamedFile;
+use crate::files::unnamed::UnnamedFile;
+use crate::model::error::Error;
+use crate::model::options::CreateOptions;
 
 /// Writes an object in any order; what is never written is a hole. It appears complete or not at all; dropped without
 /// [`SparseObjectWriter::finish`], it goes with the session.

@@ -3,7 +3,7 @@
 use types::Code;
 
 use super::{ATTEMPTS, Objects, TAGS, show};
-use crate::error::Error;
+use crate::model::error::Error;
 
 impl Objects {
     /// The tags of a bucket, as they were set; [`Code::NoAttribute`] if it has none.

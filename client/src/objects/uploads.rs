@@ -10,12 +10,12 @@ use types::{InodeId, Timestamp};
 
 use super::writer::{self, FILE_MODE};
 use super::{Condition, Objects, Source, Stored, key, show};
-use crate::error::{Error, Fault};
+use crate::client::Client;
+use crate::files::writer::{FileWriter, StoredPart};
 use crate::metadata::{Metadata, Scope};
-use crate::object::CreateOptions;
-use crate::store::Client;
-use crate::wire;
-use crate::writer::{FileWriter, StoredPart};
+use crate::model::error::{Error, Fault};
+use crate::model::options::CreateOptions;
+use crate::model::{error, wire};
 
 /// Tells an upload from all others. Printed as 16 digits, which other programs may take for any text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -249,7 +249,7 @@ impl Objects {
     pub async fn parts(&self, upload: &UploadName, after: u16, max: u32) -> Result<PartPage, Error> {
         let query = v1::PartQuery { upload: upload.wire(), after: after.into(), max };
         let found = find(self.client(), v1::find_uploads::Kind::Parts(query)).await.and_then(|found| {
-            let upload = found.upload.ok_or_else(|| wire::broken("an upload was found and is not in the answer"))?;
+            let upload = found.upload.ok_or_else(|| error::broken("an upload was found and is not in the answer"))?;
             let parts = found.parts.into_iter().map(part).collect::<Result<_, _>>()?;
             Ok(PartPage { upload: self::upload(upload), parts, more: found.more })
         });
@@ -295,7 +295,7 @@ fn upload(wire: v1::Upload) -> Upload {
 
 fn item(wire: v1::UploadItem) -> Result<UploadItem, Fault> {
     use v1::upload_item::Kind;
-    match wire.kind.ok_or_else(|| wire::broken("a listed upload is empty"))? {
+    match wire.kind.ok_or_else(|| error::broken("a listed upload is empty"))? {
         Kind::Upload(found) => Ok(UploadItem::Upload(upload(found))),
         Kind::Prefix(prefix) => Ok(UploadItem::Prefix(key::from_path(&prefix))),
     }
@@ -303,7 +303,7 @@ fn item(wire: v1::UploadItem) -> Result<UploadItem, Fault> {
 
 fn part(wire: v1::Part) -> Result<Part, Fault> {
     let v1::Part { number, inode, length, modified, etag, properties } = wire;
-    let number = u16::try_from(number).map_err(|_| wire::broken("a part has no legal number"))?;
+    let number = u16::try_from(number).map_err(|_| error::broken("a part has no legal number"))?;
     let (inode, modified) = (InodeId::new(inode), Timestamp::from_nanos(modified));
     Ok(Part { number, inode, length, modified, etag, properties })
 }

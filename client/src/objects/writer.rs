@@ -6,12 +6,12 @@ use proto::v1::op::Kind as Op;
 use proto::v1::publish::Content;
 
 use super::{Condition, PutOptions, Stored, key, show};
-use crate::error::{Error, Fault};
+use crate::client::Client;
+use crate::files::writer::{Closed, FileWriter};
 use crate::metadata::{Metadata, Scope};
-use crate::object::CreateOptions;
-use crate::store::Client;
-use crate::wire;
-use crate::writer::{Closed, FileWriter};
+use crate::model::error::{Error, Fault};
+use crate::model::options::CreateOptions;
+use crate::model::{error, wire};
 
 pub(super) const FILE_MODE: u32 = 0o644;
 pub(super) const DIRECTORY_MODE: u32 = 0o755;
@@ -52,7 +52,7 @@ impl ObjectWriter {
         let Self { bucket, key, file } = self;
         let stored = match file.close_as(publish(&bucket, &key, None, options)).await {
             Ok(Closed::Object { attributes, etag }) => Ok(Stored { attributes, etag }),
-            Ok(Closed::File(_) | Closed::Part(_)) => Err(wire::broken("an object became something else")),
+            Ok(Closed::File(_) | Closed::Part(_)) => Err(error::broken("an object became something else")),
             Err(fault) => Err(fault),
         };
         stored.map_err(|fault| Error::new("put", show(&bucket, &key), fault))

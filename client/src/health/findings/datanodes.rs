@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use types::count;
 
-use super::{Assessment, Cause, HealthFinding, is_serving, name, seconds};
+use super::{Assessment, Cause, HealthFinding, name, seconds};
+use crate::admin::status::is_serving;
+use crate::admin::status::{DatanodeReport, Held, Liveness, Service};
 use crate::health::Absence;
-use crate::object::{DatanodeReport, Held, Liveness, Service};
 
 /// A datanode that returns so often in ten minutes is flapping.
 const RETURNS: u32 = 3;

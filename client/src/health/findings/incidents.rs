@@ -3,7 +3,7 @@
 use types::count;
 
 use super::{Assessment, Cause, HealthFinding, moment};
-use crate::incidents::{Incident, IncidentKind};
+use crate::admin::incidents::{Incident, IncidentKind};
 
 impl Assessment {
     pub(super) fn check_incidents(&self, found: &mut Vec<HealthFinding>) {

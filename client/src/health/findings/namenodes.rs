@@ -1,7 +1,7 @@
 //! Namenodes that are lost or in trouble, and addresses where none listens.
 
+use crate::admin::status::MemberStatus;
 use crate::health::{AddressOrigin, Answer};
-use crate::object::MemberStatus;
 
 use super::{Assessment, Cause, HealthFinding, LOW_PERCENT};
 use types::count;

@@ -2,9 +2,10 @@
 
 use types::ByteSize;
 
-use super::{Assessment, Cause, HealthFinding, LOW_PERCENT, is_serving};
-use crate::object::StorageReport;
-use crate::space::RemovedSpace;
+use super::{Assessment, Cause, HealthFinding, LOW_PERCENT};
+use crate::admin::space::RemovedSpace;
+use crate::admin::status::StorageReport;
+use crate::admin::status::is_serving;
 
 /// Blocks that fit on a volume which is not full.
 const BLOCKS: u64 = 2;

@@ -5,8 +5,8 @@ use super::*;
 use crate::health::sample::healthy;
 use crate::health::{Absence, AddressOrigin, Answer, Facts};
 use crate::{
-    BackgroundTask, BrokenLink, NamenodeDetails, RemovedSpace, ScrubPass, StuckFile, Tally, TaskPause, Writable,
-    WriteRefusal,
+    BackgroundTask, BrokenLink, Liveness, NamenodeDetails, RemovedSpace, ScrubPass, Service, StuckFile, Tally,
+    TaskPause, Writable, WriteRefusal,
 };
 
 /// What each namenode sees.

@@ -3,9 +3,9 @@
 use types::{ByteSize, count, shell_word};
 
 use super::{Assessment, Cause, HealthFinding, LOW_PERCENT, moment, name};
-use crate::incidents::IncidentKind;
-use crate::object::{DatanodeReport, Liveness, StorageReport};
-use crate::volumes::{VolumeDetails, VolumeDrain};
+use crate::admin::incidents::IncidentKind;
+use crate::admin::status::{DatanodeReport, Liveness, StorageReport};
+use crate::admin::volumes::{VolumeDetails, VolumeDrain};
 
 impl Assessment {
     pub(super) fn check_volumes(&self, datanode: &DatanodeReport, found: &mut Vec<HealthFinding>) {

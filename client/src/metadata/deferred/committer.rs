@@ -14,8 +14,8 @@ use super::Deferral;
 use super::clock;
 use super::footprint::Touch;
 use super::queue::{Batch, Item};
-use crate::error::Fault;
 use crate::metadata::{Metadata, NO_DEADLINE, Scope};
+use crate::model::error::Fault;
 
 /// A watch is in place when the leader has received it. Its reply may wait for another holder, who may wait for this one.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use types::{Code, InodeId};
 
 use super::cache::{Body, Cache, Caller, Miss};
 use super::footprint::Target;
-use crate::error::Fault;
+use crate::model::error::Fault;
 
 /// Attributes that everybody may read. The kernel asks for them before it writes or checks rights.
 const PUBLIC_XATTRS: [&[u8]; 3] = [b"security.capability", b"system.posix_acl_access", b"system.posix_acl_default"];

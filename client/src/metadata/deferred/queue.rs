@@ -11,7 +11,7 @@ use types::deferred::{BATCH_CHANGES, QUEUE_CHANGES, QUEUE_RAW_BYTES};
 use types::{InodeId, SessionId};
 
 use super::changes::Effects;
-use crate::error::Fault;
+use crate::model::error::Fault;
 
 /// How long a change waits for others to share its commit.
 const GATHER: Duration = Duration::from_millis(50);

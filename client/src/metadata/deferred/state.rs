@@ -19,8 +19,8 @@ use super::footprint::{CommandLog, Target, Ticket, Touch};
 use super::queries;
 use super::queue::{Item, Queue};
 use super::reservation::Reservation;
-use crate::error::Fault;
 use crate::metadata::{Answer, Scope};
+use crate::model::error::Fault;
 
 /// Between two requests for a directory that is not granted.
 const RETRY: Duration = Duration::from_secs(2);

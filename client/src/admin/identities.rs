@@ -1,0 +1,198 @@
+//! Keys of users and nodes.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+use std::time::Duration;
+
+use proto::v1;
+use proto::v1::datanodes_client::DatanodesClient;
+use proto::v1::op::Kind as Op;
+use tls::{Credentials, KeyPair, PublicKey};
+use tonic::{Code, Response};
+use types::{ClusterId, NodeId, Timestamp};
+
+use crate::admin::{self, Admin};
+use crate::client::Client;
+use crate::metadata::Scope;
+use crate::metadata::credentials::NamenodeConnector;
+use crate::model::config::User;
+use crate::model::error::{Error, Fault};
+use crate::model::wire;
+
+/// The leader looks at all blocks before it expels a node.
+const EXPULSION: Duration = Duration::from_secs(600);
+
+/// The right to register the key of a node, once and for a day. Whoever has the text has the right.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Invitation {
+    /// The key that every namenode of the cluster has.
+    pub cluster_key: PublicKey,
+    /// With this one the node connects to register its own.
+    pub key_pair: KeyPair,
+}
+
+/// A text that is no invitation. The error does not repeat it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("this is no invitation, which ashlar admin invite prints as one line of 117 characters; was it cut off?")]
+pub struct ParseInvitationError;
+
+impl Invitation {
+    /// The text to give to the node.
+    pub fn to_text(&self) -> String {
+        format!("{}.{}", self.cluster_key, *self.key_pair.to_base64())
+    }
+}
+
+/// What a node must know that has joined.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JoinedNode {
+    pub name: String,
+    pub cluster: ClusterId,
+    /// The addresses of all namenodes.
+    pub namenodes: Vec<String>,
+}
+
+impl Invitation {
+    /// Registers the public key of the node, at the namenode that listens at `seed` or the leader that it names. The same key may be
+    /// registered again.
+    pub async fn join(&self, seed: &str, key: PublicKey) -> Result<JoinedNode, Error> {
+        let Self { cluster_key, key_pair } = self.clone();
+        let connector = NamenodeConnector::new(&Credentials { cluster_key, key_pair });
+        let request = v1::JoinNodeRequest { key: key.as_bytes().to_vec() };
+        let asked = async {
+            let mut address = seed.to_owned();
+            loop {
+                let mut namenode = DatanodesClient::new(admin::open(&connector, &address).await?);
+                match namenode.join(request.clone()).await.map(Response::into_inner) {
+                    Ok(v1::JoinNodeReply { node: Some(node), .. }) => return joined(node),
+                    // An election may be under way.
+                    Ok(v1::JoinNodeReply { leader, .. }) if leader.is_empty() => {}
+                    Ok(v1::JoinNodeReply { leader, .. }) => address = leader,
+                    Err(status) if status.code() == Code::Aborted => {}
+                    Err(status) => return Err(admin::failed(&status)),
+                }
+                tokio::time::sleep(admin::PAUSE).await;
+            }
+        };
+        admin::within(admin::CHANGE, asked).await.map_err(|fault| Error::new("join", seed, fault))
+    }
+}
+
+fn joined(node: v1::JoinedNode) -> Result<JoinedNode, Fault> {
+    let v1::JoinedNode { name, cluster, namenodes } = node;
+    let cluster = proto::cluster_id(&cluster, "JoinedNode.cluster")?;
+    Ok(JoinedNode { name, cluster, namenodes })
+}
+
+impl FromStr for Invitation {
+    type Err = ParseInvitationError;
+
+    fn from_str(text: &str) -> Result<Self, ParseInvitationError> {
+        let (cluster_key, key_pair) = text.trim().split_once('.').ok_or(ParseInvitationError)?;
+        let cluster_key = cluster_key.parse().map_err(|_| ParseInvitationError)?;
+        Ok(Self { cluster_key, key_pair: key_pair.parse().map_err(|_| ParseInvitationError)? })
+    }
+}
+
+/// Whom an access key and its key pair act for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KeyOwner {
+    /// A user of the cluster, whose changes they follow.
+    Named(String),
+    Fixed(User),
+}
+
+impl fmt::Display for KeyOwner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Named(name) => f.write_str(name),
+            Self::Fixed(user) => write!(f, "uid {}", user.uid),
+        }
+    }
+}
+
+/// The node that was expelled.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExpelledNode {
+    pub name: String,
+    /// None if no datanode has registered with its key.
+    pub datanode: Option<NodeId>,
+}
+
+impl Client {
+    /// Stores an access key together with the public half of a key pair, which connects to the namenodes as the same user, and
+    /// may act for other users. Only the superuser does. The cluster must have level 2.
+    pub async fn put_key_pair(
+        &self,
+        id: &str,
+        sealed: Vec<u8>,
+        owner: &KeyOwner,
+        key: PublicKey,
+        acts_for: &[RangeInclusive<u32>],
+    ) -> Result<(), Error> {
+        let (user, principal) = match owner {
+            KeyOwner::Named(name) => (name.clone(), None),
+            KeyOwner::Fixed(user) => (String::new(), Some(wire::principal(user))),
+        };
+        let range = |range: &RangeInclusive<u32>| v1::UidRange { first: *range.start(), last: *range.end() };
+        let key = v1::AccessKey {
+            id: id.to_owned(),
+            principal,
+            sealed,
+            user,
+            public_key: key.as_bytes().to_vec(),
+            acts_for: acts_for.iter().map(range).collect(),
+            ..Default::default()
+        };
+        let put = Op::PutAccessKey(v1::PutAccessKey { key: Some(key) });
+        let done = self.0.metadata.call(put, Scope::Update).await;
+        done.map(drop).map_err(|fault| Error::new("store access key", id, fault))
+    }
+}
+
+impl Admin {
+    /// Invites a node to register its key: until when. With `replace`, the new key ends the one that the node has. Another
+    /// invitation of the same name ends. The cluster must have level 2.
+    pub async fn invite_node(&self, name: &str, invitation: &Invitation, replace: bool) -> Result<Timestamp, Error> {
+        let key = invitation.key_pair.public().as_bytes().to_vec();
+        let request = v1::InviteNodeRequest { name: name.to_owned(), key, replace, by: self.by().to_owned() };
+        let answer = self.ask_leader(|mut leader| {
+            let request = request.clone();
+            async move { leader.invite_node(request).await }
+        });
+        let reply = answer.await.map_err(|fault| Error::new("invite", name, fault))?;
+        Ok(Timestamp::from_nanos(reply.into_inner().expires))
+    }
+
+    /// Revokes the key of a node, which is named as in its invitation, or by the number of its datanode. What it has is copied to
+    /// others, from other replicas. Without `force`, a node with the only replica of a block is not expelled.
+    pub async fn expel_node(&self, node: &str, force: bool) -> Result<ExpelledNode, Error> {
+        let request = v1::ExpelNodeRequest { name: node.to_owned(), force, by: self.by().to_owned() };
+        let answer = self.ask_leader_within(EXPULSION, |mut leader| {
+            let request = request.clone();
+            async move { leader.expel_node(request).await }
+        });
+        let v1::ExpelNodeReply { name, datanode } =
+            answer.await.map_err(|fault| Error::new("expel", node, fault))?.into_inner();
+        Ok(ExpelledNode { name, datanode: (datanode != 0).then(|| NodeId::new(datanode)) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invitation_parses_what_it_prints_and_repeats_no_rubbish() {
+        let invitation = Invitation { cluster_key: KeyPair::generate().public(), key_pair: KeyPair::generate() };
+        let text = invitation.to_text();
+        assert_eq!((text.len(), format!(" {text}\r\n").parse()), (117, Ok(invitation.clone())));
+        for wrong in ["", ".", "secret", &text[1..], &text[..116], &text.replace('.', ""), &format!("{text}.")] {
+            assert_eq!(wrong.parse::<Invitation>(), Err(ParseInvitationError), "{wrong}");
+        }
+        assert!(!format!("{invitation:?}").contains(&text[77..]), "a secret is in no debug output");
+    }
+}

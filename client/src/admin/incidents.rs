@@ -1,0 +1,78 @@
+//! Past events that the cluster keeps on record until an operator acknowledges them. They need cluster level 3.
+
+use proto::v1;
+use proto::v1::incident::Kind;
+use types::{InodeId, Timestamp};
+
+use crate::admin::Admin;
+use crate::model::error::Error;
+
+/// The kind of an [`Incident`], which defines its subject.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum IncidentKind {
+    /// Replicas were damaged or gone. The subject is the id of their storage.
+    LostReplicas,
+    /// A client lost writes that it had acknowledged. The subject describes the client, and the detail has paths.
+    LostWrites,
+    /// The metadata was restored. `first` is the time of the backup.
+    Restore,
+}
+
+/// Events of one kind and subject.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Incident {
+    pub kind: IncidentKind,
+    pub subject: String,
+    pub detail: String,
+    pub count: u64,
+    pub first: Timestamp,
+    pub last: Timestamp,
+}
+
+/// Leaves out kinds that this version does not know.
+pub(crate) fn from_wire(incidents: Vec<v1::Incident>) -> Vec<Incident> {
+    let incident = |wire: v1::Incident| {
+        let kind = match wire.kind() {
+            Kind::LostReplicas => IncidentKind::LostReplicas,
+            Kind::LostWrites => IncidentKind::LostWrites,
+            Kind::Restore => IncidentKind::Restore,
+            Kind::Unspecified => return None,
+        };
+        let (first, last) = (Timestamp::from_nanos(wire.first), Timestamp::from_nanos(wire.last));
+        Some(Incident { kind, subject: wire.subject, detail: wire.detail, count: wire.count, first, last })
+    };
+    incidents.into_iter().filter_map(incident).collect()
+}
+
+impl Admin {
+    /// Returns the incidents that are not acknowledged, in the order of their last events.
+    pub async fn incidents(&self) -> Result<Vec<Incident>, Error> {
+        let reply = self.ask_leader(|mut leader| async move { leader.examine(v1::ExamineRequest {}).await }).await;
+        reply
+            .map(|reply| from_wire(reply.into_inner().incidents))
+            .map_err(|fault| Error::new("list", "the incidents", fault))
+    }
+
+    /// Removes the incidents that have no event after `until`.
+    pub async fn acknowledge(&self, until: Timestamp) -> Result<(), Error> {
+        let request = v1::AcknowledgeRequest { until: until.nanos(), by: self.by().to_owned() };
+        let reply = self.ask_leader(|mut leader| {
+            let request = request.clone();
+            async move { leader.acknowledge(request).await }
+        });
+        reply.await.map(drop).map_err(|fault| Error::new("acknowledge", "the incidents", fault))
+    }
+
+    /// Records that `client` has lost `count` writes which it had acknowledged to programs, in these files or directories.
+    pub async fn report_lost_writes(&self, client: &str, count: u64, inodes: &[InodeId]) -> Result<(), Error> {
+        let inodes = inodes.iter().map(|inode| inode.get()).collect();
+        let request = v1::ReportLostWritesRequest { client: client.to_owned(), count, inodes };
+        let reply = self.ask_leader(|mut leader| {
+            let request = request.clone();
+            async move { leader.report_lost_writes(request).await }
+        });
+        reply.await.map(drop).map_err(|fault| Error::new("report", "lost writes", fault))
+    }
+}

@@ -1,0 +1,111 @@
+//! The connections of namenodes, and the certificates of HTTP servers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use proto::v1;
+use proto::v1::admin_client::AdminClient;
+use tls::PublicKey;
+use types::NodeId;
+
+use crate::admin::Admin;
+use crate::model::error::Error;
+
+/// What one namenode knows of the network.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NetworkReport {
+    /// Addresses of other namenodes that do not answer its attempt to connect.
+    pub unreachable_members: Vec<String>,
+    /// Datanodes whose heartbeats arrive.
+    pub heard_datanodes: Vec<NodeId>,
+    /// Datanodes whose heartbeats have not arrived for `suspect_after`.
+    pub silent_datanodes: Vec<NodeId>,
+    /// What is wrong with certificates, by their servers.
+    pub certificates: BTreeMap<String, String>,
+    /// The gateways that have registered in the last 15 seconds, each with the problem that its own check has found.
+    pub gateways: BTreeMap<String, Option<String>>,
+    pub cluster_key: Option<PublicKey>,
+    /// The key that it also accepts, while that is being replaced.
+    pub old_cluster_key: Option<PublicKey>,
+    pub old_key_peers: Vec<OldKeyPeer>,
+}
+
+/// A node or a client that has connected with the old key of the cluster since the namenode started.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OldKeyPeer {
+    /// Its IP address.
+    pub host: String,
+    /// Who it is, for people.
+    pub holder: String,
+    /// Whether such a connection is still open.
+    pub connected: bool,
+    /// Of the newest one.
+    pub age: Duration,
+}
+
+fn report(reply: v1::ExamineNetworkReply) -> NetworkReport {
+    let peer = |v1::OldKeyPeer { host, holder, connected, age_ms }| OldKeyPeer {
+        host,
+        holder,
+        connected,
+        age: Duration::from_millis(age_ms),
+    };
+    NetworkReport {
+        cluster_key: reply.cluster_key.parse().ok(),
+        old_cluster_key: reply.old_cluster_key.parse().ok(),
+        old_key_peers: reply.old_key_peers.into_iter().map(peer).collect(),
+        unreachable_members: reply.unreachable_members,
+        heard_datanodes: reply.heard_datanodes.into_iter().map(NodeId::new).collect(),
+        silent_datanodes: reply.silent_datanodes.into_iter().map(NodeId::new).collect(),
+        certificates: reply.certificates.into_iter().map(|warning| (warning.server, warning.problem)).collect(),
+        gateways: reply
+            .gateways
+            .into_iter()
+            .map(|report| (report.server, Some(report.problem).filter(|problem| !problem.is_empty())))
+            .collect(),
+    }
+}
+
+impl Admin {
+    /// Returns the report of each configured namenode, by its address. Namenodes before version 0.2.0 refuse.
+    pub async fn examine_network(&self) -> Vec<(String, Result<NetworkReport, Error>)> {
+        self.network_reports(false).await
+    }
+
+    /// With `passive`, the namenodes do not try to connect to each other.
+    pub(crate) async fn network_reports(&self, passive: bool) -> Vec<(String, Result<NetworkReport, Error>)> {
+        let reports = self.namenodes().iter().map(|address| async move {
+            let call = |mut member: AdminClient<_>| async move {
+                member.examine_network(v1::ExamineNetworkRequest { passive }).await
+            };
+            let reply = self.ask_one(address, call).await.map_err(|fault| Error::new("examine", address, fault));
+            (address.clone(), reply.map(|reply| report(reply.into_inner())))
+        });
+        join_all(reports).await
+    }
+
+    /// Registers a gateway, with the problem that its own check has found. A namenode keeps that for 15 seconds.
+    pub async fn report_gateway(&self, server: &str, problem: Option<&str>) -> Result<(), Error> {
+        let call = |mut member: AdminClient<_>| {
+            let report =
+                v1::ServerReport { server: server.to_owned(), problem: problem.unwrap_or_default().to_owned() };
+            async move { member.report_gateway(report).await }
+        };
+        self.ask_leader_first(call).await.map(drop).map_err(|fault| Error::new("register", server, fault))
+    }
+
+    /// Reports a problem with the certificate of a node or a gateway. A namenode keeps it for 15 seconds.
+    pub async fn report_certificate(&self, server: &str, problem: &str) -> Result<(), Error> {
+        let call = |mut member: AdminClient<_>| {
+            let warning = v1::ServerReport { server: server.to_owned(), problem: problem.to_owned() };
+            async move { member.report_certificate(warning).await }
+        };
+        self.ask_leader_first(call)
+            .await
+            .map(drop)
+            .map_err(|fault| Error::new("report the certificate of", server, fault))
+    }
+}

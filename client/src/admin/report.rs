@@ -1,0 +1,78 @@
+//! The leader's report on the datanodes.
+
+use std::collections::BTreeMap;
+
+use proto::v1;
+use proto::v1::admin_client::AdminClient;
+use types::NodeId;
+
+use crate::admin::Admin;
+use crate::admin::space;
+use crate::admin::space::RemovedSpace;
+use crate::admin::status;
+use crate::admin::status::DatanodeReport;
+use crate::admin::volumes::{self, VolumeDetails};
+use crate::model::error::{Error, Fault};
+
+/// A process with the identity of a datanode that runs elsewhere: one of the two has a copy of the other's disk.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Duplicate {
+    pub node: NodeId,
+    /// Where it listens.
+    pub address: String,
+}
+
+/// Why a datanode is not alive.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Absence {
+    Stopped,
+    Refused(String),
+}
+
+/// The datanodes, with what [`DatanodeReport`] has no fields for.
+#[derive(Debug, Default)]
+pub(crate) struct DetailedReport {
+    pub(crate) datanodes: Vec<DatanodeReport>,
+    pub(crate) volumes: Vec<VolumeDetails>,
+    pub(crate) duplicates: Vec<Duplicate>,
+    pub(crate) absences: BTreeMap<NodeId, Absence>,
+    pub(crate) removed: Option<RemovedSpace>,
+}
+
+impl Admin {
+    /// The datanodes, as the leader sees them; as the first of the other members that answers while none is known.
+    pub async fn report(&self) -> Result<Vec<DatanodeReport>, Error> {
+        let report = self.report_with_details().await;
+        report.map(|report| report.datanodes).map_err(|fault| Error::new("get the report on", "the datanodes", fault))
+    }
+
+    pub(crate) async fn report_with_details(&self) -> Result<DetailedReport, Fault> {
+        let asked = |mut member: AdminClient<_>| async move { member.report(v1::ReportRequest {}).await };
+        let mut report = DetailedReport::default();
+        let v1::ReportReply { datanodes, removed } = self.ask_leader_first(asked).await?.into_inner();
+        report.removed = removed.map(space::removed);
+        for mut datanode in datanodes {
+            for volume in std::mem::take(&mut datanode.volumes) {
+                report.volumes.push(volumes::details(datanode.node, volume)?);
+            }
+            let node = NodeId::new(datanode.node);
+            report.duplicates.extend(datanode.duplicates.drain(..).map(|address| Duplicate { node, address }));
+            if !datanode.refusal.is_empty() {
+                report.absences.insert(node, Absence::Refused(std::mem::take(&mut datanode.refusal)));
+            } else if datanode.stopped {
+                report.absences.insert(node, Absence::Stopped);
+            }
+            report.datanodes.push(status::datanode(datanode)?);
+        }
+        Ok(report)
+    }
+}
+
+impl Admin {
+    /// The volumes of all datanodes that say where they are. Datanodes before version 0.2.0 do not.
+    pub async fn volumes(&self) -> Result<Vec<VolumeDetails>, Error> {
+        let report = self.report_with_details().await;
+        report.map(|report| report.volumes).map_err(|fault| Error::new("get the volumes of", "the datanodes", fault))
+    }
+}

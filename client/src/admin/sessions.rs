@@ -1,0 +1,60 @@
+//! The sessions of all clients, for operators.
+
+use std::time::Duration;
+
+use proto::v1;
+use types::{SessionId, Timestamp};
+
+use crate::admin::Admin;
+use crate::model::error::Error;
+
+/// The session of a client, and its resources.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClientSession {
+    pub id: SessionId,
+    /// The client's description of itself.
+    pub client: String,
+    pub opened: Timestamp,
+    /// The time since the leader last received anything from it.
+    pub silent: Duration,
+    pub open_files: u32,
+    /// The number of locked ranges.
+    pub locks: u32,
+    /// The paths of the first 20 files with such ranges.
+    pub locked: Vec<Vec<u8>>,
+}
+
+impl Admin {
+    /// Returns all sessions, in the order of their ids.
+    pub async fn sessions(&self) -> Result<Vec<ClientSession>, Error> {
+        let mut all: Vec<ClientSession> = Vec::new();
+        loop {
+            let request = v1::ListSessionsRequest { after: all.last().map_or(0, |last| last.id.get()) };
+            let reply = self.ask_leader(|mut leader| async move { leader.list_sessions(request).await }).await;
+            let page = reply.map_err(|fault| Error::new("list", "the sessions", fault))?.into_inner().sessions;
+            if page.last().is_none_or(|last| last.session <= request.after) {
+                return Ok(all);
+            }
+            all.extend(page.into_iter().map(|wire| ClientSession {
+                id: SessionId::new(wire.session),
+                client: wire.client,
+                opened: Timestamp::from_nanos(wire.opened),
+                silent: Duration::from_millis(wire.silent_ms),
+                open_files: wire.open_files,
+                locks: wire.locks,
+                locked: wire.locked,
+            }));
+        }
+    }
+
+    /// Ends a session as its timeout would: its locks, leases and delegations are released. A client that still runs loses its uncommitted changes.
+    pub async fn end_session(&self, session: SessionId) -> Result<(), Error> {
+        let request = v1::EndSessionRequest { session: session.get(), by: self.by().to_owned() };
+        let reply = self.ask_leader(|mut leader| {
+            let request = request.clone();
+            async move { leader.end_session(request).await }
+        });
+        reply.await.map(drop).map_err(|fault| Error::new("end", format!("session {}", session.get()), fault))
+    }
+}

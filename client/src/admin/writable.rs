@@ -1,0 +1,85 @@
+//! Whether the cluster accepts writes, and how much more fits.
+
+use proto::v1;
+use types::{ByteSize, Code, count};
+
+use crate::admin::Admin;
+use crate::admin::status::DatanodeReport;
+use crate::admin::status::is_serving;
+use crate::model::attributes::Defaults;
+use crate::model::error::Error;
+
+/// The space for files of one replication, as the placement of blocks sees it. Quotas are not included.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Writable {
+    pub replication: u8,
+    /// The length of the files that empty disks would hold.
+    pub capacity: ByteSize,
+    /// The length of the files that still fit.
+    pub free: ByteSize,
+    /// Why no block can be placed, if so.
+    pub refusal: Option<WriteRefusal>,
+    pub is_safe_mode: bool,
+}
+
+/// Why no block can be placed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WriteRefusal {
+    /// Enough datanodes are in service, and too few of them have space.
+    pub is_full: bool,
+    pub reason: String,
+}
+
+impl Admin {
+    /// Returns the space for files with this replication, or with that of the cluster.
+    ///
+    /// # Errors
+    /// If no namenode answers. Namenodes before version 0.3.0 need the `Admin` of a [`Client`](crate::Client).
+    pub async fn writable(&self, replication: Option<u8>) -> Result<Writable, Error> {
+        let request = v1::WritableRequest { replication: replication.map_or(0, u32::from) };
+        let reply = self.ask_leader_first(|mut member| async move { member.writable(request).await }).await;
+        let writable = match (reply, self.defaults()) {
+            (Err(fault), Some(defaults)) if fault.code() == Code::NotSupported => {
+                self.report_with_details().await.map(|report| estimate(&report.datanodes, defaults, replication))
+            }
+            (reply, _) => reply.map(|reply| from_wire(reply.into_inner())),
+        };
+        writable.map_err(|fault| Error::new("get the space of", "the cluster", fault))
+    }
+}
+
+fn from_wire(reply: v1::WritableReply) -> Writable {
+    Writable {
+        replication: u8::try_from(reply.replication).unwrap_or(u8::MAX),
+        capacity: ByteSize::new(reply.capacity),
+        free: ByteSize::new(reply.free),
+        refusal: reply.refusal.map(|refusal| WriteRefusal { is_full: refusal.full, reason: refusal.reason }),
+        is_safe_mode: reply.safe_mode,
+    }
+}
+
+/// For namenodes before version 0.3.0, which report only the volumes.
+fn estimate(datanodes: &[DatanodeReport], defaults: &Defaults, replication: Option<u8>) -> Writable {
+    let replication = replication.unwrap_or(defaults.replication).max(1);
+    let least = usize::from(defaults.min_replicas.clamp(1, replication));
+    let serving = || datanodes.iter().filter(|datanode| is_serving(datanode) && !datanode.storages.is_empty());
+    let has_room =
+        |datanode: &&DatanodeReport| datanode.storages.iter().any(|volume| volume.free >= defaults.block_size);
+    let able = serving().filter(has_room).count();
+    let volumes = || serving().flat_map(|datanode| &datanode.storages);
+    Writable {
+        replication,
+        capacity: ByteSize::new(volumes().map(|volume| volume.capacity.get() / u64::from(replication)).sum()),
+        free: ByteSize::new(volumes().map(|volume| volume.free.get() / u64::from(replication)).sum()),
+        refusal: (able < least).then(|| WriteRefusal {
+            is_full: serving().count() >= least,
+            reason: format!(
+                "{} can take a block, and a write needs {least}",
+                count(able as u64, "datanode", "datanodes")
+            ),
+        }),
+        is_safe_mode: false,
+    }
+}

@@ -1,0 +1,14 @@
+//! The operations of [`Client`](crate::Client) on files and directories.
+
+pub(crate) mod acl;
+pub(crate) mod content;
+pub(crate) mod deferral;
+pub(crate) mod directory_policy;
+pub(crate) mod listing;
+pub(crate) mod operations;
+pub(crate) mod reader;
+pub(crate) mod session;
+pub(crate) mod trash;
+pub(crate) mod unnamed;
+pub(crate) mod watcher;
+pub(crate) mod writer;

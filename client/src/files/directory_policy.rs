@@ -1,0 +1,80 @@
+//! What directories say of the files that are made below them: how many copies, and over which racks.
+
+use proto::v1;
+use proto::v1::op::Kind as Op;
+
+use crate::client::Client;
+use crate::metadata::{Metadata, Scope};
+use crate::model::attributes::Attributes;
+use crate::model::error::Error;
+use crate::model::place::Place;
+use crate::model::placement::{Copies, DirectorySetting, InForce, in_force, to_wire};
+use crate::model::wire;
+
+impl Attributes {
+    /// Of a file.
+    pub fn copies(&self) -> Copies {
+        Copies { replication: self.replication, spread: self.spread }
+    }
+}
+
+impl Client {
+    /// Has a directory say how many copies there are of what is made below it, or over which racks they are spread. The
+    /// nearest directory above a new file that says something decides, for each of the two. Only the superuser sets it.
+    pub async fn set_directory_policy(
+        &self,
+        at: impl Into<Place>,
+        setting: DirectorySetting,
+    ) -> Result<Attributes, Error> {
+        use v1::set_directory_policy::Setting;
+        let at = &at.into();
+        let setting = match setting {
+            DirectorySetting::Replication(count) => Setting::Replication(count.map_or(0, u32::from)),
+            DirectorySetting::Spread(spread) => Setting::Spread(to_wire(spread).into()),
+        };
+        let op = v1::SetDirectoryPolicy { place: Some(wire::place(at)), setting: Some(setting) };
+        let changed = self.changed(Op::SetDirectoryPolicy(op), at).await;
+        changed.map_err(|fault| Error::new("set the policy of", at, fault))
+    }
+
+    /// What holds for files that are made in a directory.
+    pub async fn directory_policy(&self, at: impl Into<Place>) -> Result<InForce, Error> {
+        let at = &at.into();
+        let op = Op::FindDirectoryPolicy(v1::FindDirectoryPolicy { place: Some(wire::place(at)) });
+        let found = match self.0.metadata.call(op, Scope::Read).await {
+            Ok((v1::reply::Result::InForce(found), _)) => in_force(&found),
+            Ok((other, _)) => Err(Metadata::unexpected(&other)),
+            Err(fault) => Err(fault),
+        };
+        found.map_err(|fault| Error::new("show the policy of", at, fault))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::Path;
+
+    use super::*;
+    use crate::model::placement::Spread;
+
+    #[test]
+    fn what_a_namenode_says_is_looked_at() {
+        let said = |replication, spread, path: &str| v1::InForce {
+            replication,
+            replication_from: path.into(),
+            spread,
+            spread_from: path.into(),
+        };
+        let root = Path::root();
+        let expected = InForce { replication: Some((2, root.clone())), spread: Some((Spread::Wide, root)) };
+        assert_eq!(in_force(&said(Some(2), 2, "/")).expect("makes sense"), expected);
+        assert_eq!(in_force(&said(None, 0, "//")).expect("says nothing"), InForce::default());
+        for rubbish in [said(Some(256), 0, "/"), said(None, 9, "/"), said(Some(2), 0, "a/../b")] {
+            assert!(in_force(&rubbish).is_err(), "{rubbish:?}");
+        }
+        for text in ["two-racks", "spread"] {
+            assert_eq!(text.parse::<Spread>().expect("known").to_string(), text);
+        }
+        assert!("wide".parse::<Spread>().is_err());
+    }
+}

@@ -1,0 +1,161 @@
+//! A new file that has no name until it is complete. It is filled in any order; what is never written is a hole.
+
+use bytes::Bytes;
+use proto::v1;
+use proto::v1::intended_path::Kind as IntendedPath;
+use proto::v1::op::Kind as Op;
+use types::{SessionId, Timestamp};
+
+use crate::client::Client;
+use crate::metadata::{Metadata, Scope};
+use crate::model::attributes::Attributes;
+use crate::model::error::{Error, Fault};
+use crate::model::options::ContentOptions;
+use crate::model::options::{AttrChange, CreateOptions};
+use crate::model::place::Place;
+use crate::model::wire;
+
+/// What its owner needs to fill a file, whatever the file's mode will be.
+const FILLING: u32 = 0o600;
+
+/// Holds the lease of a file without a name. Left alone, it goes with the session.
+#[derive(Debug)]
+pub(crate) struct UnnamedFile {
+    client: Client,
+    options: CreateOptions,
+    file: Attributes,
+    session: SessionId,
+}
+
+impl UnnamedFile {
+    /// The server checks early whether the file may get to where it is meant for.
+    pub(crate) async fn create(
+        client: &Client,
+        meant_for: IntendedPath,
+        options: &CreateOptions,
+    ) -> Result<Self, Fault> {
+        let filled = CreateOptions { mode: options.mode | FILLING, ..options.clone() };
+        let create = v1::Create {
+            ownership: Some(wire::file_ownership(&client.0.config.user, &filled)),
+            layout: Some(wire::layout(options)),
+            meant_for: Some(v1::IntendedPath { kind: Some(meant_for) }),
+            ..Default::default()
+        };
+        let (created, session) = match client.0.metadata.call(Op::Create(create), Scope::Update).await? {
+            (v1::reply::Result::Created(created), session) => (created, session),
+            (other, _) => return Err(Metadata::unexpected(&other)),
+        };
+        let attributes = created.attributes.ok_or_else(|| {
+            let problem = "a new file has no attributes".to_owned();
+            Fault::Protocol { peer: "the namenode".to_owned(), problem }
+        })?;
+        let file = wire::attributes(attributes)?;
+        Ok(Self { client: client.clone(), options: options.clone(), file, session })
+    }
+
+    pub(crate) fn place(&self) -> Place {
+        self.file.inode.into()
+    }
+
+    /// Writes `data` at an offset, as blocks of its own.
+    pub(crate) async fn write_at(&self, offset: u64, data: Bytes) -> Result<(), Fault> {
+        let terms = ContentOptions { durability: self.options.durability, ..ContentOptions::default() };
+        self.client.put_at(&self.place(), offset, data, terms).await.map(drop)
+    }
+
+    /// Gives the file its length; if that fails, gives it up.
+    pub(crate) async fn end_at(&self, length: u64) -> Result<(), Fault> {
+        let ended = self.client.truncate_to(&self.place(), length, ContentOptions::default()).await;
+        if ended.is_err() {
+            self.abandon().await;
+        }
+        ended.map(drop)
+    }
+
+    /// Gives the file its name; if that fails, gives it up.
+    pub(crate) async fn publish(self, to: &Place) -> Result<Attributes, Fault> {
+        let complete = v1::Complete {
+            inode: self.file.inode.get(),
+            last: None,
+            publish: Some(wire::destination(to, &self.options)),
+            mtime: self.options.mtime.map(Timestamp::signed_nanos),
+        };
+        let metadata = &self.client.0.metadata;
+        let published = match metadata.attributes(Op::Complete(complete), Scope::Lease(self.session)).await {
+            Ok(published) => published,
+            Err(fault) => {
+                self.abandon().await;
+                return Err(fault);
+            }
+        };
+        // A default access control list of the directory has its say when the file gets there: not before.
+        let mode = published.mode & !(FILLING & !self.options.mode);
+        if mode == published.mode {
+            return Ok(published);
+        }
+        let change = AttrChange { mode: Some(mode), ..AttrChange::default() };
+        self.client.changed(Op::SetAttr(wire::set_attr(&self.place(), &change)), &self.place()).await
+    }
+
+    /// Makes the file the object that `publish` says; if that fails, gives it up.
+    pub(crate) async fn publish_object(self, mut publish: v1::Publish) -> Result<v1::reply::Result, Fault> {
+        let complete = v1::Complete { inode: self.file.inode.get(), last: None, publish: None, mtime: None };
+        publish.content = Some(v1::publish::Content::Written(complete));
+        match self.client.0.metadata.call(Op::Publish(publish), Scope::Lease(self.session)).await {
+            Ok((published, _)) => Ok(published),
+            Err(fault) => {
+                self.abandon().await;
+                Err(fault)
+            }
+        }
+    }
+
+    pub(crate) async fn abandon(&self) {
+        let abandon = Op::Abandon(v1::Abandon { inode: self.file.inode.get() });
+        if let Err(fault) = self.client.0.metadata.call(abandon, Scope::Lease(self.session)).await {
+            let inode = self.file.inode;
+            tracing::debug!(%inode, %fault, "a file without a name was not given up in order; it goes with the session");
+        }
+    }
+}
+
+/// Writes a new file with holes. It appears complete or not at all; dropped without [`SparseWriter::close`], it goes with the
+/// session.
+#[derive(Debug)]
+pub struct SparseWriter {
+    file: UnnamedFile,
+    to: Place,
+}
+
+impl Client {
+    /// Creates a file that is written at any offset. Of the options, `atomic` and `size_hint` do not matter.
+    pub async fn create_sparse(&self, at: impl Into<Place>, options: CreateOptions) -> Result<SparseWriter, Error> {
+        let to = at.into();
+        match UnnamedFile::create(self, IntendedPath::Place(wire::place(&to)), &options).await {
+            Ok(file) => Ok(SparseWriter { file, to }),
+            Err(fault) => Err(Error::new("create", to, fault)),
+        }
+    }
+}
+
+impl SparseWriter {
+    /// Writes `data` at an offset, as blocks of its own: long pieces are cheaper.
+    pub async fn write_at(&self, offset: u64, data: Bytes) -> Result<(), Error> {
+        self.file.write_at(offset, data).await.map_err(|fault| Error::new("write", &self.to, fault))
+    }
+
+    /// Gives the file its length and its name.
+    pub async fn close(self, length: u64) -> Result<Attributes, Error> {
+        let Self { file, to } = self;
+        let closed = match file.end_at(length).await {
+            Ok(()) => file.publish(&to).await,
+            Err(fault) => Err(fault),
+        };
+        closed.map_err(|fault| Error::new("close", to, fault))
+    }
+
+    /// Gives the file up.
+    pub async fn abort(self) {
+        self.file.abandon().await;
+    }
+}

@@ -1,0 +1,154 @@
+//! Notifications of the changes that other clients make.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, stream};
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use tokio::sync::Notify;
+use types::InodeId;
+
+use crate::client::Client;
+use crate::metadata::Metadata;
+use crate::metadata::watching::{Event, Next};
+use crate::model::config::User;
+use crate::model::error::{Error, Fault};
+use crate::model::wire;
+
+/// Told of the changes of some inodes. One task takes the events; any may watch and unwatch.
+#[derive(Debug)]
+pub struct Watcher {
+    client: Client,
+    number: u64,
+    wake: Arc<Notify>,
+}
+
+impl Client {
+    /// Asks the leader whether it is there. One that does not answer is given up, which watchers are told as a lost stream.
+    pub async fn probe(&self) {
+        // It answers, refuses or is lost.
+        self.0.metadata.ask_leader(Op::KeepAlive(v1::KeepAlive {})).await.ok();
+    }
+
+    /// A watcher that watches nothing yet.
+    pub fn watcher(&self) -> Watcher {
+        let wake = Arc::new(Notify::new());
+        let number = self.0.metadata.watching().began(wake.clone());
+        Watcher { client: self.clone(), number, wake }
+    }
+}
+
+impl Watcher {
+    fn metadata(&self) -> &Metadata {
+        &self.client.0.metadata
+    }
+
+    /// Tells of changes of this inode from the answer on. [`types::Code::NoSpace`]: too many are watched; unwatch some first.
+    pub async fn watch(&self, inode: InodeId) -> Result<(), Error> {
+        self.metadata().watching().add(self.number, inode);
+        let asked = ask(self.metadata(), inode).await;
+        if asked.is_err() {
+            self.metadata().watching().remove(self.number, inode);
+        }
+        asked.map_err(|fault| Error::new("watch", inode, fault))
+    }
+
+    /// As [`Self::watch`], with the rights of a user for whom this client acts.
+    pub async fn watch_as(&self, inode: InodeId, user: &User) -> Result<(), Error> {
+        self.metadata().watching().set_principal(inode, wire::principal(user));
+        self.watch(inode).await
+    }
+
+    /// Tells of it no more.
+    pub async fn unwatch(&self, inode: InodeId) -> Result<(), Error> {
+        let watching = self.metadata().watching();
+        if watching.remove(self.number, inode) {
+            forget(self.metadata(), inode).await.map_err(|fault| Error::new("unwatch", inode, fault))?;
+        }
+        Ok(())
+    }
+
+    /// Returns a watched directory in which another client could [defer changes](Client::defer_changes) if this one did not watch it.
+    pub async fn wanted(&self) -> InodeId {
+        self.metadata().watching().wanted.next().await
+    }
+
+    /// The next event; none once the client is closed. May be dropped while it waits: nothing is lost.
+    pub async fn next(&self) -> Option<Event> {
+        loop {
+            match self.metadata().watching().next(self.number) {
+                Next::Event(event) => return Some(event),
+                Next::NewStream { stream, inodes } => {
+                    // Any other failure: it is begun again, on whatever stream there is then.
+                    if let Err(Fault::Closed) = self.watch_again(stream, inodes).await {
+                        return None;
+                    }
+                }
+                Next::Nothing => tokio::select! {
+                    () = self.metadata().closed() => return None,
+                    () = self.wake.notified() => {}
+                },
+            }
+        }
+    }
+
+    /// Invariant 2. Dropped halfway, or overtaken by another stream, it is begun again.
+    async fn watch_again(&self, number: u64, inodes: Vec<InodeId>) -> Result<(), Fault> {
+        let asked = stream::iter(inodes).map(|inode| async move { (inode, ask(self.metadata(), inode).await) });
+        let mut asked = std::pin::pin!(asked.buffer_unordered(AT_ONCE));
+        let watching = self.metadata().watching();
+        while let Some((inode, answer)) = asked.next().await {
+            match answer {
+                Ok(()) if watching.wants(inode) => {}
+                // Unwatched meanwhile, and that may have come first.
+                Ok(()) => forget(self.metadata(), inode).await?,
+                // It is gone, or is not for this user any more: there is nothing to be told of it.
+                Err(Fault::Refused { .. }) => drop(watching.remove(self.number, inode)),
+                Err(fault) => return Err(fault),
+            }
+        }
+        watching.watched_again(self.number, number);
+        Ok(())
+    }
+}
+
+impl Drop for Watcher {
+    fn drop(&mut self) {
+        let watched = self.metadata().watching().ended(self.number);
+        if watched.is_empty() {
+            return;
+        }
+        let metadata = self.metadata().clone();
+        // Without a runtime the connection is gone too, and what it watched with it.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move {
+                for inode in watched {
+                    if forget(&metadata, inode).await.is_err() {
+                        return;
+                    }
+                }
+            });
+        }
+    }
+}
+
+/// Operations under way while everything is watched again.
+const AT_ONCE: usize = 256;
+
+async fn ask(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
+    let principal = metadata.watching().principal(inode);
+    let of_user = principal.map(|principal| metadata.speaking_for(principal));
+    of_user.as_ref().unwrap_or(metadata).ask_leader(Op::Watch(v1::Watch { inode: inode.get() })).await.map(drop)
+}
+
+/// Nobody wanted to know of it any more. Who began to meanwhile may have been overtaken: then it is watched again.
+async fn forget(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
+    metadata.ask_leader(Op::Unwatch(v1::Unwatch { inode: inode.get() })).await?;
+    if metadata.watching().wants(inode) {
+        match ask(metadata, inode).await {
+            Ok(()) | Err(Fault::Refused { .. }) => metadata.watching().doubt(inode),
+            Err(fault) => return Err(fault),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,144 @@
+//! A block that is written once, from bytes that are all here: when its chain fails, the bytes go into another block.
+
+use bytes::Bytes;
+use proto::v1;
+use tokio::time::Instant;
+use tracing::info;
+use transfer::Level;
+use transfer::frame::MAX_DATA;
+use transfer::message::MAX_BLOCK;
+use types::{ByteSize, Code, NodeId};
+
+use super::file::{NO_TARGETS, SETUPS, setups_within};
+use super::pipeline::{FileFacts, FinishedBlock, Pipeline, PipelineError};
+use super::spares::{AllocatedBlock, allocate_one};
+use crate::client::Client;
+use crate::files::reader;
+use crate::model::error::Fault;
+use crate::model::placement::Copies;
+use crate::model::wire;
+
+/// Fills many packets of the network, and needs a file of its own on the datanode.
+const PROBE_LENGTH: usize = 256 << 10;
+const PROBE_BYTE: u8 = 0xa5;
+
+/// A block that is complete on its datanodes and waits for its place in a file. Dropped without one, it is given back.
+#[derive(Debug)]
+pub struct StoredBlock {
+    pub(crate) taken: AllocatedBlock,
+    finished: FinishedBlock,
+}
+
+impl StoredBlock {
+    pub fn length(&self) -> ByteSize {
+        self.finished.length
+    }
+
+    pub(crate) fn id(&self) -> types::BlockId {
+        self.finished.block
+    }
+
+    pub(crate) fn done(&self) -> v1::BlockDone {
+        let FinishedBlock { block, generation, length, replicas } = &self.finished;
+        wire::block_done(*block, *generation, *length, replicas)
+    }
+}
+
+/// Writes a block of these bytes, at least one and at most [`MAX_BLOCK`].
+pub(crate) async fn store(client: &Client, data: Bytes, copies: Copies, level: Level) -> Result<StoredBlock, Fault> {
+    if data.is_empty() || data.len() as u64 > MAX_BLOCK.get() {
+        let length = data.len();
+        return Err(Fault::Broken(format!("a block holds 1 byte to {MAX_BLOCK}, and not {length}")));
+    }
+    let min_replicas = usize::from(client.defaults().min_replicas.min(copies.replication).max(1));
+    let mut excluded: Vec<NodeId> = Vec::new();
+    let (mut chains, mut began) = (0, None);
+    loop {
+        let taken = client.0.spares.take(client, copies, &excluded).await?;
+        let facts = FileFacts {
+            inode: taken.new.block.inode(),
+            session: taken.session,
+            level,
+            block_size: MAX_BLOCK,
+            replicas: copies.replication.into(),
+            min_replicas,
+            once: true,
+        };
+        let (block, targets) = (taken.new.block, taken.new.targets.len());
+        match write(Pipeline::start(client.clone(), facts, taken.new.clone()), data.clone()).await {
+            Ok(finished) => return Ok(StoredBlock { taken, finished }),
+            Err(PipelineError::Fault(fault)) => return Err(fault),
+            Err(PipelineError::Setup { node, failed }) => {
+                info!(%block, reason = %failed, "a pipeline failed; writing another block");
+                chains += 1;
+                let began = *began.get_or_insert_with(Instant::now);
+                if chains >= SETUPS && began.elapsed() >= setups_within(client) {
+                    let (left, reason) = (targets.saturating_sub(1), failed.to_string());
+                    return Err(Fault::PipelineLost { block, left, wanted: min_replicas, reason });
+                }
+                excluded.extend(node);
+                if chains >= SETUPS {
+                    tokio::time::sleep(NO_TARGETS).await;
+                }
+            }
+        }
+    }
+}
+
+/// Stores a test block durably on a datanode other than `exclude`, reads it, and gives it back. Returns the reason of a failure.
+///
+/// It succeeds without a write if the leader has no target, which is reported otherwise.
+pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), String> {
+    let taken = match allocate_one(client, exclude).await {
+        Ok(Some(taken)) => taken,
+        Err(fault) if fault.code() != Code::NoDatanodes => return Err(fault.to_string()),
+        Ok(None) | Err(_) => return Ok(()),
+    };
+    let (inode, session) = (taken.new.block.inode(), taken.session);
+    let facts = FileFacts {
+        inode,
+        session,
+        level: Level::Close,
+        block_size: MAX_BLOCK,
+        replicas: 1,
+        min_replicas: 1,
+        once: true,
+    };
+    match write(Pipeline::start(client.clone(), facts, taken.new.clone()), vec![PROBE_BYTE; PROBE_LENGTH].into()).await
+    {
+        Ok(_) => read_back(client, &taken.new).await.map_err(|reason| format!("it cannot be read back: {reason}")),
+        Err(PipelineError::Fault(fault)) => Err(fault.to_string()),
+        Err(PipelineError::Setup { failed, .. }) => Err(failed.to_string()),
+    }
+}
+
+/// Does nothing with a leader that is too old to issue a token for it.
+async fn read_back(client: &Client, written: &wire::NewBlock) -> Result<(), String> {
+    let (Some(token), [hop]) = (written.read_token.clone(), &written.targets[..]) else { return Ok(()) };
+    let replica = wire::Replica { hop: hop.clone(), distance: 0, silent: false, socket: None };
+    let (block, generation, length) = (written.block, written.generation, PROBE_LENGTH as u64);
+    let block = wire::LocatedBlock {
+        block,
+        generation,
+        offset: 0,
+        length,
+        block_offset: 0,
+        writing: false,
+        replicas: Vec::new(),
+        token,
+    };
+    let content = reader::read_replica(client, block, replica).await?;
+    if content == vec![PROBE_BYTE; PROBE_LENGTH] { Ok(()) } else { Err("its content differs".to_owned()) }
+}
+
+async fn write(pipeline: Result<Pipeline, PipelineError>, mut data: Bytes) -> Result<FinishedBlock, PipelineError> {
+    let mut pipeline = pipeline?;
+    pipeline.ready().await?;
+    while !data.is_empty() {
+        while !pipeline.has_room() {
+            pipeline.turn().await?;
+        }
+        pipeline.write(data.split_to(data.len().min(MAX_DATA)))?;
+    }
+    pipeline.finish().await
+}

@@ -1,0 +1,11 @@
+//! Plain values: errors, configuration, attributes and options, and their conversion to and from messages.
+
+pub(crate) mod attributes;
+pub(crate) mod config;
+pub(crate) mod error;
+pub(crate) mod lock;
+pub(crate) mod machine;
+pub(crate) mod options;
+pub(crate) mod place;
+pub(crate) mod placement;
+pub(crate) mod wire;

@@ -1,0 +1,18 @@
+//! Identifies the machine on which this process runs.
+
+use std::sync::LazyLock;
+
+/// The boot id of this machine; none if the kernel does not tell it.
+pub(crate) fn boot_id() -> Option<[u8; 16]> {
+    static BOOT: LazyLock<Option<[u8; 16]>> = LazyLock::new(|| {
+        let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+        let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
+        u128::from_str_radix(&digits, 16).ok().map(u128::to_be_bytes)
+    });
+    *BOOT
+}
+
+/// Whether this is the boot id of the machine that this process runs on.
+pub(crate) fn is_this_machine(boot: &[u8]) -> bool {
+    boot_id().is_some_and(|own| own == *boot)
+}
