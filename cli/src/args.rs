@@ -27,29 +27,29 @@ pub(crate) struct Arguments {
 pub(crate) enum Command {
     /// Run a whole cluster in one process, on this machine
     Quickstart(serve::quickstart::QuickstartArgs),
-    /// Write the configuration of a cluster and format its directories, to run each role as a process
+    /// Create the configuration files and directories of a cluster whose nodes run as separate processes
     Init(serve::init::InitArgs),
     /// Run a namenode
     Namenode(serve::ServerArgs),
     /// Run a datanode
     Datanode(serve::datanode::DatanodeArgs),
-    /// Make a namenode from a backup of the metadata, when all namenodes are lost
+    /// Restore a namenode from a metadata backup after all namenodes are lost
     Restore(serve::restore::RestoreArgs),
     /// Run an S3 gateway
     S3(serve::ServerArgs),
     /// Mount a directory of the cluster on this machine
     Mount(mount::MountArgs),
-    /// Work with files and directories
+    /// Manage files and directories
     Fs(fs::FsArgs),
-    /// Work with buckets and objects
+    /// Manage buckets and objects
     Object(object::ObjectArgs),
-    /// Look after the cluster
+    /// Administer the cluster
     Admin(admin::AdminArgs),
-    /// Measure how fast this machine and the cluster are
+    /// Run benchmarks of this machine and the cluster
     Bench(BenchCommand),
-    /// Print a script that completes this command in a shell
+    /// Print a shell completion script
     Completions(manual::CompletionsArgs),
-    /// Write the manual pages of this command
+    /// Generate the manual pages
     Man(manual::ManArgs),
 }
 
@@ -57,7 +57,7 @@ pub(crate) enum Command {
 pub(crate) struct BenchCommand {
     #[command(flatten)]
     pub(crate) bench: bench::BenchArgs,
-    /// One JSON object a line
+    /// Print one JSON object per line
     #[arg(long, global = true)]
     pub(crate) json: bool,
     #[command(flatten)]

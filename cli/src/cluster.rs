@@ -1,11 +1,8 @@
 //! Which cluster a command talks to.
 
 use std::ffi::OsString;
-use std::fmt;
 use std::path::PathBuf;
-use std::sync::OnceLock;
 
-use client::health::AddressOrigin;
 use client::{Client, ReadFrom};
 use types::shell_word;
 
@@ -18,13 +15,13 @@ use crate::session;
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Cluster")]
 pub(crate) struct ClusterArgs {
-    /// Addresses of namenodes; any one that answers is enough
+    /// Namenode addresses; one reachable namenode is enough
     #[arg(long, value_name = "HOST:PORT,...", env = "ASHLAR_CLUSTER", hide_env_values = true, global = true)]
     cluster: Option<String>,
-    /// File with the addresses and the settings of the client, such as client.toml of `ashlar quickstart`
+    /// Client configuration file, such as the client.toml of `ashlar quickstart`
     #[arg(long, value_name = "FILE", env = "ASHLAR_CONFIG", hide_env_values = true, global = true)]
     config: Option<PathBuf>,
-    /// Which namenodes answer queries: the one that leads, or any; what they answer is the same
+    /// Namenodes that answer queries: the leader, or any; the results are the same
     #[arg(long, value_name = "leader|any", env = "ASHLAR_READ_FROM", hide_env_values = true, global = true)]
     #[arg(value_parser = read_from)]
     read_from: Option<ReadFrom>,

@@ -1,7 +1,7 @@
 //! How the process ends: its exit code, and the line on stderr that says why.
 
 use std::fmt;
-use std::io::{self, IsTerminal as _};
+use std::io::{self};
 use std::process::ExitCode;
 
 use types::{Code, Printable};
@@ -100,7 +100,7 @@ impl From<anyhow::Error> for Failure {
 
 /// Prints one line of trouble.
 pub(crate) fn complain(line: &str) {
-    crate::exit::to_stderr(&format!("ashlar: {line}\n"));
+    to_stderr(&format!("ashlar: {line}\n"));
 }
 
 /// The reason of a local error in the words of the operating system, without its number.

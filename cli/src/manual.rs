@@ -9,13 +9,13 @@ use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompletionsArgs {
-    /// Which shell
+    /// Shell to generate the script for
     shell: Shell,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ManArgs {
-    /// Where to write them: ashlar.1, ashlar-fs.1, and so on
+    /// Output directory for ashlar.1, ashlar-fs.1 and the other pages
     dir: PathBuf,
 }
 

@@ -14,8 +14,8 @@ use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The cluster goes on working meanwhile. The backup has all names, attributes, users and keys as of one moment, but no \
-content of files larger than the inline limit: that is on the datanodes. Keep it secret. `ashlar restore` makes a namenode from it.
+    after_help = "The cluster stays online. The backup contains all names, attributes, users and keys as of one moment, but not the content \
+                  of files above the inline limit, which is on the datanodes. Keep it confidential. Use `ashlar restore` to restore it.
 
 Store it in S3:
   file=ashlar-$(date +%F); ashlar admin backup $file && aws s3 cp $file s3://my-bucket/
@@ -23,10 +23,10 @@ Store it in S3:
 Do not pipe it into an upload: if the backup fails, the upload replaces the previous one with an empty object."
 )]
 pub(crate) struct BackupArgs {
-    /// Take it from the namenode that has most, when the majority is lost for good; the latest changes may be missing
+    /// Back up the most up-to-date namenode after the quorum is permanently lost; the latest changes may be missing
     #[arg(long)]
     without_leader: bool,
-    /// Where to write it; - is the standard output
+    /// Output file, or - for standard output
     file: PathBuf,
 }
 

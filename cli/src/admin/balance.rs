@@ -7,32 +7,31 @@ use client::{Admin, BalanceOptions, BalanceOutline, Config, JobState, Liveness, 
 use serde::Serialize;
 use types::ByteSize;
 
+use super::admin;
 use super::job::{Shown, progress};
-use super::{admin, service};
 use crate::admin::nodes;
 use crate::exit::{Failure, complain};
 use crate::output::{Align, Output, Sizes, Table, count};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The command shows what is to be moved, has it done as a job, and waits for the end; stopping the command does \
-not stop the job, see `ashlar admin job`. A replica is copied and read back before the old one goes; replicas stay on different \
-hosts and racks."
+    after_help = "Shows the plan, starts a job and waits for it. Interrupting the command does not stop the job; see `ashlar admin job`. \
+                  Each replica is copied and verified before the old one is deleted, and replicas stay on different hosts and racks."
 )]
 pub(crate) struct BalanceArgs {
-    /// How far from the mean a volume may be, as a part of its capacity
+    /// Allowed difference between the usage of a volume and the mean, as a share of its capacity
     #[arg(long, value_name = "PERCENT", default_value = "5%", value_parser = permille)]
     threshold: u32,
-    /// What a datanode takes in, or gives away, in a second at most; at least 1MiB
+    /// Maximum bytes per second that a datanode receives or sends; at least 1MiB
     #[arg(long, value_name = "SIZE", default_value = "100MiB")]
     bandwidth: ByteSize,
-    /// Only show what would be done
+    /// Show the plan without moving replicas
     #[arg(long)]
     dry_run: bool,
-    /// Do not wait for the end
+    /// Return without waiting for the job to finish
     #[arg(long)]
     no_wait: bool,
-    /// One JSON object: of the plan with --dry-run, else of the job
+    /// Print JSON: the plan with --dry-run, otherwise the job
     #[arg(long)]
     json: bool,
 }

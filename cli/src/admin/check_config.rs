@@ -10,15 +10,15 @@ use crate::output::{Align, Output, Table};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckConfigArgs {
-    /// The file of a node or a client [default: that of --config, or of ASHLAR_CONFIG]
+    /// Configuration file of a node or a client [default: --config, or ASHLAR_CONFIG]
     file: Option<PathBuf>,
-    /// Do not look at the files and directories that it names
+    /// Do not check the files and directories that the configuration refers to
     #[arg(long)]
     no_files: bool,
-    /// Override one value, as servers take it
+    /// Override one value, as with --set of a server
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
     set: Vec<Setting>,
-    /// A JSON array
+    /// Print a JSON array
     #[arg(long)]
     json: bool,
 }

@@ -27,18 +27,18 @@ pub(crate) struct ClusterKeyArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Write a new key to a file, and print its public half
+    /// Generate a key, write it to a file and print its public key
     Create { file: PathBuf },
-    /// Change configuration files to the new key; namenodes accept the old one, too, until it is retired
+    /// Switch configuration files to the new key; namenodes also accept the old key until it is retired
     Install {
-        /// The file of the new key; for datanodes and users its public half is enough
+        /// File with the new key; datanodes and users need only the public key
         #[arg(value_name = "KEYFILE|PUBLIC")]
         key: PathBuf,
         /// Configuration files on this machine
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
     },
-    /// Show the keys of the namenodes, and who uses the old one; exit code 3 while it is needed
+    /// Show the keys of the namenodes and the users of the old key; exit code 3 while it is still in use
     Status,
     /// Remove the old key from configuration files
     Retire {

@@ -14,7 +14,7 @@ use crate::output::Output;
 datanode, which it deletes again. Exit code 3 if anything is found."
 )]
 pub(crate) struct DoctorArgs {
-    /// A JSON array, causes first
+    /// Print a JSON array, most severe first
     #[arg(long)]
     json: bool,
 }

@@ -7,14 +7,13 @@ use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "For a node that was stolen or broken into: its key opens no connection to a namenode from then on. The keys of \
-block tokens that it has open nothing on other datanodes. To retire a node that works, use `ashlar admin decommission`, \
-which also copies what only that node has."
+    after_help = "Namenodes reject the key of the node from now on, and other datanodes reject its block tokens. To retire a working node, \
+                  use `ashlar admin decommission`, which copies its replicas first."
 )]
 pub(crate) struct ExpelArgs {
-    /// Name of the node as in its invitation, or number of its datanode as `admin report` shows it
+    /// Name of the node in its invitation, or its datanode ID from `admin report`
     node: String,
-    /// Also if it has the only replicas of some blocks, which are lost then
+    /// Expel the node even if it holds the only replicas of some blocks; those blocks are lost
     #[arg(long)]
     force: bool,
 }

@@ -13,19 +13,19 @@ use crate::output::{JsonArray, Output, Sizes, count, local_minutes, shown};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FsckArgs {
-    /// What to check, with all that is below
+    /// File or directory tree to check
     #[arg(default_value = "/", value_parser = argument())]
     path: RemotePath,
-    /// Show every block with its replicas, not only those that are not well
+    /// Show the replicas of all blocks, not only of unhealthy ones
     #[arg(long)]
     blocks: bool,
-    /// Have the datanodes read every replica, and compare it with its checksums
+    /// Read every replica on the datanodes and verify its checksums
     #[arg(long)]
     verify: bool,
-    /// Exact sizes instead of KiB, MiB, GiB
+    /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
-    /// A JSON array, one object a line; the last one has the sums
+    /// Print a JSON array with one object per line; the last object has the totals
     #[arg(long)]
     json: bool,
 }

@@ -11,14 +11,14 @@ use crate::output::{Output, local_minutes};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The invitation is one line on the standard output, and is not shown again. It lets one node register its key, within a day. \
-Whoever reads it first can do that, so hand it over like a password. Another invitation of the same name ends it, and so does \
-`ashlar admin expel NAME`."
+    after_help = "The invitation is printed as one line on standard output, only once. It lets one node register its key within a day. \
+                  Anyone who has it can use it, so treat it like a password. A new invitation for the same name revokes it, as does `ashlar \
+                  admin expel NAME`."
 )]
 pub(crate) struct InviteArgs {
-    /// The name that the node will have
+    /// Name of the new node
     name: String,
-    /// The node exists and was installed anew: it gets a new key, keeps its disks, and the old key ends
+    /// Invite a reinstalled node: it gets a new key and keeps its disks, and its old key is revoked
     #[arg(long)]
     replace: bool,
 }

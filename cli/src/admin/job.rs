@@ -7,7 +7,7 @@ use client::{BackgroundTask, Config, DatanodeReport, HeldBlock, HoldReason, Job,
 use serde::Serialize;
 use types::{JobId, NodeId};
 
-use super::{admin, service};
+use super::admin;
 use crate::admin::nodes;
 use crate::exit::Failure;
 use crate::output::{Align, Output, Sizes, Table, count, local_minutes, rfc3339, thousands};
@@ -20,43 +20,43 @@ pub(crate) struct JobArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// List the jobs that are under way, and those that have ended
+    /// List running and finished jobs
     Ls {
-        /// Only those that have not ended
+        /// List only unfinished jobs
         #[arg(long)]
         running: bool,
-        /// An array of JSON objects
+        /// Print a JSON array
         #[arg(long)]
         json: bool,
     },
-    /// List the background tasks of the leader: what each has done since it leads, and what is left
+    /// List the background tasks of the leader, with their progress since its election
     #[command(visible_alias = "standing")]
     Tasks {
-        /// An array of JSON objects
+        /// Print a JSON array
         #[arg(long)]
         json: bool,
     },
-    /// Show one job: what it does, for whom and why, how far it is
+    /// Show the plan, requester, reason and progress of a job
     Show {
         #[arg(value_parser = number)]
         job: JobId,
-        /// One JSON object
+        /// Print a JSON object
         #[arg(long)]
         json: bool,
     },
-    /// Pause a job or a background task; what is on its way is finished
+    /// Pause a job or a background task; transfers in progress are completed
     Pause {
-        /// The number of a job, or the name of a task
+        /// Job ID or task name
         #[arg(value_parser = work)]
         job: Work,
     },
     /// Resume a job or a background task
     Resume {
-        /// The number of a job, or the name of a task
+        /// Job ID or task name
         #[arg(value_parser = work)]
         job: Work,
     },
-    /// End a job for good; a datanode that was to leave, or to be away, is in service again
+    /// Cancel a job; a datanode that is being drained or is in maintenance returns to service
     Cancel {
         #[arg(value_parser = number)]
         job: JobId,

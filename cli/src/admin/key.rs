@@ -25,15 +25,15 @@ pub(crate) struct KeyArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Make an access key of a user, or import one; its secret is shown once
+    /// Create or import an access key for a user; the secret is shown only once
     Create(CreateArgs),
     /// List access keys, without their secrets
     Ls {
-        /// One JSON array
+        /// Print a JSON array
         #[arg(long)]
         json: bool,
     },
-    /// Take an access key away, and the key pair that was made with it; gateways forget it within seconds
+    /// Revoke an access key and its key pair; gateways reject it within seconds
     Rm {
         #[arg(value_name = "ID")]
         access_key: String,
@@ -42,29 +42,29 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct CreateArgs {
-    /// Whose requests are signed with it: a user of the cluster, whom the key follows; else a name of this machine, or a number
+    /// Owner of the key: a cluster user, whose later changes apply to the key; otherwise a local user name or a uid
     #[arg(long, value_name = "NAME|UID")]
     user: String,
-    /// The name of a key that exists elsewhere, instead of a new one
+    /// Import this access key ID instead of generating one
     #[arg(long, value_name = "ID", requires = "secret_key_stdin")]
     access_key: Option<String>,
-    /// Read its secret from standard input
+    /// Read the secret of the imported key from standard input
     #[arg(long, requires = "access_key")]
     secret_key_stdin: bool,
-    /// Also make a key pair, and a configuration file with it: commands, mounts and programs that use the file act as the user.
-    /// For clusters with keys
+    /// Also generate a key pair and write a configuration file with it, for commands, mounts and programs that act as the user. Requires a
+    /// cluster with keys
     #[arg(long, value_name = "FILE")]
     client_file: Option<PathBuf>,
-    /// For whom else they may act, as gateways and mounts of many users do: uids, such as 1000-59999, or all
+    /// Other users that the key may act for, as gateways and multi-user mounts do: uids, such as 1000-59999, or all
     #[arg(long, value_name = "UIDS|all", requires = "client_file")]
     acts_for: Option<ActsFor>,
-    /// The file with the key that seals secrets [default: secrets.key next to the configuration file]
+    /// File with the key that encrypts secrets [default: secrets.key next to the configuration file]
     #[arg(long, value_name = "FILE", env = "ASHLAR_SECRETS_KEY", hide_env_values = true)]
     secrets_key: Option<PathBuf>,
-    /// Use that file although it opens none of the existing secrets, as after replacing it
+    /// Use the secrets key although it cannot decrypt the existing secrets, for example after replacing it
     #[arg(long)]
     new_secrets_key: bool,
-    /// One JSON object
+    /// Print a JSON object
     #[arg(long)]
     json: bool,
 }

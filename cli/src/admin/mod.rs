@@ -46,11 +46,11 @@ pub(crate) struct AdminArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Show on one screen how the cluster is; exit code 3 unless it is healthy
+    /// Show a summary of the cluster's health; exit code 3 unless it is healthy
     Status(status::StatusArgs),
-    /// Show what the cluster is doing, again and again
+    /// Show the activity of the cluster continuously
     Top(top::TopArgs),
-    /// Say what is wrong with the cluster, causes before symptoms, and what to do; exit code 3 if anything is
+    /// Diagnose problems and suggest remedies; exit code 3 if there are any
     Doctor(doctor::DoctorArgs),
     /// Clear the incidents that `doctor` reports: damaged replicas, lost writes and restores
     Acknowledge,
@@ -58,53 +58,53 @@ enum Command {
     OkToStop(ok_to_stop::OkToStopArgs),
     /// Wait until the cluster is healthy; exit code 3 after a timeout
     Wait(wait::WaitArgs),
-    /// List the sessions of clients with their locks, or end one
+    /// List client sessions and their locks, or end a session
     Session(sessions::SessionArgs),
     /// List the datanodes with their state and space
     Report(report::ReportArgs),
-    /// Have datanodes read and check every replica now, and wait until they have; exit code 3 if one is dead
+    /// Verify the checksums of all replicas now; exit code 3 if a datanode is dead
     Scrub(scrub::ScrubArgs),
-    /// Check the namespace, and every block against its replicas; exit code 3 unless all is well
+    /// Check the namespace and the replicas of every block; exit code 3 if there are problems
     Fsck(fsck::FsckArgs),
     /// Move replicas until all volumes are about equally full
     Balance(balance::BalanceArgs),
-    /// Have back what was removed for good, as long as its copies are kept
+    /// Restore permanently deleted files within the grace period
     Undelete(undelete::UndeleteArgs),
-    /// Free the space of removed files at once, instead of when their time is over
+    /// Free the space of deleted files now, without waiting for their retention period
     Reclaim(reclaim::ReclaimArgs),
-    /// Have a datanode leave: copy what it has to others, and say when it may be stopped
+    /// Drain a datanode or one of its volumes so that it can be removed
     Decommission(service::DecommissionArgs),
-    /// Have a datanode take part again
+    /// Return a datanode or one of its volumes to service
     Recommission(service::RecommissionArgs),
-    /// Remove a decommissioned datanode that was stopped from all lists
+    /// Remove a decommissioned, stopped datanode from the cluster
     Forget(service::ForgetArgs),
-    /// Let a new node join a cluster with keys: print an invitation for it
+    /// Create an invitation with which a new node joins a cluster with keys
     Invite(invite::InviteArgs),
-    /// Revoke the key of a node that was stolen or broken into
+    /// Revoke the key of a stolen or compromised node
     Expel(expel::ExpelArgs),
-    /// Announce that a datanode may be away for a while, for which nothing is copied
+    /// Put a datanode into maintenance: its replicas are not re-created while it is down
     Maintenance(service::MaintenanceArgs),
-    /// Show, pause, resume and cancel background work that somebody asked for
+    /// Show, pause, resume and cancel jobs and background tasks
     Job(job::JobArgs),
-    /// Show or set values that hold for the whole cluster
+    /// Show or set cluster-wide and per-directory policies
     Policy(policy::PolicyArgs),
-    /// Have nothing changed in the cluster, until told otherwise
+    /// Enter or leave read-only safe mode
     Safemode(safemode::SafemodeArgs),
-    /// Add, list, change, disable and remove users, which access keys follow
+    /// Add, list, change, disable and remove users
     User(user::UserArgs),
-    /// Make, list and remove the keys of users and of S3 clients
+    /// Create, list and revoke access keys
     Key(key::KeyArgs),
-    /// Replace the key of the cluster while it runs
+    /// Rotate the cluster key without downtime
     ClusterKey(cluster_key::ClusterKeyArgs),
-    /// Show every value of a configuration file and where it came from, and what is wrong with it
+    /// Validate a configuration file, and show each value with its source
     CheckConfig(check_config::CheckConfigArgs),
-    /// Show or set the group whose members may do what root may
+    /// Show or set the group whose members have superuser rights
     Supergroup(supergroup::SupergroupArgs),
-    /// Show the namenodes' Raft group, or hand over its lead
+    /// Show or change the Raft group of the namenodes
     Raft(raft::RaftArgs),
-    /// Show which versions the nodes run, and end an upgrade
+    /// Show the versions of the nodes, or finalize an upgrade
     Upgrade(upgrade::UpgradeArgs),
-    /// Write all metadata to a file, from which `ashlar restore` makes a namenode
+    /// Back up all metadata to a file, for `ashlar restore`
     Backup(backup::BackupArgs),
 }
 

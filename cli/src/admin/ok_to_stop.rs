@@ -14,10 +14,10 @@ use crate::output::Output;
 those that are silent or in maintenance. Exit code 3 if not. It changes nothing."
 )]
 pub(crate) struct OkToStopArgs {
-    /// Datanodes by number or host, and namenodes by name (nn2) or address
+    /// Datanodes by ID or host, and namenodes by name (nn2) or address
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
-    /// One JSON object
+    /// Print a JSON object
     #[arg(long)]
     json: bool,
 }

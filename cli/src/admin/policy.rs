@@ -16,10 +16,10 @@ use crate::session;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "replication and block_size are for new files that do not ask for others; trash_expiry for what is removed from \
-now on; delete_grace for what is freed from now on, and for what waits already if it is shorter. A policy holds at once, on every namenode, whatever its configuration says. \
-With --path, replication and spread are for files that are made below a directory from now on: the nearest directory above a file \
-that says something decides, for each of the two. Files that are there keep what they were made with."
+    after_help = "replication and block_size are the defaults for new files. trash_expiry applies to files removed from now on. \
+                  delete_grace applies to files deleted from now on, and also to earlier ones if it is shortened. A policy takes effect \
+                  immediately on every namenode and overrides its configuration. With --path, replication and spread apply to new files \
+                  below a directory; for each of them the nearest ancestor that sets it wins. Existing files keep their settings."
 )]
 pub(crate) struct PolicyArgs {
     #[command(subcommand)]
@@ -29,43 +29,43 @@ pub(crate) struct PolicyArgs {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 #[value(rename_all = "snake_case")]
 enum Name {
-    /// Copies of a block
+    /// Number of replicas of a block
     Replication,
-    /// The longest block
+    /// Maximum size of a block
     BlockSize,
-    /// How long what users remove can be had back
+    /// Time that files stay in the trash
     TrashExpiry,
-    /// How long the copies of what is gone stay on the disks
+    /// Time that replicas of permanently deleted files stay on disk
     DeleteGrace,
-    /// How copies are spread over racks, of what is made below a directory
+    /// Placement of replicas across racks, for new files below a directory
     Spread,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Show every policy: what holds, and who says so
+    /// Show the value and the source of every policy
     #[command(visible_alias = "show")]
     Ls {
-        /// What holds for files that are made in this directory
+        /// Show the policies for new files in this directory
         #[arg(long, value_name = "DIR", value_parser = fs::argument())]
         path: Option<fs::RemotePath>,
-        /// An array of JSON objects
+        /// Print a JSON array
         #[arg(long)]
         json: bool,
     },
-    /// Set a value for the whole cluster, or for what is made below a directory
+    /// Set a policy for the cluster, or for new files below a directory
     Set {
         name: Name,
-        /// A number, a size such as 128MiB, a time such as 24h; of spread: two-racks, or spread for a rack for each copy
+        /// A number, a size such as 128MiB, or a duration such as 24h. For spread: two-racks, or spread for one rack per replica
         value: String,
-        /// For what is made below this directory: replication or spread
+        /// Set replication or spread for new files below this directory
         #[arg(long, value_name = "DIR", value_parser = fs::argument())]
         path: Option<fs::RemotePath>,
     },
-    /// Leave a value to the configuration of the namenode that leads, or to the directories above
+    /// Unset a policy, so that the leader's configuration or a parent directory applies
     Unset {
         name: Name,
-        /// As it was set for this directory
+        /// Unset the policy of this directory
         #[arg(long, value_name = "DIR", value_parser = fs::argument())]
         path: Option<fs::RemotePath>,
     },

@@ -18,32 +18,32 @@ pub(crate) struct RaftArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Show who leads, and how far each log is
+    /// Show the leader and the log position of each member
     Status {
-        /// One JSON object
+        /// Print a JSON object
         #[arg(long)]
         json: bool,
     },
-    /// Have another namenode take over the lead
+    /// Transfer leadership to another namenode
     Transfer {
-        /// The namenode's number; without it, the one that has most of the log
+        /// ID of the new leader; by default the most up-to-date namenode
         node: Option<u64>,
-        /// One JSON object
+        /// Print a JSON object
         #[arg(long)]
         json: bool,
     },
-    /// Make a namenode, which `ashlar init --join` made and which is running, a member, and wait until it votes
+    /// Add a running namenode that was created with `ashlar init --join`, and wait until it is a voter
     Add {
-        /// Where it listens
+        /// Address of the namenode
         #[arg(value_name = "HOST:PORT")]
         address: String,
     },
-    /// Remove a namenode from the cluster for good; its number is not used again
+    /// Remove a namenode permanently; its ID is not reused
     Remove {
-        /// The namenode's number
+        /// ID of the namenode
         node: u64,
     },
-    /// Have every namenode bring its state to disk and cut its log
+    /// Flush the state of every namenode to disk and compact its Raft log
     Snapshot,
 }
 

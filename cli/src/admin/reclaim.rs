@@ -19,15 +19,15 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Removed files are in the trash of their users first. Those that were removed for good can be had back with \
-`ashlar admin undelete` for some time, and programs that read them can go on for some time more. This command ends all three: \
-it empties the trash of all users, and has the datanodes delete what is left."
+    after_help = "Removed files go to the trash first. After permanent deletion they can be restored with `ashlar admin undelete` for a \
+                  grace period, and programs that have them open can read them for some time longer. This command ends all three stages: it \
+                  empties the trash of all users and deletes the replicas from the datanodes."
 )]
 pub(crate) struct ReclaimArgs {
-    /// Leave the trash of users as it is
+    /// Do not empty the trash
     #[arg(long)]
     keep_trash: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }

@@ -4,17 +4,17 @@ use client::health::{Assessment, Occupancy};
 use client::{Admin, Config, DatanodeReport, Liveness, Service};
 use serde::Serialize;
 
-use super::{reclaim, service};
+use super::reclaim;
 use crate::admin::nodes;
 use crate::exit::Failure;
 use crate::output::{Align, Output, Sizes, Table, rfc3339, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReportArgs {
-    /// Exact sizes instead of KiB, MiB, GiB
+    /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
-    /// One JSON object, with each volume of each datanode
+    /// Print a JSON object that includes the volumes of each datanode
     #[arg(long)]
     json: bool,
 }

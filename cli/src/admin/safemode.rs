@@ -10,8 +10,8 @@ use crate::output::{Output, rfc3339};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "In safe mode everything can be read, and nothing is changed: clients are refused, no replica is copied or deleted, no \
-session ends, and the trash keeps what it has. It outlives the leader, and restarts of everything."
+    after_help = "In safe mode the cluster is read-only: changes are rejected, no replica is copied or deleted, sessions do not expire, and \
+                  the trash is not emptied. Safe mode persists across leader changes and restarts."
 )]
 pub(crate) struct SafemodeArgs {
     #[command(subcommand)]
@@ -20,13 +20,13 @@ pub(crate) struct SafemodeArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Have nothing changed from now on
+    /// Make the cluster read-only
     Enter,
-    /// Go on as usual
+    /// Make the cluster writable again
     Leave,
     /// Show whether the cluster is in safe mode
     Get {
-        /// One JSON object
+        /// Print a JSON object
         #[arg(long)]
         json: bool,
     },

@@ -13,12 +13,12 @@ use crate::output::{Output, Sizes, count};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ScrubArgs {
-    /// The number or the host name of a datanode; without it, all of them
+    /// ID or host name of a datanode; by default all datanodes
     node: Option<String>,
-    /// Do not wait for the end
+    /// Return without waiting for the job to finish
     #[arg(long)]
     no_wait: bool,
-    /// One JSON object
+    /// Print a JSON object
     #[arg(long)]
     json: bool,
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use client::health::{Assessment, Facts, leader_first};
 use client::{Config, DatanodeReport, Job, JobPlan, Liveness, Service};
 use types::NodeId;
 
@@ -20,47 +19,47 @@ const LOOK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "The datanode goes on serving, and gets nothing new. When every block on it is safe elsewhere, those that \
-are being written included, it is decommissioned, and may be stopped. The command waits for that and shows what is left; \
-stopping the command does not stop the datanode from leaving."
+    after_help = "The datanode keeps serving reads and receives no new replicas. When all its blocks are safe on other datanodes, including \
+                  those being written, it is decommissioned and can be stopped. The command waits and shows the progress; interrupting it \
+                  does not cancel the drain."
 )]
 pub(crate) struct DecommissionArgs {
-    /// Number or host of the datanode, as `admin report` shows them
+    /// ID or host of the datanode, from `admin report`
     node: String,
-    /// Drain only this volume, by its directory on the datanode
+    /// Drain only the volume in this directory of the datanode
     #[arg(long, value_name = "DIR")]
     volume: Option<PathBuf>,
-    /// Do not wait until it has left
+    /// Return without waiting for the drain to finish
     #[arg(long)]
     no_wait: bool,
-    /// Do not ask, even if data or writes would be unavailable without it
+    /// Do not ask for confirmation, even if data or writes would become unavailable
     #[arg(short, long)]
     yes: bool,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RecommissionArgs {
-    /// Number or host of the datanode, as `admin report` shows them
+    /// ID or host of the datanode, from `admin report`
     node: String,
-    /// End the drain of this volume
+    /// Cancel the drain of the volume in this directory
     #[arg(long, value_name = "DIR")]
     volume: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ForgetArgs {
-    /// Number or host of the datanode, as `admin report` shows them
+    /// ID or host of the datanode, from `admin report`
     node: String,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MaintenanceArgs {
-    /// Number or host of the datanode, as `admin report` shows them
+    /// ID or host of the datanode, from `admin report`
     node: String,
-    /// How long, such as 30min or 2h; at most 30 days
+    /// Duration, such as 30min or 2h; at most 30 days
     #[arg(long = "for", value_name = "TIME", value_parser = types::duration::parse)]
     time: Duration,
-    /// Do not ask, even if data or writes would be unavailable without it
+    /// Do not ask for confirmation, even if data or writes would become unavailable
     #[arg(short, long)]
     yes: bool,
 }

@@ -21,17 +21,17 @@ pub(crate) struct SessionArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// List the sessions, with the files that they have locked
+    /// List sessions and the files that they have locked
     Ls {
-        /// One JSON array
+        /// Print a JSON array
         #[arg(long)]
         json: bool,
     },
-    /// End a session now, which releases its locks, leases and delegations
+    /// End a session and release its locks, leases and delegations
     End {
-        /// Its number, as `session ls` shows it
+        /// Session ID, from `session ls`
         session: u64,
-        /// Do not ask, even if its client may still run
+        /// Do not ask for confirmation, even if the client may still be running
         #[arg(short, long)]
         yes: bool,
     },

@@ -10,10 +10,10 @@ use crate::output::{Align, Output, Sizes, Table, count, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatusArgs {
-    /// Exact sizes instead of KiB, MiB, GiB
+    /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
-    /// One JSON object
+    /// Print a JSON object
     #[arg(long)]
     json: bool,
 }

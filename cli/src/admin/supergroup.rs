@@ -10,13 +10,13 @@ use crate::session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SupergroupArgs {
-    /// The group from now on: a name of this machine, or a number
+    /// New supergroup: a local group name or a gid
     #[arg(value_name = "GROUP|GID", value_parser = gid, conflicts_with = "none")]
     group: Option<u32>,
-    /// Have no such group
+    /// Unset the supergroup
     #[arg(long)]
     none: bool,
-    /// One JSON object
+    /// Print a JSON object
     #[arg(long, conflicts_with_all = ["group", "none"])]
     json: bool,
 }

@@ -12,13 +12,13 @@ use crate::output::{Align, Output, Sizes, Table, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopArgs {
-    /// Time between two looks
+    /// Refresh interval
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = types::duration::parse)]
     every: Duration,
-    /// Stop after so many looks [default: when interrupted]
+    /// Stop after this many updates [default: when interrupted]
     #[arg(long, value_name = "N")]
     count: Option<u64>,
-    /// One JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 }

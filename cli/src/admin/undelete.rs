@@ -14,9 +14,9 @@ pub(crate) struct UndeleteArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// List what can be had back
+    /// List the deleted files that can be restored
     Ls(Form),
-    /// Put it back: the file or tree that was removed last from a path, or an item by its number
+    /// Restore the file or tree that was last deleted from a path, or an item by its ID
     Restore(Restored),
 }
 

@@ -9,8 +9,8 @@ use crate::output::{Align, Output, Table};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "A cluster keeps the formats and commands of its level, whatever its nodes run: any of them may go back to the version \
-before. When all nodes run the new version and you are content with it, finalize the upgrade."
+    after_help = "Until an upgrade is finalized, the cluster keeps the formats and commands of its current level, and any node can be \
+                  rolled back. Finalize when all nodes run the new version and you no longer need to roll back."
 )]
 pub(crate) struct UpgradeArgs {
     #[command(subcommand)]
@@ -19,13 +19,13 @@ pub(crate) struct UpgradeArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Show the level of the cluster, and the version that each node runs
+    /// Show the cluster level and the version of each node
     Status {
-        /// One JSON object
+        /// Print a JSON object
         #[arg(long)]
         json: bool,
     },
-    /// Raise the cluster to the level of the new version; no node can go back to an older version afterwards
+    /// Raise the cluster level to that of the new version; nodes cannot be downgraded afterwards
     Finalize,
 }
 

@@ -9,8 +9,8 @@ use crate::session;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "A name stands for a uid, a gid and groups, on every machine. An access key that was made for a user (admin key create --user \
-NAME) follows it: what is changed here counts for its requests within a second."
+    after_help = "A user maps a name to a uid, a gid and groups on every machine. Changes to a user apply within a second to the access \
+                  keys that were created with `admin key create --user NAME`."
 )]
 pub(crate) struct UserArgs {
     #[command(subcommand)]
@@ -22,48 +22,48 @@ enum Command {
     /// Add a user
     Add {
         name: String,
-        /// Its number, which no other user has
+        /// User ID, unique in the cluster
         #[arg(long)]
         uid: u32,
-        /// The number of its group [default: that of the user]
+        /// ID of the primary group [default: same as the user ID]
         #[arg(long)]
         gid: Option<u32>,
-        /// The numbers of other groups that it is in, with commas between them
+        /// IDs of supplementary groups, separated by commas
         #[arg(long, value_delimiter = ',', value_name = "GID,..")]
         groups: Vec<u32>,
     },
     /// List users
     Ls {
-        /// One JSON array
+        /// Print a JSON array
         #[arg(long)]
         json: bool,
     },
-    /// Show a user, and its access keys
+    /// Show a user and their access keys
     Show {
         name: String,
-        /// One JSON object
+        /// Print a JSON object
         #[arg(long)]
         json: bool,
     },
-    /// Change a user; what is not named stays
+    /// Change a user; omitted values stay unchanged
     Set {
         name: String,
         #[arg(long)]
         uid: Option<u32>,
         #[arg(long)]
         gid: Option<u32>,
-        /// In place of the groups that it is in; none for none
+        /// Replace the supplementary groups; none clears them
         #[arg(long, value_name = "GID,..|none")]
         groups: Option<String>,
     },
-    /// Have the keys of a user sign nothing
+    /// Disable a user: requests with their keys are rejected
     Disable { name: String },
-    /// Have them sign again
+    /// Enable a disabled user
     Enable { name: String },
-    /// Remove a user, which has no access keys any more
+    /// Remove a user who has no access keys
     Rm {
         name: String,
-        /// Remove its access keys with it
+        /// Also revoke the user's access keys
         #[arg(long)]
         with_keys: bool,
     },

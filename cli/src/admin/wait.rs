@@ -14,10 +14,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exit code 0 as soon as the cluster is healthy; 3, with the reasons, after the timeout.")]
 pub(crate) struct WaitArgs {
-    /// Also wait for a sign of life from this node that is newer than this command
+    /// Also wait for a heartbeat that this node sends after the start of the command
     #[arg(long, value_name = "NODE")]
     restarted: Vec<String>,
-    /// How long to wait, such as 90s or 10min
+    /// Maximum time to wait, such as 90s or 10min
     #[arg(long, value_name = "TIME", default_value = "5min", value_parser = types::duration::parse)]
     timeout: Duration,
 }

@@ -28,42 +28,41 @@ const LISTS_PER_DIRECTORY: u64 = 16;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MetaArgs {
-    /// Namenodes of the cluster that is started when none is named
+    /// Number of namenodes in the temporary cluster, if no cluster is given
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=5))]
     members: u32,
-    /// Connections, each with a session of its own
+    /// Number of connections, each with its own session
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1024))]
     clients: u32,
-    /// Operations under way at any time, over all clients
+    /// Number of concurrent operations, over all clients
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=65536))]
     outstanding: u32,
-    /// Files to make in each run
+    /// Number of files to create per run
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u64).range(16..))]
     count: u64,
-    /// Runs of each; the median counts
+    /// Number of runs of each measurement; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
-    /// Make a namespace of so many small files in /populated, or what is missing of it, and keep it
+    /// Fill /populated up to this many small files, and keep them
     #[arg(long, value_name = "FILES", value_parser = clap::value_parser!(u64).range(1..))]
     populate: Option<u64>,
-    /// Files in each directory of it
+    /// Files per directory for --populate
     #[arg(long, value_name = "FILES", default_value_t = 1000, requires = "populate",
         value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     files_per_directory: u64,
-    /// Bytes in each file of it, at most what the cluster keeps with the inode
+    /// File size for --populate, at most the inline limit of the cluster
     #[arg(long, default_value = "0B", requires = "populate")]
     size: ByteSize,
-    /// Measure only how long clients wait when the leader is killed, and when it hands over
+    /// Measure only the pause for clients when the leader is killed and when it transfers leadership
     #[arg(long, conflicts_with = "populate")]
     failover: bool,
-    /// Kills and hand-overs to measure; without any, they are left out
+    /// Number of kills and leadership transfers to measure; 0 skips them
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(..=10_000))]
     kills: u32,
-    /// Measure only how long a killed cluster in --cluster-dir takes to answer a first read
+    /// Measure only the time from the restart of the killed cluster in --cluster-dir to its first read
     #[arg(long, requires = "cluster_dir", conflicts_with_all = ["populate", "failover"])]
     start: bool,
-    /// For --populate, --failover and --start: a directory as of `ashlar quickstart`, whose cluster is started, and made
-    /// if there is none, and stays
+    /// Cluster directory for --populate, --failover and --start, as for `ashlar quickstart`; created if missing, and kept
     #[arg(long, value_name = "DIR")]
     cluster_dir: Option<PathBuf>,
     #[command(flatten)]

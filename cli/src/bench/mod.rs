@@ -42,32 +42,32 @@ pub(crate) struct BenchArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum What {
-    /// The same workloads in any directories: a mount of Ashlar, a local disk, another store
+    /// Run the same workloads in several directories: an Ashlar mount, a local disk, another store
     Compare(CompareArgs),
-    /// What this machine gives without any of Ashlar: memory, loopback, page cache, disk
+    /// Measure the limits of this machine: memory, loopback, page cache, disk
     Limits(LimitsArgs),
-    /// Operations on the namespace: create, stat, list, rename, delete, small files, failover
+    /// Measure metadata operations: create, stat, list, rename, delete, small files, failover
     Meta(MetaArgs),
-    /// What programs get through a mount, beside a FUSE file system over the local disk
+    /// Measure a mount, compared with a FUSE passthrough to the local disk
     Mount(MountArgs),
-    /// Large files, read from end to end and at random
+    /// Measure sequential and random reads of large files
     Read(ReadArgs),
-    /// Objects through an S3 gateway, large and small, and a listing
+    /// Measure large objects, small objects and listings through an S3 gateway
     S3(S3Args),
-    /// How fast the replicas of a lost datanode are made anew; on a cluster of its own
+    /// Measure the repair after a datanode is lost, on a temporary cluster
     Repair(RepairArgs),
-    /// Many small files, written and read whole
+    /// Measure writes and reads of many small files
     Small(SmallArgs),
-    /// Large files, written with three replicas
+    /// Measure writes of large files with three replicas
     Write(WriteArgs),
 }
 
 #[derive(Debug, clap::Args)]
 struct LimitsArgs {
-    /// Runs of each; the median counts
+    /// Number of runs of each measurement; the median is reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
-    /// Bytes to move in each run
+    /// Bytes to transfer per run
     #[arg(long, default_value = "1GiB")]
     size: ByteSize,
     #[command(flatten)]

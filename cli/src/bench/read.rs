@@ -12,19 +12,19 @@ use super::write::{bare, write_file};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReadArgs {
-    /// Bytes in the file
+    /// Size of the file
     #[arg(long, default_value = "1GiB")]
     size: ByteSize,
-    /// Runs of each; the median counts
+    /// Number of runs of each measurement; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
-    /// Bytes in each random read
+    /// Size of each random read
     #[arg(long, default_value = "4KiB")]
     random: ByteSize,
-    /// Random reads under way at any time
+    /// Number of concurrent random reads
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=4096))]
     outstanding: u32,
-    /// Random reads in each run
+    /// Number of random reads per run
     #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
     #[command(flatten)]

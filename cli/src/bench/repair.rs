@@ -29,10 +29,10 @@ const PATIENCE: Duration = Duration::from_secs(600);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RepairArgs {
-    /// Bytes in the files, without their copies; a datanode of four has three quarters of that
+    /// Total size of the files, without replication; each of four datanodes holds three quarters of it
     #[arg(long, default_value = "1GiB")]
     size: ByteSize,
-    /// Files that they are in
+    /// Number of files
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=4096))]
     files: u32,
     #[command(flatten)]

@@ -33,31 +33,31 @@ const FILLING: u32 = 256;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct S3Args {
-    /// Bytes in each large object
+    /// Size of each large object
     #[arg(long, default_value = "64MiB")]
     size: ByteSize,
-    /// Large objects moved in each run
+    /// Number of large objects per run
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..))]
     objects: u64,
-    /// Large objects moved at the same time
+    /// Number of concurrent transfers of large objects
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=256))]
     streams: u32,
-    /// Bytes in each small object
+    /// Size of each small object
     #[arg(long, default_value = "4KiB")]
     small: ByteSize,
-    /// Small objects moved in each run
+    /// Number of small objects per run
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// Connections for small objects
+    /// Number of connections for small objects
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=1024))]
     connections: u32,
-    /// Keys to list
+    /// Number of keys to list
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     keys: u64,
-    /// The gateway computes no MD5
+    /// Disable MD5 in the gateway
     #[arg(long)]
     without_md5: bool,
-    /// Runs of each; the median counts
+    /// Number of runs of each measurement; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
     #[command(flatten)]

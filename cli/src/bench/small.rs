@@ -10,16 +10,16 @@ use super::testbed::{Place, Shape, Testbed};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SmallArgs {
-    /// Bytes in each file
+    /// Size of each file
     #[arg(long, default_value = "64KiB")]
     size: ByteSize,
-    /// Files to put, and to get, in each run
+    /// Number of files to write and read per run
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// Files under way at any time
+    /// Number of concurrent files
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=4096))]
     outstanding: u32,
-    /// Runs of each; the median counts
+    /// Number of runs of each measurement; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
     #[command(flatten)]

@@ -18,7 +18,7 @@ const REMOVAL: Duration = Duration::from_secs(60);
 /// Where temporary files go.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Place {
-    /// Where temporary files go, and the cluster if none is named [default: the system's temporary directory]
+    /// Directory for temporary files, and for the temporary cluster if none is given [default: the system's temporary directory]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 }

@@ -12,16 +12,16 @@ use super::testbed::{Place, Shape, Testbed};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct WriteArgs {
-    /// Bytes in each file
+    /// Size of each file
     #[arg(long, default_value = "1GiB")]
     size: ByteSize,
-    /// When the bytes count as safe: memory, close or always [default: memory, then close]
+    /// Durability level: memory, close or always [default: memory, then close]
     #[arg(long)]
     level: Vec<Durability>,
-    /// Files written at the same time
+    /// Number of files written concurrently
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
     files: u32,
-    /// Runs of each; the median counts
+    /// Number of runs of each measurement; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
     #[command(flatten)]

@@ -77,12 +77,12 @@ pub(crate) struct Log {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum LogFormat {
-    /// For people on a terminal, JSON otherwise
+    /// Text on a terminal, otherwise JSON
     #[default]
     Auto,
-    /// For people
+    /// Human-readable text
     Human,
-    /// One JSON object a line
+    /// One JSON object per line
     Json,
 }
 
@@ -317,8 +317,8 @@ impl File {
     }
 }
 
-impl From<crate::config::ConfigError> for Failure {
-    fn from(error: crate::config::ConfigError) -> Self {
+impl From<ConfigError> for Failure {
+    fn from(error: ConfigError) -> Self {
         Self::Usage(error.to_string())
     }
 }

@@ -18,15 +18,14 @@ pub(crate) struct GetArgs {
     /// Files and directories
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// Go down into directories
+    /// List directories recursively
     #[arg(short = 'R', long)]
     recursive: bool,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetArgs {
-    /// Entries to set: u:NAME:rwx, g:NAME:rx, u::rwx, g::rx, m::rx, o::-, with d: in front for the default list; several
-    /// with commas between them
+    /// Entries to set, separated by commas: u:NAME:rwx, g:NAME:rx, u::rwx, g::rx, m::rx, o::-; the prefix d: selects the default ACL
     #[arg(
         short,
         long,
@@ -35,19 +34,19 @@ pub(crate) struct SetArgs {
         required_unless_present_any = ["remove", "remove_all", "remove_default"]
     )]
     modify: Option<Spec>,
-    /// Entries to take away: u:NAME, g:NAME, m, with d: in front for the default list
+    /// Entries to remove: u:NAME, g:NAME, m; the prefix d: selects the default ACL
     #[arg(short = 'x', long, value_name = "ENTRIES", value_parser = Spec::remove)]
     remove: Option<Spec>,
-    /// Take both lists away; owner, group and others keep what they have
+    /// Remove the access and default ACLs; the permissions of owner, group and others are kept
     #[arg(short = 'b', long)]
     remove_all: bool,
-    /// Take the default list away
+    /// Remove the default ACL
     #[arg(short = 'k', long)]
     remove_default: bool,
-    /// Have all entries mean the default list of directories
+    /// Apply all entries to the default ACL of directories
     #[arg(short, long)]
     default: bool,
-    /// Change everything below directories too
+    /// Change directories and their contents recursively
     #[arg(short = 'R', long)]
     recursive: bool,
     /// Files and directories

@@ -14,13 +14,13 @@ use crate::exit::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AppendArgs {
-    /// Local files, in this order; - is the standard input
+    /// Local files, in order, or - for standard input
     #[arg(required = true)]
     sources: Vec<PathBuf>,
-    /// The file in the cluster to continue
+    /// File in the cluster to append to
     #[arg(value_parser = remote::argument())]
     destination: RemotePath,
-    /// When what is appended counts as stored: memory, close or always [default: what the cluster says]
+    /// Durability level: memory, close or always [default: the cluster's setting]
     #[arg(long, value_name = "LEVEL")]
     durability: Option<Durability>,
 }

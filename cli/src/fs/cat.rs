@@ -9,7 +9,7 @@ use crate::exit::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CatArgs {
-    /// Files, printed one after the other
+    /// Files to print, in order
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
 }

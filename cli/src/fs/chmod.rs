@@ -9,13 +9,13 @@ use crate::exit::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ChmodArgs {
-    /// Permission bits in octal, or changes such as u+x, go-w, a=rX, g=u; what chmod(1) takes
+    /// Permission bits in octal, or changes such as u+x, go-w, a=rX, g=u, as for chmod(1)
     #[arg(value_parser = ModeChange::parse, allow_hyphen_values = true)]
     mode: ModeChange,
     /// Files and directories
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// Change everything below directories too
+    /// Change directories and their contents recursively
     #[arg(short = 'R', long)]
     recursive: bool,
 }

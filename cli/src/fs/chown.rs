@@ -9,13 +9,13 @@ use crate::exit::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ChownArgs {
-    /// OWNER, OWNER:GROUP or :GROUP, names of this machine or numbers; the owner may be a user of the cluster
+    /// OWNER, OWNER:GROUP or :GROUP, as local names or numeric IDs; the owner may also be a cluster user
     #[arg(value_parser = Ownership::parse)]
     ownership: Ownership,
     /// Files and directories
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// Change everything below directories too
+    /// Change directories and their contents recursively
     #[arg(short = 'R', long)]
     recursive: bool,
 }

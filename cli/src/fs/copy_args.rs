@@ -6,22 +6,22 @@ use super::remote::Follow;
 
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(super) struct CopyArgs {
-    /// Copy directories and all that is in them, many files at a time; links, pipes, sockets and devices stay what they are
+    /// Copy directories recursively, in parallel; links, pipes, sockets and devices keep their type
     #[arg(short, long)]
     recursive: bool,
-    /// Keep mode, access control lists, owner and time of modification
+    /// Preserve mode, ACLs, owner and modification time
     #[arg(short, long)]
     preserve: bool,
-    /// Keep everything: -r -p, with extended attributes and times of access, and without following links that are named
+    /// Like -r -p, but also preserve extended attributes and access times, and do not follow links given as arguments
     #[arg(short, long)]
     archive: bool,
-    /// Replace files that are there
+    /// Overwrite existing files
     #[arg(short, long)]
     force: bool,
-    /// Copy only what is missing or older than its source. To go on with a copy of a directory that was interrupted, add -T
+    /// Copy only files that are missing or older than their source. Add -T to resume an interrupted copy of a directory
     #[arg(short, long)]
     update: bool,
-    /// The destination is the new name of the source, also if it is a directory that exists: the two are merged
+    /// Treat the destination as the new name of the source; an existing directory is merged with it
     #[arg(short = 'T', long)]
     no_target_directory: bool,
 }

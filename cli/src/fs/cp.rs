@@ -15,7 +15,7 @@ use crate::exit::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CpArgs {
-    /// What to copy
+    /// Files or directories to copy
     #[arg(required = true, value_parser = remote::argument())]
     sources: Vec<RemotePath>,
     /// The new name, or a directory to copy into

@@ -14,13 +14,13 @@ pub(crate) struct DuArgs {
     /// Files or directories
     #[arg(default_value = "/", value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// One line for each argument, instead of one for each entry of a directory
+    /// Print one total per argument instead of one line per entry
     #[arg(short, long)]
     summarize: bool,
-    /// Exact sizes instead of KiB, MiB, GiB
+    /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
-    /// A JSON array, one object a line
+    /// Print a JSON array with one object per line
     #[arg(long)]
     json: bool,
 }

@@ -21,7 +21,7 @@ pub(crate) struct GetArgs {
     /// Files or directories of the cluster
     #[arg(required = true, value_parser = remote::argument())]
     sources: Vec<RemotePath>,
-    /// The new local name, or a directory to copy into; - is the standard output
+    /// New local name, directory to copy into, or - for standard output
     destination: PathBuf,
     #[command(flatten)]
     copy: CopyArgs,

@@ -11,12 +11,12 @@ use crate::exit::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LnArgs {
-    /// What the link leads to: a file of the cluster, or with -s any path, which need not be there
+    /// Target of the link: a file in the cluster, or with -s any path, which need not exist
     target: OsString,
-    /// The new name, or a directory to put it into
+    /// Name of the link, or a directory to create it in
     #[arg(value_parser = remote::argument())]
     link: RemotePath,
-    /// Make a symbolic link instead of another name for the same file
+    /// Create a symbolic link instead of a hard link
     #[arg(short, long)]
     symbolic: bool,
 }

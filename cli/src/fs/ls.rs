@@ -15,19 +15,19 @@ pub(crate) struct LsArgs {
     /// Directories or files
     #[arg(default_value = "/", value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// Show mode, replicas, owner, group, size and time too
+    /// Also show mode, replication, owner, group, size and time
     #[arg(short, long)]
     long: bool,
-    /// Go down into directories
+    /// List directories recursively
     #[arg(short = 'R', long)]
     recursive: bool,
-    /// List directories themselves, not what is in them
+    /// List directories themselves, not their contents
     #[arg(short, long)]
     directory: bool,
-    /// Exact sizes instead of KiB, MiB, GiB
+    /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
-    /// A JSON array, one object a line
+    /// Print a JSON array with one object per line
     #[arg(long)]
     json: bool,
 }

@@ -10,13 +10,13 @@ use crate::exit::{Failure, advise};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MkdirArgs {
-    /// Directories to make
+    /// Directories to create
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// Make missing parents too; a directory that is there is fine
+    /// Create missing parents; an existing directory is not an error
     #[arg(short, long)]
     parents: bool,
-    /// Permission bits, as in chmod [default: what the umask leaves, or what a default access control list says]
+    /// Permission bits, as in chmod [default: from the umask or the default ACL]
     #[arg(short, long, value_parser = ModeChange::parse, allow_hyphen_values = true)]
     mode: Option<ModeChange>,
 }

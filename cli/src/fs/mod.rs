@@ -51,8 +51,8 @@ use crate::exit::Failure;
 use crate::session;
 
 const PATTERNS: &str = "\
-Paths in the cluster start with a slash. They may hold patterns: * ? [a-z] {one,two}; quote them, so that the shell \
-leaves them alone. Unlike in a shell, * also matches names that start with a dot.";
+Paths in the cluster start with a slash. They may contain the patterns * ? [a-z] {one,two}; quote them so that the shell \
+    does not expand them. Unlike in a shell, * also matches names that start with a dot.";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FsArgs {
@@ -71,29 +71,29 @@ enum Command {
     Cat(cat::CatArgs),
     /// Copy local files and directories into the cluster
     Put(put::PutArgs),
-    /// Add local files to the end of a file in the cluster
+    /// Append local files to a file in the cluster
     Append(append::AppendArgs),
-    /// Copy files and directories of the cluster to this machine
+    /// Copy files and directories from the cluster to this machine
     Get(get::GetArgs),
-    /// Copy inside the cluster
+    /// Copy files and directories within the cluster
     Cp(cp::CpArgs),
-    /// Move or rename
+    /// Move or rename files and directories
     Mv(mv::MvArgs),
-    /// Give a file another name, or make a symbolic link
+    /// Create a hard or symbolic link
     Ln(ln::LnArgs),
-    /// Remove files and directories, to the trash
+    /// Move files and directories to the trash, or delete them
     Rm(rm::RmArgs),
-    /// List, restore or remove for good what was removed
+    /// List, restore or permanently delete items in the trash
     Trash(trash::TrashArgs),
-    /// Make directories
+    /// Create directories
     Mkdir(mkdir::MkdirArgs),
-    /// Show everything about files and directories
+    /// Show the attributes of files and directories
     Stat(stat::StatArgs),
-    /// Sum up the space that files take
+    /// Show the space used by files and directories
     Du(du::DuArgs),
-    /// Show or set bounds on what directories hold
+    /// Show or set quotas
     Quota(quota::QuotaArgs),
-    /// Show, set or take away the time after which what is in directories goes
+    /// Show, set or clear the time to live of a directory
     Ttl(ttl::TtlArgs),
     /// Show extended attributes
     Getfattr(xattr::GetArgs),
@@ -107,13 +107,13 @@ enum Command {
     Chmod(chmod::ChmodArgs),
     /// Change owner and group
     Chown(chown::ChownArgs),
-    /// Change how many copies of files there are
+    /// Change the number of replicas of files
     Setrep(setrep::SetrepArgs),
-    /// Set times to the present, and make files that are not there
+    /// Update timestamps, and create missing files
     Touch(touch::TouchArgs),
-    /// Make files shorter or longer
+    /// Shrink or extend files
     Truncate(truncate::TruncateArgs),
-    /// End files that their writers left open
+    /// Recover the lease of an open file, and close it
     Recover(recover::RecoverArgs),
 }
 

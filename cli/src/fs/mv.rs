@@ -12,16 +12,16 @@ use crate::exit::{Failure, advise};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MvArgs {
-    /// What to move
+    /// Files or directories to move
     #[arg(required = true, value_parser = remote::argument())]
     sources: Vec<RemotePath>,
     /// The new name, or a directory to move into
     #[arg(value_parser = remote::argument())]
     destination: RemotePath,
-    /// Replace a file that is there
+    /// Overwrite an existing file
     #[arg(short, long, conflicts_with = "exchange")]
     force: bool,
-    /// Let two objects change places; both must be there, and the second is never moved into
+    /// Atomically exchange two existing paths
     #[arg(long)]
     exchange: bool,
 }

@@ -24,24 +24,24 @@ use crate::progress::Progress;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PutArgs {
-    /// Local files or directories; - is the standard input
+    /// Local files or directories, or - for standard input
     #[arg(required = true)]
     sources: Vec<PathBuf>,
-    /// The new name in the cluster, or a directory there to copy into
+    /// New name in the cluster, or a directory to copy into
     #[arg(value_parser = remote::argument())]
     destination: RemotePath,
     #[command(flatten)]
     copy: CopyArgs,
-    /// Leave out symbolic links, pipes, sockets and devices
+    /// Skip symbolic links, pipes, sockets and devices
     #[arg(long)]
     skip_special: bool,
-    /// Replicas of each block [default: what the cluster says]
+    /// Number of replicas of each block [default: the cluster's setting]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..))]
     replication: Option<u8>,
-    /// The longest block [default: what the cluster says]
+    /// Maximum block size [default: the cluster's setting]
     #[arg(long, value_name = "SIZE")]
     block_size: Option<ByteSize>,
-    /// When a file counts as stored: memory, close or always [default: what the cluster says]
+    /// Durability level: memory, close or always [default: the cluster's setting]
     #[arg(long, value_name = "LEVEL")]
     durability: Option<Durability>,
 }

@@ -16,16 +16,16 @@ pub(crate) struct QuotaArgs {
     /// Directories
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// Bound the bytes below, each counted with its replicas: a size such as 10TiB, or none
+    /// Limit the space used, including replicas: a size such as 10TiB, or none
     #[arg(long, value_name = "SIZE", value_parser = bound::<ByteSize>)]
     space: Option<Bound<ByteSize>>,
-    /// Bound the number of files and directories below, or none
+    /// Limit the number of files and directories, or none
     #[arg(long, value_name = "N", value_parser = bound::<u64>)]
     inodes: Option<Bound<u64>>,
-    /// Exact sizes instead of KiB, MiB, GiB
+    /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
-    /// A JSON array, one object a line
+    /// Print a JSON array with one object per line
     #[arg(long)]
     json: bool,
 }

@@ -9,10 +9,10 @@ use crate::exit::{Failure, advise};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RecoverArgs {
-    /// Files that their writers left open
+    /// Files that a writer left open
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// Also take files whose writers may still be there, and lose them then; only the owner may
+    /// Also recover files whose writers may still be running, which then lose their lease; owner only
     #[arg(short, long)]
     force: bool,
 }

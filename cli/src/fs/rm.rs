@@ -15,24 +15,23 @@ const ASK_ABOVE: u64 = 1000;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "What is removed moves to the trash of its user, and can be had back for a day (see ashlar fs trash), \
-    unless the cluster is set up otherwise. A file with several names only loses one. What would go for good is asked \
-    about, if it is more than 1,000 files at once."
+    after_help = "Removed files move to the user's trash, where they stay for one day by default (see ashlar fs trash). A file with several \
+                  hard links only loses one name. Permanent deletion of more than 1,000 files at once asks for confirmation."
 )]
 pub(crate) struct RmArgs {
-    /// What to remove
+    /// Files or directories to remove
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// Remove directories and all that is in them
+    /// Remove directories and their contents
     #[arg(short, long)]
     recursive: bool,
-    /// Be content with what is not there
+    /// Ignore missing files
     #[arg(short, long)]
     force: bool,
-    /// Remove for good, and not to the trash
+    /// Delete permanently instead of moving to the trash
     #[arg(long)]
     skip_trash: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }

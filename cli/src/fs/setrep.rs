@@ -16,7 +16,7 @@ const LOOK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetrepArgs {
-    /// How many copies of each block there are to be
+    /// Number of replicas of each block
     #[arg(value_parser = clap::value_parser!(u8).range(1..))]
     replicas: u8,
     /// Files and directories
@@ -25,7 +25,7 @@ pub(crate) struct SetrepArgs {
     /// Change every file below directories
     #[arg(short = 'R', long)]
     recursive: bool,
-    /// Wait until the copies are there, and those that are too many are not
+    /// Wait until each block has exactly this number of replicas
     #[arg(short, long)]
     wait: bool,
 }

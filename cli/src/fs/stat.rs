@@ -14,10 +14,10 @@ pub(crate) struct StatArgs {
     /// Files or directories
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// Exact sizes instead of KiB, MiB, GiB
+    /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
-    /// A JSON array, one object a line
+    /// Print a JSON array with one object per line
     #[arg(long)]
     json: bool,
 }

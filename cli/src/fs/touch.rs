@@ -15,7 +15,7 @@ pub(crate) struct TouchArgs {
     /// Files and directories
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// Make nothing that is not there
+    /// Do not create missing files
     #[arg(short = 'c', long)]
     no_create: bool,
 }

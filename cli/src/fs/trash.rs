@@ -22,18 +22,18 @@ pub(crate) struct TrashArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// List what was removed and can be had back
+    /// List the items in the trash
     Ls(LsArgs),
-    /// Put removed files and directories back
-    #[command(after_help = "A path means what was removed from there last. Nothing is replaced: what is there stays.")]
+    /// Restore items from the trash
+    #[command(after_help = "A path selects the item last removed from it. Existing files are never overwritten.")]
     Restore(RestoreArgs),
-    /// Remove for good what is in the trash
+    /// Permanently delete items in the trash
     Empty(EmptyArgs),
 }
 
 #[derive(Debug, clap::Args)]
 struct Owner {
-    /// The trash of this user, a name of this machine or a number; that of others is for the superuser
+    /// Use the trash of this user, a local name or a uid; only the superuser may name another user
     #[arg(long, value_parser = uid)]
     user: Option<u32>,
 }
@@ -48,7 +48,7 @@ impl Owner {
 struct LsArgs {
     #[command(flatten)]
     owner: Owner,
-    /// The trash of all users
+    /// Use the trash of all users
     #[arg(long, conflicts_with = "user")]
     all: bool,
     #[command(flatten)]
@@ -58,10 +58,10 @@ struct LsArgs {
 /// How items are shown.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Form {
-    /// Exact sizes instead of KiB, MiB, GiB
+    /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
-    /// A JSON array, one object a line
+    /// Print a JSON array with one object per line
     #[arg(long)]
     json: bool,
 }
@@ -77,13 +77,13 @@ struct RestoreArgs {
 /// What to put back, and where.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restored {
-    /// What to put back: paths that things were removed from, or numbers as `trash ls` shows them
+    /// Items to restore: original paths, or IDs from `trash ls`
     #[arg(required = true, value_name = "PATH|ITEM", value_parser = wanted())]
     items: Vec<ItemName>,
-    /// Put it here instead, and not where it was
+    /// Restore to this path instead of the original one
     #[arg(long, value_name = "PATH", value_parser = remote::argument())]
     to: Option<RemotePath>,
-    /// Make directories on the way that are not there
+    /// Create missing parent directories
     #[arg(short, long)]
     parents: bool,
 }
@@ -92,10 +92,10 @@ pub(crate) struct Restored {
 struct EmptyArgs {
     #[command(flatten)]
     owner: Owner,
-    /// Only these: paths that things were removed from, or numbers as `trash ls` shows them
+    /// Delete only these items: original paths, or IDs from `trash ls`
     #[arg(value_name = "PATH|ITEM", value_parser = wanted())]
     items: Vec<ItemName>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }

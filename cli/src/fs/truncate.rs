@@ -11,10 +11,10 @@ use crate::exit::Failure;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TruncateArgs {
-    /// How long to make them; what is added reads as zeros and takes no space on the disks
+    /// New size; an extension reads as zeros and uses no disk space
     #[arg(short, long)]
     size: ByteSize,
-    /// Make nothing that is not there
+    /// Do not create missing files
     #[arg(short = 'c', long)]
     no_create: bool,
     /// Files

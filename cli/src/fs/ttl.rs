@@ -19,28 +19,26 @@ pub(crate) struct TtlArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Show how long what is in a directory stays, and by which directory
+    /// Show the time to live of a directory, and the directory that sets it
     Get {
         /// Directories
         #[arg(required = true, value_parser = remote::argument())]
         paths: Vec<RemotePath>,
-        /// A JSON array, one object a line
+        /// Print a JSON array with one object per line
         #[arg(long)]
         json: bool,
     },
-    /// Have what is below directories removed when its last modification is longer ago
-    #[command(
-        after_help = "The nearest directory above a file that has a time to live decides. What goes is gone for good."
-    )]
+    /// Delete entries below directories when this time has passed since their last modification
+    #[command(after_help = "The nearest ancestor with a time to live applies. Expired files are deleted permanently.")]
     Set {
-        /// Such as 12h, 7d or 90min; at least 1s
+        /// Duration, such as 12h, 7d or 90min; at least 1s
         #[arg(value_parser = types::duration::parse)]
         time: Duration,
         /// Directories
         #[arg(required = true, value_parser = remote::argument())]
         paths: Vec<RemotePath>,
     },
-    /// Take the time to live of directories away
+    /// Clear the time to live of directories
     Clear {
         /// Directories
         #[arg(required = true, value_parser = remote::argument())]

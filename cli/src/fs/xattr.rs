@@ -15,10 +15,10 @@ pub(crate) struct GetArgs {
     /// Files and directories
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// Print the value of this attribute alone, byte by byte
+    /// Print only the raw value of this attribute
     #[arg(short, long)]
     name: Option<OsString>,
-    /// Print values too, those that are no text in hexadecimal
+    /// Also print values; binary values are shown in hexadecimal
     #[arg(short, long, conflicts_with = "name")]
     dump: bool,
 }
@@ -28,13 +28,13 @@ pub(crate) struct SetArgs {
     /// Files and directories
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
-    /// The attribute to set; its name begins with user., or for root with trusted. or security.
+    /// Attribute to set; its name starts with user., or for root also with trusted. or security.
     #[arg(short, long, required_unless_present = "remove", conflicts_with = "remove")]
     name: Option<OsString>,
-    /// Its value, up to 64 KiB
+    /// Value, up to 64 KiB
     #[arg(short, long, default_value = "")]
     value: OsString,
-    /// The attribute to remove
+    /// Attribute to remove
     #[arg(short = 'x', long)]
     remove: Option<OsString>,
 }

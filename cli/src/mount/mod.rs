@@ -25,30 +25,29 @@ const LOG_DEFAULT: &str = "warn,fuser=off";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MountArgs {
-    /// An empty directory of this machine
+    /// Mount point: an empty local directory
     #[arg(value_name = "MOUNTPOINT")]
     point: PathBuf,
     /// Mount this directory of the namespace instead of its root
     #[arg(long, value_name = "PATH")]
     subdir: Option<String>,
-    /// durability=fsync (fast changes that are durable after fsync, as on a local disk), ro, sync, allow_other,
-    /// root_squash, timeout=60s, attr_timeout=60s, write_memory=256MiB, threads=4, subdir=/path,
-    /// cluster=host:port, config=FILE, log_file=FILE; several with commas
+    /// Comma-separated options: durability=fsync (fast changes that are durable after fsync, as on a local disk), ro, sync, allow_other,
+    /// root_squash, timeout=60s, attr_timeout=60s, write_memory=256MiB, threads=4, subdir=/path, cluster=host:port, config=FILE, log_file=FILE
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<MountOption>,
     /// Stay in the foreground, until Ctrl-C or an unmount
     #[arg(short, long)]
     foreground: bool,
-    /// Where the background process writes its log; without it, to the system log
+    /// Log file of the background process; by default the system log
     #[arg(long, value_name = "FILE")]
     log_file: Option<PathBuf>,
-    /// This is the process in the background
+    /// Run as the background process
     #[arg(long, hide = true)]
     detached: bool,
-    /// Look at the command line and do nothing more, as `mount -f` asks for
+    /// Only validate the command line, as `mount -f` does
     #[arg(long, hide = true)]
     fake: bool,
-    /// The device as mount(8) was given it, for the mount table
+    /// Device name that was passed to mount(8), for the mount table
     #[arg(long, hide = true)]
     device: Option<String>,
     #[command(flatten)]

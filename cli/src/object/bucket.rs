@@ -18,7 +18,7 @@ const BUCKET_MODE: u32 = 0o700;
 pub(super) struct MakeArgs {
     #[arg(required = true, value_name = "BUCKET", value_parser = name::bucket)]
     buckets: Vec<String>,
-    /// The directory that buckets are made in
+    /// Directory in which buckets are created
     #[arg(long, value_name = "PATH", default_value = ROOT)]
     root: String,
 }

@@ -11,10 +11,10 @@ use crate::exit::{Failure, advise};
 pub(super) struct CpArgs {
     #[arg(value_name = "BUCKET/KEY")]
     from: ObjectName,
-    /// What is only a bucket, or ends with a slash, gets the last name of the source
+    /// Destination; the last component of the source is appended to a bucket or to a key that ends with a slash
     #[arg(value_name = "BUCKET/KEY")]
     to: Prefix,
-    /// Only if nothing is at the key
+    /// Fail if the key exists
     #[arg(long)]
     if_absent: bool,
 }

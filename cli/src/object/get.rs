@@ -16,13 +16,13 @@ use crate::output::Output;
 pub(super) struct GetArgs {
     #[arg(value_name = "BUCKET/KEY")]
     from: ObjectName,
-    /// A local file, or - for the standard output; by default a file of the key's last name
+    /// Local file, or - for standard output; by default the last component of the key
     #[arg(value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Replace a file that is there
+    /// Overwrite an existing file
     #[arg(short, long)]
     force: bool,
-    /// Only these bytes, counted from 0: FIRST-LAST, FIRST- or -MANY for the last
+    /// Byte range, counted from 0: FIRST-LAST, FIRST-, or -N for the last N bytes
     #[arg(long, value_name = "FIRST-LAST", allow_hyphen_values = true)]
     range: Option<Range>,
 }

@@ -10,16 +10,16 @@ use crate::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, rfc33
 
 #[derive(Debug, clap::Args)]
 pub(super) struct LsArgs {
-    /// What to list; without it, the buckets
+    /// Bucket and prefix to list; by default the buckets are listed
     #[arg(value_name = "BUCKET[/PREFIX]")]
     of: Option<Prefix>,
-    /// All objects below, not only those up to the next slash
+    /// List all objects with the prefix, instead of grouping them at the next slash
     #[arg(short, long)]
     recursive: bool,
-    /// Exact sizes
+    /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
-    /// A JSON array
+    /// Print a JSON array
     #[arg(long)]
     json: bool,
 }

@@ -17,7 +17,7 @@ use crate::exit::Failure;
 use crate::session;
 
 const NAMES: &str = "\
-Objects are named BUCKET/KEY, or s3://BUCKET/KEY. They are the files below /s3/BUCKET unless the bucket was made elsewhere.";
+Objects are named BUCKET/KEY, or s3://BUCKET/KEY. They are stored as files below /s3/BUCKET, unless the bucket was created elsewhere.";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ObjectArgs {
@@ -30,28 +30,28 @@ pub(crate) struct ObjectArgs {
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = NAMES)]
 enum Command {
-    /// Make buckets
+    /// Create buckets
     Mb(bucket::MakeArgs),
-    /// Remove buckets that hold no object
+    /// Remove empty buckets
     Rb(bucket::RemoveArgs),
-    /// List buckets, or the objects in one
+    /// List buckets, or the objects in a bucket
     Ls(ls::LsArgs),
-    /// Store a local file, or the standard input, as an object
+    /// Upload a local file or standard input as an object
     Put(put::PutArgs),
-    /// Copy an object to this machine, or to the standard output
+    /// Download an object to a local file or standard output
     Get(get::GetArgs),
-    /// Show everything about objects
+    /// Show the attributes of objects
     #[command(visible_alias = "head")]
     Stat(stat::StatArgs),
-    /// Copy an object within the cluster, without moving a byte
+    /// Copy an object within the cluster, without transferring its data
     Cp(cp::CpArgs),
-    /// Give an object another key of its bucket, in one step
+    /// Atomically rename an object within its bucket
     Mv(mv::MvArgs),
     /// Remove objects
     Rm(rm::RmArgs),
-    /// Uploads in parts that are not complete
+    /// Manage incomplete multipart uploads
     Multipart(multipart::MultipartArgs),
-    /// Make a URL that lets whoever has it at an object for a while
+    /// Create a presigned URL that grants temporary access to an object
     Presign(presign::PresignArgs),
 }
 

@@ -16,11 +16,11 @@ pub(super) struct MultipartArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// List the uploads to a bucket
+    /// List the incomplete uploads of a bucket
     Ls(LsArgs),
     /// List the parts of an upload
     Parts(PartsArgs),
-    /// Give uploads up; their parts go
+    /// Abort uploads and delete their parts
     Abort(AbortArgs),
 }
 
@@ -28,7 +28,7 @@ enum Command {
 struct LsArgs {
     #[arg(value_name = "BUCKET[/PREFIX]")]
     of: Prefix,
-    /// A JSON array
+    /// Print a JSON array
     #[arg(long)]
     json: bool,
 }
@@ -37,13 +37,13 @@ struct LsArgs {
 struct PartsArgs {
     #[arg(value_name = "BUCKET/KEY")]
     object: ObjectName,
-    /// Of the upload, as `ls` tells it
+    /// Upload ID, from `multipart ls`
     #[arg(value_name = "ID")]
     id: UploadId,
-    /// Exact sizes
+    /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
-    /// A JSON array
+    /// Print a JSON array
     #[arg(long)]
     json: bool,
 }

@@ -11,10 +11,10 @@ use crate::exit::{Failure, advise};
 pub(super) struct MvArgs {
     #[arg(value_name = "BUCKET/KEY")]
     from: ObjectName,
-    /// In the same bucket
+    /// Destination in the same bucket
     #[arg(value_name = "BUCKET/KEY")]
     to: ObjectName,
-    /// Only if nothing is at the new key
+    /// Fail if the new key exists
     #[arg(long)]
     if_absent: bool,
 }

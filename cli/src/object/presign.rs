@@ -12,18 +12,18 @@ use crate::output::Output;
 pub(super) struct PresignArgs {
     #[arg(value_name = "BUCKET/KEY")]
     object: ObjectName,
-    /// What it lets do
+    /// HTTP method that the URL allows
     #[arg(long, default_value = "GET", value_parser = ["GET", "HEAD", "PUT", "DELETE"])]
     method: String,
-    /// How long it lives, at most 7 days
+    /// Validity of the URL, at most 7 days
     #[arg(long, default_value = "1h", value_parser = types::duration::parse)]
     expires: Duration,
-    /// Of a gateway
+    /// URL of an S3 gateway
     #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL", hide_env_values = true)]
     endpoint: String,
     #[arg(long, value_name = "NAME", env = "AWS_REGION", hide_env_values = true, default_value = "us-east-1")]
     region: String,
-    /// The access key that signs it
+    /// Access key that signs the URL
     #[arg(long, value_name = "ID", env = "AWS_ACCESS_KEY_ID", hide_env_values = true)]
     access_key: String,
 }

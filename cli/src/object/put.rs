@@ -13,15 +13,15 @@ use crate::fs::{SparsePiece, StandardInput, pieces, sparse_length, sparse_pieces
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PutArgs {
-    /// A local file, or - for the standard input
+    /// Local file, or - for standard input
     #[arg(value_name = "FILE")]
     from: PathBuf,
     #[arg(value_name = "BUCKET/KEY")]
     to: ObjectName,
-    /// Only if nothing is at the key
+    /// Fail if the key exists
     #[arg(long, conflicts_with = "if_match")]
     if_absent: bool,
-    /// Only if the object at the key has this etag
+    /// Fail unless the existing object has this ETag
     #[arg(long, value_name = "ETAG")]
     if_match: Option<String>,
 }

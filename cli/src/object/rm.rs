@@ -15,7 +15,7 @@ const AT_ONCE: usize = 16;
 pub(super) struct RmArgs {
     #[arg(required = true, value_name = "BUCKET/KEY")]
     objects: Vec<Prefix>,
-    /// Every object whose key begins like this
+    /// Remove every object whose key starts with this prefix
     #[arg(short, long)]
     recursive: bool,
 }

@@ -15,7 +15,7 @@ use crate::output::{Align, JsonArray, Output, Sizes, Table, local_exact, rfc3339
 pub(super) struct StatArgs {
     #[arg(required = true, value_name = "BUCKET/KEY")]
     objects: Vec<ObjectName>,
-    /// A JSON array
+    /// Print a JSON array
     #[arg(long)]
     json: bool,
 }

@@ -25,15 +25,15 @@ pub(crate) struct DatanodeArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Make a directory a new, empty volume of this datanode: for a new disk, or one that replaces another
+    /// Format a directory as a new, empty volume of this datanode, for an added or replaced disk
     Format {
-        /// Where the disk is mounted
+        /// Mount point of the disk
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },
     /// Take over a disk of a dead datanode, with its replicas
     Adopt {
-        /// Where the disk is mounted
+        /// Mount point of the disk
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },

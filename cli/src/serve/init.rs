@@ -23,61 +23,60 @@ use crate::output::Output;
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("hosts").args(["namenode_at", "join"]))]
 pub(crate) struct InitArgs {
-    /// Where to put the configuration files and the directories of the nodes
+    /// Directory for the configuration files and the data of the nodes
     dir: PathBuf,
-    /// How many namenodes: 1, 3 or 5
+    /// Number of namenodes: 1, 3 or 5
     #[arg(long, default_value = "3", value_parser = layout::namenode_count())]
     namenodes: usize,
-    /// How many datanodes
+    /// Number of datanodes
     #[arg(long, default_value_t = 3, value_parser = layout::datanode_count)]
     datanodes: usize,
-    /// The first port: the namenodes take it and the next ones, then the datanodes [default: free ones]
+    /// First of the consecutive ports for namenodes and then datanodes [default: free ones]
     #[arg(long, value_name = "BASE")]
     ports: Option<u16>,
-    /// Make the directory of one more namenode of a running cluster instead; any of its namenodes
+    /// Create one additional namenode for the running cluster that has a namenode at this address
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["namenodes", "datanodes", "ports"])]
     join: Option<String>,
-    /// With --join: a configuration file with the key of the cluster, if it has keys
+    /// With --join: a configuration file with the cluster key, if the cluster has keys
     #[arg(short, long, value_name = "FILE", env = "ASHLAR_CONFIG", hide_env_values = true,
         value_parser = clap::builder::OsStringValueParser::new().map(PathBuf::from))]
     config: Option<PathBuf>,
-    /// Where that namenode or datanode will listen [default: a free port of this machine]
+    /// Address on which the new namenode or datanode listens [default: a free port of this machine]
     #[arg(long, value_name = "HOST:PORT", requires = "join")]
     listen: Option<NodeAddress>,
-    /// With --join: make the directory of one more datanode of this name, which is its host
+    /// With --join: create one additional datanode with this host name instead
     #[arg(long, value_name = "NAME", requires = "join")]
     datanode: Option<String>,
-    /// With --join: the secrets.key of the cluster, from the directory of any namenode; the new namenode's web page needs it [default: beside the configuration file]
-    /// [default: the one in DIR]
+    /// With --join: the cluster's secrets.key, from the directory of any namenode; the web page of the new namenode needs it [default: beside
+    /// the configuration file, or in DIR]
     #[arg(long, value_name = "FILE", requires = "join", conflicts_with = "datanode")]
     secrets_key: Option<PathBuf>,
-    /// The invitation that `ashlar admin invite NAME` printed, in a file, or - for standard input: clusters with keys need one
+    /// File with the output of `ashlar admin invite NAME`, or - for standard input; required for clusters with keys
     #[arg(long, value_name = "FILE|-", requires = "datanode")]
     invitation: Option<PathBuf>,
-    /// Where that datanode stands, such as /room1/rack7
+    /// Rack of the new datanode, such as /room1/rack7
     #[arg(long, requires = "datanode")]
     rack: Option<String>,
-    /// A directory for its replicas, one for each disk [default: one beside its configuration]
+    /// Directory for replicas, once for each disk [default: one beside its configuration]
     #[arg(long = "volume", value_name = "DIR", requires = "datanode")]
     volumes: Vec<PathBuf>,
-    /// Make a cluster on several hosts: the host of a namenode, 1, 3 or 5 times
+    /// Host of a namenode in a multi-host cluster; give it 1, 3 or 5 times
     #[arg(long, value_name = "[NAME=]HOST[:PORT]", requires = "datanode_at",
         conflicts_with_all = ["namenodes", "datanodes", "ports", "join"])]
     namenode_at: Vec<Host>,
-    /// The port of metrics, health and the web page on each of these hosts, or with --join [default: that of the namenode + 10,
-    /// or of the datanode - 100]
+    /// Port for metrics, health and the web page, on each host or with --join [default: the namenode's port + 10, or the datanode's port - 100]
     #[arg(long, value_name = "PORT", requires = "hosts")]
     http_port: Option<u16>,
-    /// Encrypt all connections, and let nobody in without a key [default: if a host is not this machine]
+    /// Encrypt all connections and require a key from every client [default: if a host is not this machine]
     #[arg(long, conflicts_with = "join")]
     keys: bool,
-    /// The host of a datanode, once for each
+    /// Host of a datanode, once for each datanode
     #[arg(long, value_name = "[NAME=]HOST[:PORT][,RACK]", requires = "namenode_at")]
     datanode_at: Vec<Host>,
-    /// Give keys to the running cluster whose files are in DIR instead; all its nodes need a restart then
+    /// Add keys to the existing cluster in DIR; all its nodes must be restarted afterwards
     #[arg(long, conflicts_with_all = ["namenodes", "datanodes", "ports", "hosts", "keys"])]
     add_keys: bool,
-    /// With --add-keys: the address or name of this machine, where its nodes listen from then on
+    /// With --add-keys: the address or name of this machine, on which its nodes will listen
     #[arg(long, value_name = "HOST", requires = "add_keys", value_parser = host_without_port)]
     host: Option<NodeAddress>,
 }

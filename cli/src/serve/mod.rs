@@ -34,10 +34,10 @@ const LOG_DEFAULT: &str = "info,raft_engine=warn,raft=warn,s3s=off";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ServerArgs {
-    /// The configuration of this node, as `ashlar init` writes it
+    /// Configuration file of this node, as written by `ashlar init`
     #[arg(short, long, value_name = "FILE", env = "ASHLAR_CONFIG", hide_env_values = true)]
     pub(super) config: PathBuf,
-    /// Override one value of the configuration, such as datanode.rack=r1
+    /// Override one configuration value, such as datanode.rack=r1
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
     set: Vec<Setting>,
     #[command(flatten)]
@@ -46,10 +46,10 @@ pub(crate) struct ServerArgs {
 
 #[derive(Debug, clap::Args)]
 struct LogArgs {
-    /// What to log: error, warn, info, debug, trace, or levels by module [default: RUST_LOG, or info]
+    /// Log level: error, warn, info, debug, trace, or levels by module [default: RUST_LOG, or info]
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
-    /// How to log: for people, as JSON, or what fits [default: auto]
+    /// Log format [default: auto]
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<LogFormat>,
 }

@@ -36,26 +36,25 @@ const STOP_PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct QuickstartArgs {
-    /// Where the cluster lives: made at the first start, found again at the next
+    /// Directory of the cluster: created at the first start, and reused afterwards
     #[arg(long, value_name = "DIR", default_value = "ashlar-data")]
     dir: PathBuf,
-    /// How many namenodes: 1, 3 or 5 [default: 3, or what DIR holds]
+    /// Number of namenodes: 1, 3 or 5 [default: 3, or as in DIR]
     #[arg(long, value_name = "COUNT", value_parser = layout::namenode_count())]
     namenodes: Option<usize>,
-    /// How many datanodes [default: 3, or what DIR holds]
+    /// Number of datanodes [default: 3, or as in DIR]
     #[arg(long, value_name = "COUNT", value_parser = layout::datanode_count)]
     datanodes: Option<usize>,
-    /// The first port: the namenodes take it and the next ones, then the datanodes
-    /// [default: those of the last start, or 8020.. and 9866.., or free ones]
+    /// First of the consecutive ports for namenodes and then datanodes [default: those of the last start, or 8020.. and 9866.., or free ones]
     #[arg(long, value_name = "BASE")]
     ports: Option<u16>,
-    /// Serve S3 at this address too, such as 127.0.0.1:9000; DIR/s3.env has what S3 clients need
+    /// Also serve S3 at this address, such as 127.0.0.1:9000; DIR/s3.env has the settings for S3 clients
     #[arg(long, value_name = "ADDR")]
     s3: Option<SocketAddr>,
-    /// Mount the cluster on this directory too, which is made if it is missing
+    /// Also mount the cluster on this directory, which is created if missing
     #[arg(long, value_name = "MOUNTPOINT")]
     mount: Option<PathBuf>,
-    /// What to log to DIR/logs: error, warn, info, debug, trace, or levels by module [default: RUST_LOG, or info]
+    /// Log level for DIR/logs: error, warn, info, debug, trace, or levels by module [default: RUST_LOG, or info]
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
 }

@@ -12,13 +12,13 @@ use crate::output::{Output, local_exact};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "For a cluster that has lost all its namenodes. The configuration is that of one of them, with its `dir` empty or away. The \
-namenode is the only member afterwards; add others with `ashlar init --join`. The datanodes keep what they have."
+    after_help = "Use the configuration of one of the lost namenodes, with its `dir` empty or missing. The restored namenode is the only \
+                  member; add others with `ashlar init --join`. The datanodes keep their replicas."
 )]
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     server: ServerArgs,
-    /// What `ashlar admin backup` wrote; - is the standard input
+    /// File written by `ashlar admin backup`, or - for standard input
     backup: PathBuf,
 }
 

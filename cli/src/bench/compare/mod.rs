@@ -27,13 +27,13 @@ pub(super) struct CompareArgs {
     /// Run these workloads [default: all]
     #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
     only: Vec<Workload>,
-    /// Runs of each; the median counts
+    /// Number of runs of each measurement; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
-    /// Small files, and small reads and writes, in each run
+    /// Number of small files, and of small reads and writes, per run
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(1..))]
     files: u32,
-    /// Length of the large file, rounded up to whole MiB
+    /// Size of the large file, rounded up to whole MiB
     #[arg(long, default_value = "512MiB")]
     size: ByteSize,
 }

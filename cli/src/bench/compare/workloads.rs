@@ -31,19 +31,19 @@ pub(super) enum Workload {
     Rename,
     /// Remove files, in four threads
     Unlink,
-    /// Make directories, in four threads
+    /// Create directories, in four threads
     Mkdir,
     /// Create files of 4 KiB and set their time and mode, as tar does
     Unpack,
     /// Append 4 KiB and fsync
     AppendFsync,
-    /// Write 4 KiB at random places of the large file, and fsync at the end
+    /// Write 4 KiB at random offsets of the large file, and fsync at the end
     WriteRandom,
     /// Write the large file and fsync
     WriteLarge,
     /// Read the large file, which is not in the page cache
     ReadLarge,
-    /// Read 4 KiB at random places of it, in four threads
+    /// Read 4 KiB at random offsets of the large file, in four threads
     ReadRandom,
 }
 

@@ -23,22 +23,22 @@ use work::Work;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MountArgs {
-    /// Bytes of the large file
+    /// Size of the large file
     #[arg(long, default_value = "256MiB")]
     size: ByteSize,
-    /// Small files to make and to walk over
+    /// Number of small files to create and traverse
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     files: u32,
-    /// Datanodes of a cluster of our own; it keeps as many copies, at most three
+    /// Number of datanodes in the temporary cluster; also the replication, up to three
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=16))]
     datanodes: u32,
-    /// Runs of each; the median counts
+    /// Number of runs of each measurement; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
-    /// Only the measurements of this name, such as mount.read
+    /// Run only the measurements with this name, such as mount.read
     #[arg(long, value_name = "METRIC")]
     only: Vec<String>,
-    /// Serve the limit: this directory, on the mount point
+    /// Mount this directory as the FUSE passthrough
     #[arg(long, hide = true, num_args = 2, value_names = ["DIR", "MOUNTPOINT"])]
     passthrough: Option<Vec<PathBuf>>,
     #[command(flatten)]
