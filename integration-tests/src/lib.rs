@@ -11,6 +11,8 @@ pub mod containers;
 mod content;
 mod disks;
 pub mod http;
+#[cfg(test)]
+mod layers;
 pub mod linearizability;
 mod loop_disk;
 mod machine;

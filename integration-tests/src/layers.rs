@@ -1,10 +1,12 @@
-//! The layers of this crate: no import points up, and modules form no circle.
+//! Checks the modules of every crate: no import points to a higher layer, and imports form no cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// Folders, and those that each may use besides itself. What lies in none of them surrounds the operations and may use all.
-const LAYERS: [(&str, &[&str]); 5] = [
+/// Top-level modules, each with those that it may import. Modules that are not listed may import all others.
+type Layers = &'static [(&'static str, &'static [&'static str])];
+
+const NAMESPACE: Layers = &[
     ("model", &[]),
     ("rules", &["model"]),
     ("planning", &["model"]),
@@ -12,18 +14,51 @@ const LAYERS: [(&str, &[&str]); 5] = [
     ("queries", &["model", "rules"]),
 ];
 
+const CLIENT: Layers = &[
+    ("model", &[]),
+    ("metadata", &["model"]),
+    ("blocks", &["model"]),
+    ("client", &["model", "metadata", "blocks"]),
+    ("files", &["model", "metadata", "blocks", "client"]),
+    ("objects", &["model", "metadata", "client", "files"]),
+    ("admin", &["model", "metadata", "client"]),
+    ("health", &["model", "client", "files", "admin"]),
+];
+
+const S3_GATEWAY: Layers = &[
+    ("protocol", &[]),
+    ("auth", &["protocol"]),
+    ("operations", &["protocol", "auth"]),
+    ("http", &["protocol", "auth", "settings"]),
+    ("service", &["protocol", "auth", "operations"]),
+];
+
+const LAYERED_CRATES: [(&str, Layers); 3] = [("namespace", NAMESPACE), ("client", CLIENT), ("s3-gateway", S3_GATEWAY)];
+
+/// Crates that still have a cycle. The test fails if one of them has none, so that it is checked from then on.
+const CYCLIC_CRATES: [&str; 4] = ["datanode", "fuse-mount", "namenode", "web"];
+
 /// The text of each module by its path, such as `rules/tree`; that of a folder is its `mod.rs`.
 type Sources = BTreeMap<String, String>;
 
 /// An import: the module, and the line.
 type Import = (String, usize);
 
-fn sources() -> Sources {
+/// Returns the directories of all crates of the workspace.
+fn crates() -> Vec<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
+    let manifest: toml::Table =
+        std::fs::read_to_string(root.join("Cargo.toml")).expect("readable").parse().expect("TOML");
+    let members = manifest["workspace"]["members"].as_array().expect("a list");
+    members.iter().map(|member| root.join(member.as_str().expect("a path"))).collect()
+}
+
+fn sources(crate_dir: &Path) -> Sources {
     fn read(folder: &Path, prefix: &str, sources: &mut Sources) {
         for entry in folder.read_dir().expect("a folder of the sources") {
             let path = entry.expect("an entry").path();
             let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
-            if name == "tests" || name == "lib" {
+            if ["tests", "lib", "main"].contains(&name.as_str()) {
                 continue;
             }
             let module =
@@ -36,7 +71,7 @@ fn sources() -> Sources {
         }
     }
     let mut sources = Sources::new();
-    read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), "", &mut sources);
+    read(&crate_dir.join("src"), "", &mut sources);
     sources
 }
 
@@ -99,9 +134,9 @@ fn imports(module: &str, sources: &Sources) -> BTreeSet<Import> {
     imports
 }
 
-fn layer(module: &str) -> Option<(&'static str, &'static [&'static str])> {
+fn layer(layers: Layers, module: &str) -> Option<(&'static str, &'static [&'static str])> {
     let folder = module.split('/').next().unwrap_or_default();
-    LAYERS.into_iter().find(|(layer, _)| *layer == folder)
+    layers.iter().copied().find(|(layer, _)| *layer == folder)
 }
 
 fn show(module: &str, (name, line): &Import) -> String {
@@ -109,16 +144,19 @@ fn show(module: &str, (name, line): &Import) -> String {
 }
 
 /// What breaks the rules, with file and line.
-fn violations(sources: &Sources) -> Vec<String> {
+fn violations(layers: Layers, sources: &Sources) -> Vec<String> {
+    // A module that only lists the modules of its layer would hide their cycles behind its re-exports.
+    let is_index = |module: &str| {
+        layer(layers, module).is_some_and(|(own, _)| own == module) && !code(&sources[module]).contains("fn ")
+    };
     let mut found = Vec::new();
     let mut graph: BTreeMap<&str, BTreeSet<Import>> =
         sources.keys().map(|module| (module.as_str(), imports(module, sources))).collect();
     for (module, imports) in &graph {
-        // The list of a layer's modules names them all.
-        let Some((own, below)) = layer(module).filter(|(own, _)| own != module) else { continue };
+        let Some((own, below)) = layer(layers, module).filter(|_| !is_index(module)) else { continue };
         for import in imports {
-            match layer(&import.0) {
-                Some((other, _)) if other == own && import.0 == own => {
+            match layer(layers, &import.0) {
+                Some((other, _)) if other == own && is_index(&import.0) => {
                     found.push(format!("{}: name the module", show(module, import)));
                 }
                 Some((other, _)) if other == own || below.contains(&other) => {}
@@ -126,9 +164,7 @@ fn violations(sources: &Sources) -> Vec<String> {
             }
         }
     }
-    for (own, _) in LAYERS {
-        graph.remove(own);
-    }
+    graph.retain(|module, _| !is_index(module));
     // What uses none of the modules that are left is in no circle.
     loop {
         let left: BTreeSet<&str> = graph.keys().copied().collect();
@@ -151,15 +187,26 @@ fn violations(sources: &Sources) -> Vec<String> {
 }
 
 #[test]
-fn no_import_points_up_and_no_modules_form_a_circle() {
-    let violations = violations(&sources());
-    assert!(violations.is_empty(), "{}", violations.join("\n"));
+fn crates_follow_their_layers_and_have_no_cycles() {
+    let mut problems = Vec::new();
+    for crate_dir in crates() {
+        let name = crate_dir.file_name().expect("a name").to_string_lossy();
+        let layers =
+            LAYERED_CRATES.into_iter().find(|(layered, _)| *layered == name).map_or(&[][..], |(_, layers)| layers);
+        let found = violations(layers, &sources(&crate_dir));
+        if !CYCLIC_CRATES.contains(&&*name) {
+            problems.extend(found.iter().map(|violation| format!("{name}: {violation}")));
+        } else if found.is_empty() {
+            problems.push(format!("{name} has no cycle: remove it from CYCLIC_CRATES"));
+        }
+    }
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
 #[test]
 fn an_import_that_points_up_and_a_circle_are_found() {
     let found = |texts: &[(&str, &str)]| {
-        violations(&texts.iter().map(|(module, text)| ((*module).to_owned(), (*text).to_owned())).collect())
+        violations(NAMESPACE, &texts.iter().map(|(module, text)| ((*module).to_owned(), (*text).to_owned())).collect())
     };
     let model = ("model", "pub mod key;");
     let key = ("model/key", "//! As crate::rules::tree has it.\nuse types::InodeId;");
