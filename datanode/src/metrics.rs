@@ -66,7 +66,7 @@ impl Metrics {
     pub(crate) fn new<'a>(registry: &mut Registry, volumes: impl Iterator<Item = &'a Arc<Volume>>) -> Self {
         let metrics = Self::default();
         let to = registry.sub_registry_with_prefix("ashlar_datanode");
-        to.register("connections", "Connections of the transfer server open", metrics.connections.clone());
+        to.register("connections", "Open connections of the transfer server", metrics.connections.clone());
         to.register("received_bytes", "Bytes of blocks received from writers", metrics.received.clone());
         to.register("sent_bytes", "Bytes of blocks sent to readers", metrics.sent.clone());
         to.register("copied_bytes", "Bytes of blocks pulled from other datanodes", metrics.copied.clone());
@@ -74,27 +74,27 @@ impl Metrics {
         to.register("scrub_damaged", "Damaged replicas found by the scrubber", metrics.scrub_damaged.clone());
         to.register(
             "dropped_tasks",
-            "Tasks not taken for want of room; they come again",
+            "Tasks dropped because the queue was full; the leader resends them",
             metrics.dropped_tasks.clone(),
         );
-        let help = "Results dropped because no leader heard them for very long";
+        let help = "Task results dropped because no leader was reachable for too long";
         to.register("dropped_results", help, metrics.dropped_results.clone());
-        to.register("cluster_level", "Level of the cluster, as its leader said", metrics.cluster_level.clone());
-        to.register("writes", "Writes of blocks that ended, by their result", metrics.writes.clone());
-        to.register("reads", "Reads of blocks that ended, by their result", metrics.reads.clone());
-        let help = "Files of replicas asked for by readers on this machine, by the result";
+        to.register("cluster_level", "Cluster level, as reported by the leader", metrics.cluster_level.clone());
+        to.register("writes", "Finished block writes, by result", metrics.writes.clone());
+        to.register("reads", "Finished block reads, by result", metrics.reads.clone());
+        let help = "Requests of local readers for replica files, by result";
         to.register("local_opens", help, metrics.local_opens.clone());
-        to.register("heartbeats", "Heartbeats and registrations, by their result", metrics.heartbeats.clone());
-        to.register("tasks", "Tasks of the leader done, by their result", metrics.tasks.clone());
+        to.register("heartbeats", "Heartbeats and registrations, by result", metrics.heartbeats.clone());
+        to.register("tasks", "Finished tasks from the leader, by result", metrics.tasks.clone());
         to.register("writers", "Blocks being written", metrics.writers.clone());
-        to.register("waiting_results", "Results that no leader has heard yet", metrics.waiting_results.clone());
-        to.register("leader_silence_seconds", "Since a leader last answered", metrics.silence.clone());
+        to.register("waiting_results", "Task results not yet reported to a leader", metrics.waiting_results.clone());
+        to.register("leader_silence_seconds", "Time since the last reply of a leader", metrics.silence.clone());
         to.register("volume_capacity_bytes", "Size of the volume's file system", metrics.capacity.clone());
         to.register("volume_used_bytes", "Bytes of replicas on the volume", metrics.used.clone());
-        to.register("volume_free_bytes", "Bytes left for replicas, the reserve taken off", metrics.free.clone());
+        to.register("volume_free_bytes", "Bytes available for replicas, excluding the reserve", metrics.free.clone());
         to.register("volume_replicas", "Replicas on the volume", metrics.replicas.clone());
-        to.register("volume_failed", "1 for a volume that is out of service", metrics.failed.clone());
-        let help = "Since the byte was read and checked that has waited longest";
+        to.register("volume_failed", "1 if the volume is out of service", metrics.failed.clone());
+        let help = "Time since the least recently verified data of the volume was verified";
         to.register("volume_oldest_unverified_seconds", help, metrics.oldest_unverified.clone());
         let mut queues = Queues::default();
         for volume in volumes {

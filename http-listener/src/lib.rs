@@ -95,18 +95,18 @@ impl Connections {
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "certificate_expiry_timestamp_seconds",
-            "When the certificate expires, in seconds since 1970; 0 without TLS",
+            "Expiry of the certificate, in seconds since 1970; 0 without TLS",
             self.certificate_expiry.clone(),
         );
         registry.register(
             "certificate_problem",
-            "1 while the files of the certificate cannot be used, and the one before is presented",
+            "1 if the certificate files are unusable and the previous certificate is served",
             self.certificate_problem.clone(),
         );
-        registry.register("connections", "Connections open", self.open.clone());
+        registry.register("connections", "Open connections", self.open.clone());
         registry.register(
             "refused_connections",
-            "Connections closed at once, because their address has too many",
+            "Connections rejected because their address reached its limit",
             self.refused.clone(),
         );
     }

@@ -112,43 +112,51 @@ impl Metrics {
     }
 
     fn register(&self, to: &mut Registry) {
-        to.register("operations", "Operations of clients answered, by their result", self.requests.answered.clone());
-        to.register("update_duration_seconds", "From an update's arrival to its answer", self.requests.updates.clone());
-        to.register("query_duration_seconds", "From a query's arrival to its answer", self.requests.queries.clone());
-        to.register("streams", "Streams of clients open", self.streams.clone());
+        to.register("operations", "Answered client operations, by result", self.requests.answered.clone());
         to.register(
-            "refusals",
-            "Operations that clients must send again, by the reason",
-            self.requests.refused.clone(),
+            "update_duration_seconds",
+            "Time from the arrival of an update to its reply",
+            self.requests.updates.clone(),
         );
+        to.register(
+            "query_duration_seconds",
+            "Time from the arrival of a query to its reply",
+            self.requests.queries.clone(),
+        );
+        to.register("streams", "Open client streams", self.streams.clone());
+        to.register("refusals", "Operations that clients must retry, by reason", self.requests.refused.clone());
         to.register("log_syncs", "Syncs of the Raft log", self.log.syncs.clone());
-        to.register("log_sync_duration_seconds", "How long a write and sync of the log took", self.log.seconds.clone());
+        to.register("log_sync_duration_seconds", "Time to write and sync the Raft log", self.log.seconds.clone());
         to.register("log_entries", "Entries written to the log", self.log.entries.clone());
         to.register("log_bytes", "Bytes written to the log", self.log.bytes.clone());
         to.register("commands", "Commands applied to the state", self.log.commands.clone());
         to.register(
             "leader_changes",
-            "Times that this member saw another leader, or none",
+            "Leader changes seen by this member, including losses of the leader",
             self.leader_changes.clone(),
         );
         to.register(
             "lost_messages",
-            "Messages to other members dropped for want of room",
+            "Messages to other members dropped because the queue was full",
             self.losses.messages.clone(),
         );
-        to.register("lost_events", "Reports for the duties dropped for want of room", self.losses.events.clone());
-        let help = "Reports of datanodes passed over, because only a later version knows their kind";
+        to.register(
+            "lost_events",
+            "Reports for background tasks dropped because the queue was full",
+            self.losses.events.clone(),
+        );
+        let help = "Datanode reports ignored because their kind requires a newer version";
         to.register("unknown_reports", help, self.losses.unknown_reports.clone());
         to.register(
             "refused_duties",
-            "Proposals of duties refused or not answered",
+            "Proposals of background tasks that were refused or not answered",
             self.losses.refused_duties.clone(),
         );
-        to.register("installed_snapshots", "Snapshots put in place of the state", self.installed_snapshots.clone());
+        to.register("installed_snapshots", "Raft snapshots installed", self.installed_snapshots.clone());
         to.register("audit_lines", "Lines written to the audit log", self.audit.lines.clone());
-        to.register("audit_lost_lines", "Lines that the audit log could not take up", self.audit.lost.clone());
-        to.register("tasks_handed_out", "Tasks given to datanodes, repetitions included", self.tasks.handed.clone());
-        to.register("tasks_failed", "Tasks that datanodes could not do", self.tasks.failed.clone());
+        to.register("audit_lost_lines", "Lines that could not be written to the audit log", self.audit.lost.clone());
+        to.register("tasks_handed_out", "Tasks sent to datanodes, including retries", self.tasks.handed.clone());
+        to.register("tasks_failed", "Tasks that failed on datanodes", self.tasks.failed.clone());
         self.observed.register(to);
         let mut queues = Queues::default();
         let ThreadQueues { raft, log, apply, readers, duties, locks } = &self.queues;

@@ -67,9 +67,13 @@ impl Probes {
         site: Option<Arc<Site>>,
     ) -> Self {
         let (verdicts, reasons) = (Family::default(), Gauge::default());
-        let verdict = "1 for the word that says how it is, 0 for the others";
+        let verdict = "1 for the current health state, 0 for the others";
         registry.register(format!("ashlar_{of}_health"), verdict, verdicts.clone());
-        registry.register(format!("ashlar_{of}_health_reasons"), "Reasons for the word", reasons.clone());
+        registry.register(
+            format!("ashlar_{of}_health_reasons"),
+            "Number of reasons for the current health state",
+            reasons.clone(),
+        );
         Self { registry, observe, judge, verdicts, reasons, site }
     }
 

@@ -56,35 +56,43 @@ struct LeaderGauges {
 impl ObservedGauges {
     pub(super) fn register(&self, to: &mut Registry) {
         to.register("term", "The Raft term", self.member.term.clone());
-        to.register("leads", "1 while this member leads and serves", self.member.leads.clone());
+        to.register("leads", "1 if this member is the leader and serves requests", self.member.leads.clone());
         to.register("commit_index", "The last log index known to be committed", self.member.commit.clone());
-        to.register("applied_index", "The last log index in the state", self.member.applied.clone());
-        to.register("persisted_index", "The last log index in the state on disk", self.member.persisted.clone());
-        to.register("last_index", "The last log index", self.member.last_index.clone());
-        to.register("stalled", "1 while the disk does not finish a write", self.member.stalled.clone());
+        to.register("applied_index", "The last log index applied to the state", self.member.applied.clone());
         to.register(
-            "safe_mode",
-            "1 while nothing is changed, because an operator said so",
-            self.member.safe_mode.clone(),
+            "persisted_index",
+            "The last log index in the state that is flushed to disk",
+            self.member.persisted.clone(),
         );
-        let help = "Size of the file system that has the log and the state";
+        to.register("last_index", "The last log index", self.member.last_index.clone());
+        to.register("stalled", "1 if a write to the disk is stalled", self.member.stalled.clone());
+        to.register("safe_mode", "1 if the cluster is in safe mode", self.member.safe_mode.clone());
+        let help = "Size of the file system that holds the log and the state";
         to.register("dir_capacity_bytes", help, self.member.dir_capacity.clone());
-        to.register("dir_free_bytes", "Free bytes of that file system", self.member.dir_free.clone());
+        to.register(
+            "dir_free_bytes",
+            "Free bytes of the file system that holds the log and the state",
+            self.member.dir_free.clone(),
+        );
         to.register("files", "Files in the namespace", self.contents.files.clone());
         to.register("directories", "Directories in the namespace", self.contents.directories.clone());
-        to.register("file_bytes", "Lengths of all files", self.contents.bytes.clone());
+        to.register("file_bytes", "Total size of all files", self.contents.bytes.clone());
         to.register("blocks", "Blocks of all files", self.contents.blocks.clone());
-        to.register("sessions", "Sessions of clients", self.contents.sessions.clone());
+        to.register("sessions", "Client sessions", self.contents.sessions.clone());
         to.register("datanodes", "Datanodes, as this member sees them", self.contents.datanodes.clone());
-        to.register("scanned_blocks", "Blocks looked at by the last whole scan (leader)", self.leader.scanned.clone());
-        let help = "Blocks with fewer good replicas than they should have (leader)";
+        to.register("scanned_blocks", "Blocks examined by the last full scan (leader)", self.leader.scanned.clone());
+        let help = "Under-replicated blocks (leader)";
         to.register("under_replicated_blocks", help, self.leader.under_replicated.clone());
         to.register("corrupt_replicas", "Replicas known to be damaged (leader)", self.leader.corrupt.clone());
         to.register("missing_blocks", "Blocks without any good replica (leader)", self.leader.missing.clone());
-        to.register("pending_copies", "Copies planned or under way (leader)", self.leader.pending_copies.clone());
-        to.register("scan_age_seconds", "Since the last whole scan ended (leader)", self.leader.scan_age.clone());
-        to.register("tasks", "Tasks for datanodes that wait or run (leader)", self.leader.tasks.clone());
-        let help = "Datanodes on which a balance yields to clients that suffer (leader)";
+        to.register("pending_copies", "Planned or running replica copies (leader)", self.leader.pending_copies.clone());
+        to.register(
+            "scan_age_seconds",
+            "Time since the end of the last full scan (leader)",
+            self.leader.scan_age.clone(),
+        );
+        to.register("tasks", "Queued or running datanode tasks (leader)", self.leader.tasks.clone());
+        let help = "Datanodes on which a balance is throttled in favor of clients (leader)";
         to.register("yielding_datanodes", help, self.leader.yielding.clone());
     }
 

@@ -55,16 +55,16 @@ impl Metrics {
         registry.register("requests", "Requests answered", metrics.requests.clone());
         registry.register(
             "request_duration_seconds",
-            "From the head of a request to the last byte of its answer",
+            "Time from the request headers to the last byte of the response",
             metrics.seconds.clone(),
         );
-        registry.register("received_bytes", "Bytes of bodies received", metrics.received.clone());
-        registry.register("sent_bytes", "Bytes of bodies sent", metrics.sent.clone());
-        registry.register("requests_in_flight", "Requests being answered", metrics.in_flight.clone());
+        registry.register("received_bytes", "Bytes received in request bodies", metrics.received.clone());
+        registry.register("sent_bytes", "Bytes sent in response bodies", metrics.sent.clone());
+        registry.register("requests_in_flight", "Requests in progress", metrics.in_flight.clone());
         metrics.connections.register(registry);
         registry.register(
             "access_log_lost_lines",
-            "Requests that the access log could not take up",
+            "Requests that could not be written to the access log",
             metrics.unlogged.clone(),
         );
         metrics
