@@ -32,7 +32,7 @@ pub enum SecretError {
     File { path: String, error: std::io::Error },
     #[error("{path}: others can read it; `chmod 600` it")]
     Exposed { path: String },
-    #[error("{path}: is no key for secrets: 64 hexadecimal digits are expected; `ashlar init` makes one")]
+    #[error("{path}: is not a secrets key: 64 hexadecimal digits are expected; `ashlar init` makes one")]
     NotAKey { path: String },
     #[error("the secret of {id} was sealed with another key; use the secrets.key that it was made with")]
     Sealed { id: String },

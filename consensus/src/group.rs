@@ -74,7 +74,7 @@ pub enum ChangeError {
     Taken(u64),
     #[error("node {0} was removed, and its number is not used again; join with a new directory")]
     Removed(u64),
-    #[error("node {0} is no member")]
+    #[error("node {0} is not a member")]
     Stranger(u64),
     #[error("node {0} leads; have another take over first")]
     Leads(u64),

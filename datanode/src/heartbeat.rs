@@ -68,7 +68,7 @@ pub(crate) async fn report_to_all(node: Arc<Node>, namenodes: Arc<Namenodes>, ta
         reported.retain(|address, reporter| {
             let stays = contacts.contains(address);
             if !stays {
-                info!(namenode = %address, "is no member any more");
+                info!(namenode = %address, "is no longer a member");
                 reporter.cancel();
             }
             stays

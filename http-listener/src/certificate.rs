@@ -166,7 +166,7 @@ fn sections<T: PemObject>(path: &Path) -> Result<Vec<T>, TlsError> {
     let text = types::text::decode(&bytes).map_or(bytes, String::into_bytes);
     let has = |part: &[u8]| text.windows(part.len()).any(|window| window == part);
     if !has(b"-----BEGIN ") {
-        return Err(wrong(path, "is no PEM file, which has lines with -----BEGIN"));
+        return Err(wrong(path, "is not a PEM file, which has lines with -----BEGIN"));
     }
     match T::pem_slice_iter(&text).collect::<Result<Vec<T>, _>>() {
         Ok(found) if !found.is_empty() => Ok(found),

@@ -297,7 +297,7 @@ impl Cluster {
         let members = status["members"].as_array().context("status lists the members")?;
         let member = members.iter().find(|member| member["node"].as_u64() == node);
         let address = member.and_then(|member| member["address"].as_str());
-        Ok(address.with_context(|| format!("{name} is no member"))?.to_owned())
+        Ok(address.with_context(|| format!("{name} is not a member"))?.to_owned())
     }
 
     /// kill -9 of every process, before any of them is waited for.

@@ -31,7 +31,7 @@ const CACHE: ByteSize = ByteSize::mib(64);
 /// Why no namenode was made from a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    #[error("it is no backup of Ashlar's metadata")]
+    #[error("it is not a backup of Ashlar's metadata")]
     Foreign,
     #[error("it has format {0}, and this program reads format {VERSION}: run a later version")]
     Version(u32),

@@ -57,7 +57,7 @@ pub enum Error {
     Secret(#[from] SecretError),
     #[error("{root:?} cannot be the directory of buckets: {problem}")]
     Root { root: String, problem: String },
-    #[error("{0:?} is no domain: {1}")]
+    #[error("{0:?} is not a domain: {1}")]
     Domain(Vec<String>, String),
     #[error(transparent)]
     Client(#[from] client::Error),

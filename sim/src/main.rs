@@ -20,7 +20,7 @@ struct Arguments {
 }
 
 fn range(text: &str) -> Result<Range<u64>, String> {
-    let parse = |part: &str| part.parse::<u64>().map_err(|error| format!("{part:?} is no seed: {error}"));
+    let parse = |part: &str| part.parse::<u64>().map_err(|error| format!("{part:?} is not a seed: {error}"));
     match text.split_once("..") {
         Some((from, to)) => Ok(parse(from)?..parse(to)?),
         None => parse(text).map(|seed| seed..seed + 1),

@@ -38,7 +38,7 @@ pub enum ConnectError {
     ExpiredKey { own: PublicKey },
     #[error("the server accepts no client without a key; use a configuration file with credentials")]
     KeyRequired,
-    #[error("the server does not ask clients for a key, so it is no namenode; is the address that of a datanode?")]
+    #[error("the server does not ask clients for a key, so it is not a namenode; is the address that of a datanode?")]
     NoKeyAsked,
     #[error("the namenodes know no key of {address}, and data is sent to other machines only with encryption")]
     NoKeyKnown { address: SocketAddr },

@@ -86,7 +86,7 @@ impl FromStr for ActsFor {
             (!range.is_empty()).then_some(range)
         };
         let ranges =
-            text.split(',').map(|part| range(part).ok_or_else(|| format!("{part:?} is no uid and no range of uids")));
+            text.split(',').map(|part| range(part).ok_or_else(|| format!("{part:?} is not a uid or a range of uids")));
         ranges.collect::<Result<_, _>>().map(Self)
     }
 }

@@ -102,7 +102,7 @@ impl Name {
         match self {
             Self::Replication => {
                 let count =
-                    text.map(|text| text.parse().map_err(|_| wrong(&format!("{text:?} is no number such as 3"))));
+                    text.map(|text| text.parse().map_err(|_| wrong(&format!("{text:?} is not a number such as 3"))));
                 match count.transpose()? {
                     Some(0) => {
                         Err(wrong(&"a file has at least one copy; to leave it to the directories above, unset it"))

@@ -121,7 +121,7 @@ fn numbers(text: &str) -> Result<Vec<u32>, Failure> {
     if text == "none" {
         return Ok(Vec::new());
     }
-    let number = |text: &str| text.parse().map_err(|_| Failure::Usage(format!("{text:?} is no number of a group")));
+    let number = |text: &str| text.parse().map_err(|_| Failure::Usage(format!("{text:?} is not a group ID")));
     text.split(',').map(number).collect()
 }
 

@@ -38,7 +38,7 @@ enum Range {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("is no range; write FIRST-LAST, FIRST- or -MANY, in bytes")]
+#[error("is not a range; write FIRST-LAST, FIRST- or -MANY, in bytes")]
 struct NoRange;
 
 impl FromStr for Range {

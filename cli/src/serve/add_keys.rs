@@ -102,7 +102,7 @@ async fn check(config: &Config, files: &[ConfigEditor], host: Option<&NodeAddres
     }
     let Some(host) = host else { return Ok(()) };
     let bound = host.resolve_own().await.and_then(std::net::TcpListener::bind);
-    bound.map_err(|error| Failure::Failed(format!("--host is no address of this machine: {error}")))?;
+    bound.map_err(|error| Failure::Failed(format!("--host is not an address of this machine: {error}")))?;
     let mut ports = BTreeSet::new();
     match members.iter().chain(&datanodes).find(|address| !ports.insert(address.rsplit(':').next())) {
         Some(address) => Err(Failure::Failed(format!("another node has the port of {address}; leave out --host"))),

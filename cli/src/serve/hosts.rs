@@ -140,7 +140,7 @@ impl Plan {
         if let Some((name, _)) = plan.keys.iter().flat_map(|keys| &keys.datanodes).find(|(name, _)| !is_key_name(name))
         {
             let text = "in a cluster with keys, the name of a datanode has up to 64 letters, digits and - . _, begins with a \
-                        letter or a digit, and is no number";
+                        letter or a digit, and is not a number";
             return Err(Failure::Usage(format!("{name:?}: {text}")));
         }
         Ok(plan)
@@ -300,7 +300,7 @@ mod tests {
         assert!(failed(&three(), &[host("127.0.1.1:8020")]).contains("named twice"));
         assert!(failed(&three(), &[host("nn1=127.0.2.1")]).contains("called nn1"));
         // Its key belongs to its name.
-        assert!(failed(&[host("10.0.1.1")], &[host("7=10.0.2.1")]).contains("is no number"));
+        assert!(failed(&[host("10.0.1.1")], &[host("7=10.0.2.1")]).contains("is not a number"));
         assert!(failed(&three(), &[host("10.0.2.1")]).contains("10.0.2.1:9866 cannot reach it"));
     }
 

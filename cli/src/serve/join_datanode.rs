@@ -77,7 +77,9 @@ pub(super) async fn run(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(), Fail
     }
     // Its key would have the name of a file that namenodes and clients keep.
     if ["cluster", "secrets"].contains(&name) {
-        return Err(Failure::Usage(format!("{name}: is no name for a datanode, since {name}.key is another file")));
+        return Err(Failure::Usage(format!(
+            "{name}: is not a valid name for a datanode, since {name}.key is another file"
+        )));
     }
     if wanted.rack.is_some_and(|rack| !rack.starts_with('/') || !rack.chars().all(|at| plain(at) || at == '/')) {
         return Err(Failure::Usage("a rack is such as /room1/rack7".to_owned()));

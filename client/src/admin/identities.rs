@@ -34,7 +34,7 @@ pub struct Invitation {
 
 /// A text that is no invitation. The error does not repeat it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this is no invitation, which ashlar admin invite prints as one line of 117 characters; was it cut off?")]
+#[error("this is not an invitation, which ashlar admin invite prints as one line of 117 characters; was it cut off?")]
 pub struct ParseInvitationError;
 
 impl Invitation {

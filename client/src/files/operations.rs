@@ -82,7 +82,7 @@ impl Client {
     pub async fn read_link(&self, at: impl Into<Place>) -> Result<Vec<u8>, Error> {
         let at = &at.into();
         let no_link = || {
-            let message = "it is no symbolic link; use stat to see what it is".to_owned();
+            let message = "it is not a symbolic link; use stat to see what it is".to_owned();
             Error::new("read the link", at, Fault::Refused { code: Code::InvalidArgument, message })
         };
         self.lstat(at).await?.target.ok_or_else(no_link)

@@ -80,6 +80,6 @@ impl Assessment {
             })
         };
         let (all, left) = (voters().count(), voters().filter(|node| !stopping.contains(node)).filter(works).count());
-        (left <= all / 2).then(|| format!("{left} of {all} namenodes would be left, which is no majority"))
+        (left <= all / 2).then(|| format!("{left} of {all} namenodes would be left, which is not a majority"))
     }
 }

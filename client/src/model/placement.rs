@@ -22,7 +22,7 @@ pub enum Spread {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no way to spread copies; choose two-racks or spread")]
+#[error("{0:?} is not a spread policy; choose two-racks or spread")]
 pub struct ParseSpreadError(String);
 
 impl FromStr for Spread {

@@ -35,7 +35,7 @@ pub(crate) struct Header {
 /// Bytes that are not the header of a replica.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HeaderError {
-    #[error("the file is no replica: it does not begin with the magic bytes")]
+    #[error("the file is not a replica: it does not begin with the magic bytes")]
     Magic,
     #[error("the header does not match its own checksum")]
     Checksum,

@@ -96,8 +96,8 @@ fn files_that_cannot_be_used_are_named_with_the_cause() {
         (&damaged, &key, "chain.pem: is damaged: "),
         (&certificate, LOCKED[0], passphrase),
         (&certificate, LOCKED[1], passphrase),
-        ("\0\u{1}", &key, "chain.pem: is no PEM file, which has lines with -----BEGIN"),
-        ("", &key, "chain.pem: is no PEM file, which has lines with -----BEGIN"),
+        ("\0\u{1}", &key, "chain.pem: is not a PEM file, which has lines with -----BEGIN"),
+        ("", &key, "chain.pem: is not a PEM file, which has lines with -----BEGIN"),
     ] {
         let error = Files::of(certificate, key).load().expect_err(expected);
         assert!(error.starts_with(expected), "{error:?} for {expected:?}");

@@ -36,7 +36,7 @@ fn a_new_certificate_is_used_once_its_files_are_still() {
     let only_half = |settings: &TlsSettings| std::fs::write(&settings.key, "").expect("written");
     for (spoil, said) in [
         (&(|settings: &TlsSettings| write(settings, &expired)) as &dyn Fn(&TlsSettings), "expired at 2002-02-03"),
-        (&only_half, "no PEM file"),
+        (&only_half, "not a PEM file"),
         (&|settings: &TlsSettings| std::fs::remove_file(&settings.key).expect("it was there"), "No such file"),
     ] {
         spoil(&settings);

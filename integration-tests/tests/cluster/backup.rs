@@ -101,8 +101,8 @@ async fn a_damaged_backup_is_refused_and_leaves_no_namenode() -> Result<()> {
     flipped[middle] ^= 1;
     let later = [&good[..8], &2_u32.to_be_bytes(), &good[12..]].concat();
     for (bad, reason) in [
-        (&b"PK\x03\x04 a file of another program"[..], "no backup"),
-        (b"", "no backup"),
+        (&b"PK\x03\x04 a file of another program"[..], "not a backup"),
+        (b"", "not a backup"),
         (&good[..middle], "ends too early"),
         (&flipped, "not what the manifest tells"),
         (&later, "run a later version"),

@@ -117,7 +117,7 @@ async fn an_ordinary_user_operates_a_cluster_that_others_use() -> Result<()> {
     public.works(ANN, &namenode, &["fs", "chmod", "1777", "/shared"])?;
     public.works(BOB, &namenode, &["fs", "mkdir", "/shared/bob"])?;
     public.refused(BOB, &namenode, &["fs", "mkdir", "/bob"], "permission denied")?;
-    public.refused(BOB, &namenode, &["admin", "scrub"], "uid 3002 is no superuser")?;
+    public.refused(BOB, &namenode, &["admin", "scrub"], "uid 3002 is not a superuser")?;
 
     kill_process(Pid::from_raw(i32::try_from(quickstart.id())?).context("a process has an id")?, Signal::INT)?;
     until("quickstart stops", async || Ok(quickstart.try_wait()?.is_some())).await?;

@@ -64,7 +64,7 @@ async fn a_dead_namenode_is_replaced_under_load() -> Result<()> {
 
     // The new one is one of a majority, and its own disk is what it goes on from.
     let again = cluster.ashlar_raw(&["admin", "raft", "remove", "9"]);
-    ensure!(String::from_utf8_lossy(&again.stderr).contains("node 9 is no member"), "{again:?}");
+    ensure!(String::from_utf8_lossy(&again.stderr).contains("node 9 is not a member"), "{again:?}");
     cluster.kill("nn3")?;
     cluster.kill("nn4")?;
     cluster.spawn("nn4")?;

@@ -167,7 +167,7 @@ async fn users_and_invited_datanodes_have_keys_that_can_be_revoked() -> Result<(
     let owner: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", "/home/plans"])?)?;
     ensure!(owner[0]["uid"] == 1001, "{owner}");
     is_refused(&network, Some(&file), &["fs", "mkdir", "/other"], "ermission")?;
-    is_refused(&network, Some(&file), &["admin", "expel", "dn2"], "no superuser")?;
+    is_refused(&network, Some(&file), &["admin", "expel", "dn2"], "not a superuser")?;
 
     cluster.ashlar(&["admin", "user", "disable", "alice"])?;
     is_refused(&network, Some(&file), &["fs", "ls", "/"], "revoked")?;

@@ -91,7 +91,7 @@ enum PullError {
     Short { name: String, missing: u64 },
     #[error("the source is silent")]
     Silent,
-    #[error("node {0} is no member")]
+    #[error("node {0} is not a member")]
     Stranger(u64),
 }
 

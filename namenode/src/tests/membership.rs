@@ -78,7 +78,7 @@ async fn a_dead_member_is_removed_and_stays_away() {
     let (live, dead) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.stop(dead).await;
     let stranger = cluster.remove(leader, 9).await.expect_err("no member");
-    assert_eq!((stranger.code(), stranger.message()), (Code::NotFound, "node 9 is no member"));
+    assert_eq!((stranger.code(), stranger.message()), (Code::NotFound, "node 9 is not a member"));
     cluster.remove(leader, dead).await.expect("two of three live");
     until_voters(&cluster, &{
         let mut left = [leader, live];

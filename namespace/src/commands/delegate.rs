@@ -54,7 +54,7 @@ impl Operation for Delegate {
 impl Delegate {
     fn check<V: View>(&self, txn: &Transaction<'_, V>, row: &InodeRow) -> Outcome<()> {
         let reason = if row.body != Body::Directory {
-            "it is no directory"
+            "it is not a directory"
         } else if row.inode == InodeId::ROOT {
             "all clients need the root"
         } else if !txn.caller.owns(row) || txn.caller.check_all(row, Permissions::ALL.bits(), String::new).is_err() {

@@ -407,7 +407,9 @@ pub enum Error {
         #[n(3)]
         needed: u64,
     },
-    #[error("{name:?} is no name for an attribute; write up to 255 bytes that begin with user., trusted. or security.")]
+    #[error(
+        "{name:?} is not a valid attribute name; write up to 255 bytes that begin with user., trusted. or security."
+    )]
     #[n(45)]
     XattrName {
         #[n(0)]
@@ -531,7 +533,7 @@ pub enum Error {
         #[n(1)]
         held: HeldLock,
     },
-    #[error("the bytes {range} are no range; the last comes after the first")]
+    #[error("the bytes {range} are not a range; the last comes after the first")]
     #[n(71)]
     BadLockRange {
         #[n(0)]
@@ -693,7 +695,9 @@ pub enum Error {
         #[n(0)]
         node: NodeId,
     },
-    #[error("{name:?} is no name of a node: write up to {limit} letters, digits and _ - . that are not only digits")]
+    #[error(
+        "{name:?} is not a valid node name: write up to {limit} letters, digits and _ - . that are not only digits"
+    )]
     #[n(260)]
     BadNodeName {
         #[n(0)]
@@ -850,7 +854,7 @@ pub enum Error {
         #[n(0)]
         place: String,
     },
-    #[error("{number} is no number of a part; choose 1 to {limit}")]
+    #[error("{number} is not a valid part number; choose 1 to {limit}")]
     #[n(116)]
     BadPartNumber {
         #[n(0)]

@@ -30,7 +30,7 @@ pub struct Presign<'a> {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PresignError {
-    #[error("{0:?} is no endpoint; write http://HOST:PORT or https://HOST")]
+    #[error("{0:?} is not an endpoint; write http://HOST:PORT or https://HOST")]
     Endpoint(String),
     #[error("a URL lives from 1 second to 7 days")]
     Lifetime,

@@ -21,7 +21,7 @@ pub(crate) async fn rename(caller: &Caller, input: &RenameObjectInput) -> S3Resu
     }
     let condition = |text: &String| {
         ETagCondition::parse_http_header(text.as_bytes())
-            .map_err(|_| invalid("x-amz-rename-source-if-match is no etag"))
+            .map_err(|_| invalid("x-amz-rename-source-if-match is not an ETag"))
     };
     let source_if_match = input.source_if_match.as_ref().map(condition).transpose()?;
     let conditions = RenameConditions {

@@ -68,7 +68,7 @@ fn kind(algorithm: Option<Algorithm>, asked: Option<&ChecksumType>) -> S3Result<
         None => None,
         Some(ChecksumType::COMPOSITE) => Some(ChecksumKind::Composite),
         Some(ChecksumType::FULL_OBJECT) => Some(ChecksumKind::FullObject),
-        Some(other) => return refused(format!("{other:?} is no checksum type")),
+        Some(other) => return refused(format!("{other:?} is not a checksum type")),
     };
     match (algorithm, asked) {
         (None, None) => Ok(None),

@@ -97,7 +97,7 @@ impl Rule {
         if let Some(header) = expose.iter().find(|header| header.parse::<HeaderName>().is_err() || header.contains('*'))
         {
             return Err(invalid(format!(
-                "ExposeHeader \"{header}\" is no name of a header; wildcards cannot stand there."
+                "ExposeHeader \"{header}\" is not a header name; wildcards cannot stand there."
             )));
         }
         let max_age = max_age_seconds.map(u32::try_from).transpose();

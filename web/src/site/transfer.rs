@@ -199,7 +199,7 @@ async fn text(mut field: Field<'_>) -> Result<String, Failure> {
         }
         bytes.extend_from_slice(&chunk);
     }
-    String::from_utf8(bytes).map_err(|_| Failure::new(StatusCode::BAD_REQUEST, "a field of the form is no text"))
+    String::from_utf8(bytes).map_err(|_| Failure::new(StatusCode::BAD_REQUEST, "a field of the form is not text"))
 }
 
 /// Nobody sees half of a file: it has its name when it is whole, and none when the browser goes away.

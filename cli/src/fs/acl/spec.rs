@@ -53,7 +53,8 @@ impl Spec {
 
 impl Entry {
     fn parse(text: &str, with_permissions: bool) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is no entry; write it like u:NAME:rwx, g::rx, m::r, o::-, or d:u:NAME:rx");
+        let wrong =
+            || format!("{text:?} is not an ACL entry; write it like u:NAME:rwx, g::rx, m::r, o::-, or d:u:NAME:rx");
         let mut fields: Vec<&str> = text.split(':').map(str::trim).collect();
         let default = matches!(fields.first(), Some(&("d" | "default")));
         if default {

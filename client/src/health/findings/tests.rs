@@ -314,7 +314,7 @@ fn an_isolated_namenode_degrades_the_cluster_and_is_no_part_of_a_majority() {
     let details = NamenodeDetails { silent_members: vec![NodeId::new(3)], ..NamenodeDetails::default() };
     cluster.namenodes.insert("127.0.0.1:8021".to_owned(), details);
     assert_eq!((cluster.health().0, cluster.findings()[0].cause), (Health::Degraded, Cause::IsolatedNamenode));
-    assert_eq!(stop(&cluster, 1).as_deref(), Some("1 of 3 namenodes would be left, which is no majority"));
+    assert_eq!(stop(&cluster, 1).as_deref(), Some("1 of 3 namenodes would be left, which is not a majority"));
     assert_eq!(stop(&cluster, 3), None);
 }
 

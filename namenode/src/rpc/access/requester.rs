@@ -82,7 +82,7 @@ impl Requester {
             (Self::User(user), Permission::Server) if user.principal.uid == 0 => Ok(()),
             (Self::User(user), Permission::Superuser) if user.is_superuser(supergroup) => Ok(()),
             (Self::User(user), Permission::Superuser) => {
-                Err(format!("{user} is no superuser of the cluster; {}", user.way_out()))
+                Err(format!("{user} is not a superuser of the cluster; {}", user.way_out()))
             }
             (
                 Self::User(user),

@@ -196,7 +196,7 @@ fn grants_have_limits() {
         |uid, path: &str| cluster.delegate(session, uid, path).map(drop).map_err(|error| error.to_string());
     for (uid, path, reason) in [
         (0, "/", "root"),
-        (0, "/top/held/file", "no directory"),
+        (0, "/top/held/file", "not a directory"),
         (7, "/top/beside", "owner"),
         (0, "/tight/in", "quota"),
         (0, &deep, "deep"),
