@@ -5,6 +5,7 @@
 //! 3. Records are read and erased under the lock of their block. Readers get a copy, so none sees a hole or another record.
 
 mod files;
+mod operations;
 mod table;
 
 use std::fs::File;
@@ -16,16 +17,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::fs::{Advice, MemfdFlags, fadvise, memfd_create};
 use tracing::{error, info};
-use transfer::Packet;
 use types::inventory::Bucket;
 use types::{BlockId, GenStamp};
 
 use super::StoreError;
 use super::error::during;
-use super::volume::Volume;
-use crate::identity;
 use crate::replica::container::{self, IndexEntry, RecordPlace, SEAL};
-use crate::replica::{CONTAINERS, Header, Layout, State, writing_path};
+use crate::replica::{CONTAINERS, Header};
 use files::ContainerFiles;
 use table::{Cleanup, RecordTable};
 
@@ -173,58 +171,4 @@ fn probe(files: &ContainerFiles) -> Option<bool> {
         info!(directory = %files.directory.display(), "cannot make holes of 4 KiB; each replica gets a file of its own");
     }
     Some(is_supported)
-}
-
-impl Volume {
-    /// Lets small replicas share files from now on. Programs of cluster level 1 cannot open the volume after the first one.
-    pub(crate) fn allow_containers(&self) {
-        self.containers.is_allowed.store(true, Ordering::Relaxed);
-    }
-
-    /// Stores a replica that is one packet, durably. Returns the bytes that it takes.
-    pub(super) fn store_record(&self, header: &Header, packet: &Packet) -> Result<u64, StoreError> {
-        let place = self.reserve_record(packet.data.len() as u32)?;
-        let write = || {
-            let failed = |error| self.write_failed("writing to a container", error);
-            let file = self.containers.files.open_to_write(place.container).map_err(failed)?;
-            let record = container::encode_record(header, place, &packet.words, &packet.data);
-            file.write_all_at(&record, place.offset.into()).map_err(failed)?;
-            self.sync(&file, "syncing a container")
-        };
-        // What a failed write leaves goes with the container at the latest.
-        let written = write().inspect_err(|_| drop(self.containers.files.erase(place)));
-        let mut table = self.containers.table();
-        table.release(IndexEntry { block: header.block, generation: header.generation, place }, written.is_ok());
-        self.containers.clean_up(&mut table, place.container);
-        written.map(|()| place.size())
-    }
-
-    fn reserve_record(&self, length: u32) -> Result<RecordPlace, StoreError> {
-        let (files, mut table) = (&self.containers.files, self.containers.table());
-        if let Some(place) = table.reserve(length) {
-            return Ok(place);
-        }
-        let created = identity::announce_containers(&self.root).and_then(|()| files.create());
-        let id = created.map_err(|error| self.write_failed("making a container", error))?;
-        self.sync_directory(&files.directory)?;
-        if let Some(full) = table.activate(id) {
-            self.containers.clean_up(&mut table, full);
-        }
-        Ok(table.reserve(length).expect("an empty container has room"))
-    }
-
-    /// Writes a record to a durable file in `writing/`, where it can be cut and continued.
-    pub(super) fn unpack_record(&self, entry: IndexEntry) -> Result<(), StoreError> {
-        let found = self.containers.read(entry, entry.place.size() as usize)?;
-        let (header, record) = found.ok_or(StoreError::NoSuchReplica { reason: "its record is gone" })?;
-        let (layout, [words, data]) = (Layout::new(header.max_length), entry.place.parts());
-        let failed = |error| self.write_failed("reopening a replica", error);
-        let file = File::create(writing_path(&self.root, entry.block, entry.generation)).map_err(failed)?;
-        file.write_all_at(&record[data], layout.data(0)).map_err(failed)?;
-        file.write_all_at(&record[words], layout.word(0)).map_err(failed)?;
-        // The header last: a file without one is removed, and does not hide the record.
-        self.sync(&file, "syncing the replica")?;
-        file.write_all_at(&Header { state: State::Writing, ..header }.encode(), 0).map_err(failed)?;
-        self.sync_writing(&file, false)
-    }
 }

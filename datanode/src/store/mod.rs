@@ -24,6 +24,7 @@ mod verify;
 mod volume;
 mod write;
 mod write_check;
+mod writing;
 
 pub(crate) use error::StoreError;
 pub(crate) use inventory::{Counted, Usage};
@@ -33,7 +34,8 @@ pub(crate) use scrubbing::Pass;
 pub(crate) use takeover::Offered;
 pub(crate) use verify::Verifying;
 pub(crate) use volume::{Report, Volume};
-pub(crate) use write::{Acked, Begin};
+pub(crate) use write::Begin;
+pub(crate) use writing::Acked;
 
 #[cfg(test)]
 mod tests;

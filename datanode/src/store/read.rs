@@ -100,3 +100,10 @@ impl Volume {
         Ok(Readable { file, extent, complete: true, layout })
     }
 }
+
+/// The stored word of the chunk that holds the byte at `offset`.
+pub(crate) fn read_word(file: &File, layout: Layout, offset: u64) -> Result<u32, StoreError> {
+    let mut bytes = [0; 4];
+    file.read_exact_at(&mut bytes, layout.word(offset)).map_err(during("reading a checksum"))?;
+    Ok(u32::from_le_bytes(bytes))
+}

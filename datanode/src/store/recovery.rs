@@ -11,8 +11,9 @@ use types::{BlockId, GenStamp};
 use super::StoreError;
 use super::error::during;
 use super::volume::Volume;
-use super::write::{Acked, Writing};
 use crate::replica::{Header, Layout, SyncMarks, writing_path};
+use crate::store::read::read_word;
+use crate::store::writing::{Acked, Writing};
 
 impl Volume {
     /// Looks into a file of `writing/` that this process has not written.
@@ -101,11 +102,4 @@ fn longest_valid_prefix(block: BlockId, start: u64, chunk: &[u8], stored: u32, m
     prefixes
         .find(|prefix| prefix.partial == Some(stored) || marks.short_chunks().any(|mark| mark == *prefix))
         .unwrap_or(Extent { length: start, partial: None })
-}
-
-/// The stored word of the chunk that holds the byte at `offset`.
-pub(super) fn read_word(file: &File, layout: Layout, offset: u64) -> Result<u32, StoreError> {
-    let mut bytes = [0; 4];
-    file.read_exact_at(&mut bytes, layout.word(offset)).map_err(during("reading a checksum"))?;
-    Ok(u32::from_le_bytes(bytes))
 }

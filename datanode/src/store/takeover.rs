@@ -21,8 +21,9 @@ use types::{BlockId, BlockOffset, ByteSize, GenStamp};
 use super::StoreError;
 use super::error::during;
 use super::volume::Volume;
-use super::write::{Begin, Writing};
+use super::write::Begin;
 use crate::replica::{Layout, writing_path};
+use crate::store::writing::Writing;
 
 /// What a replica holds that may be relied on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -21,11 +21,11 @@ use super::directories::{Directories, Fsync, SyncDirectory};
 use super::error::{during, is_failing};
 use super::inventory::{Inventory, Usage};
 use super::scrubbing::{Progress, Scrubbing, recorded};
-use super::write::Writing;
 use super::write_check::WriteCheck;
 use crate::disk::Disk;
 use crate::identity::{self, Identity, IdentityError};
 use crate::replica::{WRITING, final_directory, parse_name, writing_path};
+use crate::store::writing::Writing;
 
 #[derive(Debug)]
 pub(crate) struct Volume {

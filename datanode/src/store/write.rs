@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use tracing::warn;
 use transfer::{Extent, Flags, Level, Packet, Resume};
@@ -13,57 +12,15 @@ use types::{BlockId, ByteSize, GenStamp};
 
 use super::StoreError;
 use super::error::{during, is_full};
-use super::recovery::read_word;
 use super::volume::Volume;
 use crate::replica::container::MAX_REPLICA;
 use crate::replica::{Header, Layout, State, SyncMarks, final_path, writing_path};
+use crate::store::read::read_word;
+use crate::store::writing::{Acked, Writing};
 use crate::write_behind;
 
 /// How much is written before the kernel is asked to begin with it: closing then waits for the tail only.
 const WRITE_BEHIND: u64 = 8 << 20;
-
-/// A replica that is not complete.
-#[derive(Debug)]
-pub(super) struct Writing {
-    pub(super) generation: GenStamp,
-    pub(super) max_length: ByteSize,
-    pub(super) layout: Layout,
-    pub(super) level: Level,
-    /// Open while somebody writes.
-    pub(super) file: Option<File>,
-    /// There is no file yet: the first packet decides whether the replica goes into a container.
-    pub(super) is_deferred: bool,
-    /// What is in the file.
-    pub(super) written: Extent,
-    /// The part of it that this process has synced.
-    pub(super) synced: Extent,
-    pub(super) acked: Acked,
-    /// Up to here, the kernel was asked to write.
-    pub(super) behind: u64,
-    /// Whether the name of the file outlives a power cut.
-    pub(super) named: bool,
-    /// Whether this process took all of it, or it was complete: then nothing of it can have been lost.
-    pub(super) intact: bool,
-}
-
-/// How much of a replica was acknowledged, and may be read. Apart from the rest, so that a server can note it without
-/// waiting for a disk.
-#[derive(Debug, Clone)]
-pub(crate) struct Acked(Arc<Mutex<Extent>>);
-
-impl Acked {
-    pub(super) fn new(extent: Extent) -> Self {
-        Self(Arc::new(Mutex::new(extent)))
-    }
-
-    pub(crate) fn get(&self) -> Extent {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn set(&self, extent: Extent) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = extent;
-    }
-}
 
 /// A wish to write.
 #[derive(Debug, Clone)]

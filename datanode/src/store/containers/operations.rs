@@ -1,0 +1,70 @@
+//! Stores and unpacks the small replicas of a volume.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::sync::atomic::Ordering;
+
+use transfer::Packet;
+
+use crate::identity;
+use crate::replica::Header;
+use crate::replica::Layout;
+use crate::replica::State;
+use crate::replica::container::{self, IndexEntry, RecordPlace};
+use crate::replica::writing_path;
+use crate::store::StoreError;
+use crate::store::volume::Volume;
+
+impl Volume {
+    /// Lets small replicas share files from now on. Programs of cluster level 1 cannot open the volume after the first one.
+    pub(crate) fn allow_containers(&self) {
+        self.containers.is_allowed.store(true, Ordering::Relaxed);
+    }
+
+    /// Stores a replica that is one packet, durably. Returns the bytes that it takes.
+    pub(in crate::store) fn store_record(&self, header: &Header, packet: &Packet) -> Result<u64, StoreError> {
+        let place = self.reserve_record(packet.data.len() as u32)?;
+        let write = || {
+            let failed = |error| self.write_failed("writing to a container", error);
+            let file = self.containers.files.open_to_write(place.container).map_err(failed)?;
+            let record = container::encode_record(header, place, &packet.words, &packet.data);
+            file.write_all_at(&record, place.offset.into()).map_err(failed)?;
+            self.sync(&file, "syncing a container")
+        };
+        // What a failed write leaves goes with the container at the latest.
+        let written = write().inspect_err(|_| drop(self.containers.files.erase(place)));
+        let mut table = self.containers.table();
+        table.release(IndexEntry { block: header.block, generation: header.generation, place }, written.is_ok());
+        self.containers.clean_up(&mut table, place.container);
+        written.map(|()| place.size())
+    }
+
+    fn reserve_record(&self, length: u32) -> Result<RecordPlace, StoreError> {
+        let (files, mut table) = (&self.containers.files, self.containers.table());
+        if let Some(place) = table.reserve(length) {
+            return Ok(place);
+        }
+        let created = identity::announce_containers(&self.root).and_then(|()| files.create());
+        let id = created.map_err(|error| self.write_failed("making a container", error))?;
+        self.sync_directory(&files.directory)?;
+        if let Some(full) = table.activate(id) {
+            self.containers.clean_up(&mut table, full);
+        }
+        Ok(table.reserve(length).expect("an empty container has room"))
+    }
+
+    /// Writes a record to a durable file in `writing/`, where it can be cut and continued.
+    pub(in crate::store) fn unpack_record(&self, entry: IndexEntry) -> Result<(), StoreError> {
+        let found = self.containers.read(entry, entry.place.size() as usize)?;
+        let (header, record) = found.ok_or(StoreError::NoSuchReplica { reason: "its record is gone" })?;
+        let (layout, [words, data]) = (Layout::new(header.max_length), entry.place.parts());
+        let failed = |error| self.write_failed("reopening a replica", error);
+        let file = File::create(writing_path(&self.root, entry.block, entry.generation)).map_err(failed)?;
+        file.write_all_at(&record[data], layout.data(0)).map_err(failed)?;
+        file.write_all_at(&record[words], layout.word(0)).map_err(failed)?;
+        // The header last: a file without one is removed, and does not hide the record.
+        self.sync(&file, "syncing the replica")?;
+        file.write_all_at(&Header { state: State::Writing, ..header }.encode(), 0).map_err(failed)?;
+        self.sync_writing(&file, false)
+    }
+}
