@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::probes::{Judge, Verdict};
+use crate::verdict::{Judge, Verdict};
 
 /// What is younger is told again.
 const FRESH: Duration = Duration::from_secs(1);

@@ -20,9 +20,11 @@ mod settings;
 mod site;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
 pub use cluster::Cluster;
 pub use http_listener::ServerCertificate;
-pub use probes::{Judge, Observe, Verdict};
+pub use probes::Observe;
 pub use server::{Error, HttpServer, Pages, Role};
 pub use settings::Settings;
+pub use verdict::{Judge, Verdict};

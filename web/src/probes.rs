@@ -12,33 +12,11 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use serde::Serialize;
 
 use crate::origin::{self, Origin};
 use crate::site::{Caller, Site};
+use crate::verdict::Judge;
 
-/// How something is, in one word, and why.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Verdict {
-    pub health: Health,
-    /// The worst first.
-    pub reasons: Vec<String>,
-}
-
-impl Verdict {
-    /// Of a part that can go on, or not, with these troubles.
-    pub fn of(serves: bool, reasons: Vec<String>) -> Self {
-        let health = match (serves, reasons.is_empty()) {
-            (false, _) => Health::Unavailable,
-            (true, false) => Health::Degraded,
-            (true, true) => Health::Healthy,
-        };
-        Self { health, reasons }
-    }
-}
-
-/// Judges, at the moment it is asked.
-pub type Judge = Arc<dyn Fn() -> BoxFuture<'static, Verdict> + Send + Sync>;
 /// Brings the numbers that nobody counts as they change up to date.
 pub type Observe = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 

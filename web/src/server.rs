@@ -21,9 +21,10 @@ use tracing::info;
 
 use crate::cluster::Cluster;
 use crate::origin::{self, Origin};
-use crate::probes::{self, Judge, Observe, Probes};
+use crate::probes::{self, Observe, Probes};
 use crate::settings::Settings;
 use crate::site::{self, Site};
+use crate::verdict::Judge;
 
 const BODY_PACE: Pace = Pace { rate: 1 << 10, patience: Duration::from_secs(30) };
 

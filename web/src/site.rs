@@ -24,8 +24,10 @@ mod audit;
 mod datanodes;
 mod directory;
 mod failure;
+mod failure_page;
 mod file;
 mod files;
+mod form_state;
 mod forms;
 mod jobs;
 mod namenodes;
@@ -34,6 +36,7 @@ mod page;
 mod path;
 mod session;
 mod sign_in;
+mod target;
 #[cfg(test)]
 mod tests;
 mod transfer;
@@ -112,7 +115,7 @@ pub(crate) fn router(site: Arc<Site>) -> Router {
     let router = routes().into_iter().fold(Router::new(), |router, (path, handlers)| router.route(path, handlers));
     router
         .layer(DefaultBodyLimit::max(FORM))
-        .fallback(failure::nothing_here)
+        .fallback(failure_page::nothing_here)
         .layer(map_response(guarded))
         .with_state(site)
 }

@@ -16,11 +16,11 @@ use crate::origin::Origin;
 
 use super::Site;
 use super::failure::Failure;
-use super::files::Target;
 use super::page::shown;
 use super::path::encode;
 use super::session::Session;
 use super::sign_in::Refused;
+use crate::site::target::Target;
 
 /// Who asks, by a session or by a key.
 pub(crate) struct Caller {

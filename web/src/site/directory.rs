@@ -9,11 +9,11 @@ use client::{Attributes, Client, Kind};
 use types::{Path, count};
 
 use super::failure::Failure;
-use super::files::{Here, Target, kind};
-use super::forms::Forms;
 use super::page::{Frame, mode, moment, owner, render, shown, size};
 use super::path::{encode, encode_query};
 use super::session::Session;
+use crate::site::form_state::Forms;
+use crate::site::target::{Here, Target, kind};
 
 #[derive(Template)]
 #[template(path = "directory.html")]

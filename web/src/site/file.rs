@@ -9,10 +9,10 @@ use types::{NodeId, Path, count};
 
 use super::Site;
 use super::failure::Failure;
-use super::files::{Here, kind};
-use super::forms::Forms;
 use super::page::{Frame, mode, moment, owner, render, shown, size};
 use super::session::Session;
+use crate::site::form_state::Forms;
+use crate::site::target::{Here, kind};
 
 /// Blocks of one file on a page.
 const BLOCKS: usize = 1000;

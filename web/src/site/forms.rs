@@ -12,28 +12,12 @@ use types::Path;
 
 use super::Site;
 use super::failure::Failure;
-use super::files::{Target, child, show};
+use super::files::show;
 use super::page::shown;
 use super::path::encode;
 use super::session::Session;
-
-/// What was typed, and why that did not work.
-#[derive(Default)]
-pub(super) struct Forms {
-    pub(super) upload: Vec<String>,
-    pub(super) overwrite: bool,
-    pub(super) new_directory: Option<String>,
-    pub(super) name: String,
-    pub(super) change: Option<String>,
-    pub(super) to: Option<String>,
-}
-
-impl Forms {
-    /// Whether one of them did not work.
-    pub(super) fn has_complaint(&self) -> bool {
-        !self.upload.is_empty() || self.new_directory.is_some() || self.change.is_some()
-    }
-}
+use crate::site::form_state::Forms;
+use crate::site::target::{Target, child};
 
 /// Somebody loads the address of a form again: there is only its page to see.
 pub(super) async fn page_of_form(_: Session, uri: Uri) -> Response {

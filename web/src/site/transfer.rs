@@ -14,11 +14,12 @@ use types::{Path, count};
 
 use super::Site;
 use super::failure::Failure;
-use super::files::{Target, child, show};
-use super::forms::Forms;
+use super::files::show;
 use super::page::shown;
 use super::path::{decode, encode, encode_query};
 use super::session::Session;
+use crate::site::form_state::Forms;
+use crate::site::target::{Target, child};
 
 /// Bytes of a field that is no file.
 const FIELD: usize = 16 << 10;
