@@ -14,6 +14,7 @@ use namespace::restore::{self, SKIPPED};
 use namespace::{Caller, QueryError, query};
 use types::{ByteSize, ClusterLevel, Timestamp};
 
+use crate::clock::wall_clock;
 use crate::identity::{self, IdentityError};
 use crate::raft::{self, InstallError, MemberDirectory, RaftError, Staging, StagingError};
 use crate::settings::Config;
@@ -163,7 +164,7 @@ pub fn restore(config: &Config, mut backup: impl Read) -> Result<RestoredBackup,
         level: ClusterLevel::HIGHEST,
     };
     let store = Store::open(staging.dir(), CACHE)?;
-    let writes = restore::writes(&store, cluster, raft::wall_clock())?;
+    let writes = restore::writes(&store, cluster, wall_clock())?;
     let restored = summarize(&store).map_err(|error| RestoreError::Files(error.to_string()))?;
     store.commit(&writes, &applied)?;
     store.flush()?;

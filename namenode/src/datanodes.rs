@@ -24,8 +24,8 @@ use tls::PublicKey;
 use tracing::warn;
 use types::{ByteSize, ClusterId, NodeId, StorageId};
 
+use crate::clock::wall_clock;
 use crate::diagnostics::HeartbeatDiagnostics;
-use crate::raft::wall_clock;
 use crate::settings::Settings;
 use crate::tokens::Tokens;
 

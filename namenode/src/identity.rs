@@ -14,11 +14,10 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use consensus::{Group, Member};
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 use types::{ClusterId, DiskId};
-
-use crate::raft::{Group, Member};
 
 const NAME: &str = "identity.toml";
 /// Version 1 had no disk ids; a directory of it is not told from another of the same number.

@@ -4,7 +4,7 @@
 mod observed;
 
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use namespace::audit::{AuditClass, AuditedOperation};
@@ -21,8 +21,7 @@ use types::Code;
 use self::observed::ObservedGauges;
 use crate::audit::Counted;
 use crate::progress::Counters;
-use crate::raft::Refusal;
-use crate::rpc::{self, Service};
+use consensus::Refusal;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ReplyLabels {
@@ -64,7 +63,7 @@ pub(crate) struct Metrics {
     pub(crate) streams: Gauge,
     requests: RequestMetrics,
     tasks: TaskCounters,
-    observed: ObservedGauges,
+    pub(crate) observed: ObservedGauges,
 }
 
 /// What was dropped, passed over or refused between the members and their threads.
@@ -213,36 +212,6 @@ impl Metrics {
 
     pub(crate) fn task_failed(&self, kind: &'static str) {
         self.tasks.failed.get_or_create(&Kind { kind }).inc();
-    }
-}
-
-/// Looks into a running namenode, and keeps nothing of it alive.
-#[derive(Debug, Clone)]
-pub struct Probe(Weak<Service>);
-
-impl Probe {
-    pub(crate) fn of(service: &Arc<Service>) -> Self {
-        Self(Arc::downgrade(service))
-    }
-
-    /// Brings the numbers up to date. What cannot be read keeps its last value, and is in the log.
-    pub async fn observe(&self) {
-        let Some(service) = self.0.upgrade() else { return };
-        match rpc::status(&service).await {
-            Ok(status) => {
-                let leads = service.replica.raft.leadership().serving;
-                let yielding = if leads { service.datanodes.yielding().len() } else { 0 };
-                service.metrics.observed.set_yielding(yielding);
-                service.metrics.observed.set_space(rpc::space(&service.member.config.settings.member.dir));
-                service.metrics.observed.set(
-                    &status,
-                    service.replica.progress.persisted.get(),
-                    leads,
-                    &service.leader.orders.counts(),
-                );
-            }
-            Err(status) => tracing::warn!(%status, "the numbers of this namenode cannot be read"),
-        }
     }
 }
 

@@ -20,7 +20,7 @@ use crate::queue::Sender;
 use crate::raft::{Exports, Handle};
 use crate::readers::Job;
 use crate::roster::Roster;
-use crate::rpc::AccessControl;
+use crate::rpc::access::AccessControl;
 use crate::server_reports::ServerReports;
 use crate::sessions::Sessions;
 use crate::settings::Config;

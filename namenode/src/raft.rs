@@ -47,7 +47,6 @@ use crate::store::{Store, StoreError};
 pub use consensus::LogError;
 pub(crate) use consensus::{Change, ChangeError, Group, LogStore, Member};
 pub(crate) use consensus::{ENTRY_BYTES, ENTRY_REQUESTS, Leadership, ManifestFile, Refusal, Status};
-pub(crate) use driver::wall_clock;
 pub(crate) use outbox::{Opened, Outbox, Queue};
 pub use snapshot::InstallError;
 pub(crate) use snapshot::install;

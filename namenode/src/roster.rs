@@ -13,11 +13,10 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use consensus::Group;
 use tls::NodeAddress;
 use tokio::sync::watch;
 use types::{ClusterId, ClusterLevel, DiskId};
-
-use crate::raft::Group;
 
 /// A process that was not heard for so long makes room for another with the same number.
 const SILENCE: Duration = Duration::from_secs(2);

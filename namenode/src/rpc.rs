@@ -2,7 +2,7 @@
 //!
 //! Only a leader gives tasks, and answers clients, but for their reads. Whoever calls another member is told who leads, if that is known.
 
-mod access;
+pub(crate) mod access;
 mod admin;
 mod backup;
 mod balance;
@@ -10,12 +10,14 @@ mod datanodes;
 mod examine;
 mod fsck;
 mod health;
+mod hello;
 mod identities;
 mod incidents;
 mod incoming;
 mod jobs;
 mod membership;
 mod metadata;
+mod peer;
 mod peers;
 mod policies;
 mod refusals;
@@ -42,13 +44,14 @@ use tokio::sync::watch;
 use tonic::Status;
 use tonic::transport::Server;
 
+use crate::clock::wall_clock;
 use crate::datanodes::Datanodes;
 use crate::failure::Failures;
 use crate::leader::{Event, LeaderStatus};
 use crate::metrics::Metrics;
 use crate::parts::{Clients, Lifetime, Member, Replica};
 use crate::queue::Sender;
-use crate::raft::{Answers, Fetch, Opened, Refusal, wall_clock};
+use crate::raft::{Answers, Fetch, Opened, Refusal};
 
 pub(crate) use access::{AccessControl, trusted_users};
 pub(crate) use admin::{space, status};

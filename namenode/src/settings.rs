@@ -14,8 +14,6 @@ use types::{ByteSize, ClusterId};
 use section::section;
 
 use crate::audit::{Audit, Target};
-use crate::datanodes::racks;
-use crate::{identity, rpc};
 
 /// Everything that a namenode needs to start.
 #[derive(Debug, Clone)]
@@ -264,18 +262,6 @@ const MEMBERS: usize = 9;
 const INLINE_LIMIT: ByteSize = ByteSize::kib(256);
 
 impl Config {
-    /// What is wrong with the files and directories that it names, as the namenode would find out at its start or later.
-    pub fn check_files(&self) -> Vec<String> {
-        let MemberSettings { dir, node, .. } = &self.settings.member;
-        let DatanodeSettings { rack_map, rack_script, .. } = &self.settings.datanodes;
-        let mut problems = Vec::new();
-        problems.extend(identity::check(dir, self.cluster, *node).err().map(|error| error.to_string()));
-        problems.extend(rpc::trusted_users(&self.settings).err());
-        problems.extend(rack_map.as_deref().and_then(|map| racks::read(map).err()));
-        problems.extend(rack_script.as_deref().and_then(racks::check_script));
-        problems
-    }
-
     /// Says what is wrong with the configuration, if anything is.
     pub fn check(&self) -> Result<(), String> {
         let Settings { member, files, sessions, datanodes, log, audit, .. } = &self.settings;

@@ -1,5 +1,6 @@
 //! Between RPC messages and what the state machine speaks. Every field that arrives is checked here.
 
+mod attributes;
 mod audit;
 mod content;
 mod datanodes;
@@ -29,6 +30,7 @@ use types::{Code, InodeId, MAX_PATH, Timestamp};
 use crate::queries::Query;
 use crate::settings::Settings;
 
+pub(crate) use attributes::spread_of;
 pub(crate) use content::size;
 pub(crate) use datanodes::{Offered, Replica, TaskOutcome, bad_replica, heartbeat, node_row, service, task_outcome};
 pub(crate) use delegations::{AuditedChange, commit_deferred};
@@ -41,8 +43,7 @@ pub(crate) use inherited::{inherit, intended_path, is_nameless, spread};
 pub(crate) use inventory::{Deltas, deltas, digests, page};
 pub(crate) use keys::{access_keys, buckets, key_page, opened_object};
 pub(crate) use reply::{
-    done, extents, in_force, listing, opened, refusal, renewed, reply, spread_of, stated, supergroup, xattr,
-    xattr_names,
+    done, extents, in_force, listing, opened, refusal, renewed, reply, stated, supergroup, xattr, xattr_names,
 };
 pub(crate) use sessions::{changes, lock_holder, lock_request};
 pub(crate) use trash::trash_page;

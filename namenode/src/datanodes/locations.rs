@@ -10,7 +10,7 @@ use types::token::Right;
 use types::{BlockId, GenStamp, NodeId, StorageId, Timestamp};
 
 use super::{DatanodeTable, Datanodes};
-use crate::raft::wall_clock;
+use crate::clock::wall_clock;
 use crate::tokens::Verifier;
 
 /// How far a replica is from its reader: on the same host, in the same rack, elsewhere.

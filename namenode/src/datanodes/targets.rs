@@ -8,7 +8,7 @@ use proto::v1;
 use types::ByteSize;
 
 use super::Datanodes;
-use crate::raft::wall_clock;
+use crate::clock::wall_clock;
 
 /// A request for the targets of a block.
 #[derive(Debug, Clone, Copy)]

@@ -12,9 +12,10 @@ use tracing::{debug, warn};
 
 use super::status::LeaderStatus;
 use crate::active_settings::ActiveSettings;
+use crate::clock::wall_clock;
 use crate::datanodes::Datanodes;
 use crate::metrics::Metrics;
-use crate::raft::{Handle, wall_clock};
+use crate::raft::Handle;
 use crate::sessions::Sessions;
 use crate::settings::Settings;
 use crate::store::Store;

@@ -8,14 +8,11 @@ use crossbeam_channel::RecvTimeoutError;
 use namespace::inventory::Page;
 use namespace::row::BlockLocation;
 use types::inventory::{Bucket, ReplicaChange};
-use types::{BlockId, NodeId, StorageId};
+use types::{BlockId, ByteSize, GenStamp, NodeId, StorageId};
 
 use super::inventories::InventoryBucket;
-use super::tasks::balance::MovedReplica;
-use super::tasks::compaction::GatheredReplica;
-use super::tasks::recovery::StepResult;
 use crate::queue::{self, Receiver, Sender};
-use crate::wire::{Replica, TaskOutcome};
+use crate::wire::{Offered, Replica, TaskOutcome};
 
 /// Events that wait; more are lost, and found again by the tasks.
 const EVENTS: usize = 1 << 16;
@@ -102,4 +99,35 @@ impl Events {
         }
         Some(events)
     }
+}
+
+/// What became of a step on one datanode.
+#[derive(Debug)]
+pub(in crate::leader) struct StepResult {
+    pub(super) replica: Replica,
+    pub(super) outcome: Result<StepOutcome, String>,
+}
+
+#[derive(Debug)]
+pub(crate) enum StepOutcome {
+    Offered(Offered),
+    Ended(ByteSize),
+}
+
+/// A copy that was made in place of another replica.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::leader) struct MovedReplica {
+    pub(super) block: BlockId,
+    pub(super) generation: GenStamp,
+    pub(super) source: StorageId,
+    pub(super) target: BlockLocation,
+}
+
+/// What a datanode reports of a replica that it was to gather.
+#[derive(Debug)]
+pub(in crate::leader) struct GatheredReplica {
+    pub(super) block: BlockId,
+    pub(super) storage: StorageId,
+    /// Over the checksums of its chunks, or why there is no replica.
+    pub(super) checksum: Result<u32, String>,
 }

@@ -20,7 +20,7 @@ use namespace::query;
 use namespace::view::{View, ViewError};
 use types::{BlockId, GenStamp, InodeId, StorageId, Timestamp};
 
-use crate::raft::wall_clock;
+use crate::clock::wall_clock;
 
 /// Replicas that are counted in one go.
 const PAGE: usize = 10_000;

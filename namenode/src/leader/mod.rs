@@ -14,6 +14,7 @@ mod counters;
 mod events;
 mod grace;
 mod inventories;
+mod job_progress;
 mod observer;
 mod orders;
 mod recalls;

@@ -1,7 +1,10 @@
 //! What the leader's tasks know, for the services that report it. Empty on every other member.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
+
+use proto::v1;
+use types::InodeId;
 
 use super::counters::TaskCounters;
 use super::grace::Grace;
@@ -9,8 +12,7 @@ use super::inventories::Inventories;
 use super::orders::DatanodeOrders;
 use super::recalls::Recalls;
 use super::redundancy::Redundancy;
-use super::tasks::jobs::RunningJobs;
-use super::tasks::recovery::StalledRecoveries;
+use crate::leader::job_progress::RunningJobs;
 use crate::watches::Watches;
 
 #[derive(Debug, Default)]
@@ -46,5 +48,23 @@ impl LeaderStatus {
         self.counters.clear();
         self.stalled.clear();
         self.recalls.clear();
+    }
+}
+
+/// Files whose recovery takes too long.
+#[derive(Debug, Default)]
+pub(crate) struct StalledRecoveries(Mutex<Vec<(InodeId, v1::StuckFile)>>);
+
+impl StalledRecoveries {
+    pub(in crate::leader) fn clear(&self) {
+        self.set(Vec::new());
+    }
+
+    pub(super) fn set(&self, files: Vec<(InodeId, v1::StuckFile)>) {
+        *self.0.lock().expect("no holder of this lock panics") = files;
+    }
+
+    pub(crate) fn read(&self) -> Vec<(InodeId, v1::StuckFile)> {
+        self.0.lock().expect("no holder of this lock panics").clone()
     }
 }

@@ -8,7 +8,7 @@ use proto::v1;
 use super::{Kind, State};
 
 #[derive(Debug, Default)]
-pub(super) struct ObservedGauges {
+pub(crate) struct ObservedGauges {
     member: MemberGauges,
     contents: ContentGauges,
     leader: LeaderGauges,
@@ -96,7 +96,7 @@ impl ObservedGauges {
         to.register("yielding_datanodes", help, self.leader.yielding.clone());
     }
 
-    pub(super) fn set(&self, status: &v1::StatusReply, persisted: u64, leads: bool, tasks: &[(&'static str, usize)]) {
+    pub(crate) fn set(&self, status: &v1::StatusReply, persisted: u64, leads: bool, tasks: &[(&'static str, usize)]) {
         let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
         self.member.term.set(gauge(status.term));
         self.member.leads.set(i64::from(leads));
@@ -130,13 +130,13 @@ impl ObservedGauges {
     }
 
     /// The size of the file system of this member's directory, and what is free of it.
-    pub(super) fn set_space(&self, (capacity, free): (u64, u64)) {
+    pub(crate) fn set_space(&self, (capacity, free): (u64, u64)) {
         self.member.dir_capacity.set(i64::try_from(capacity).unwrap_or(i64::MAX));
         self.member.dir_free.set(i64::try_from(free).unwrap_or(i64::MAX));
     }
 
     /// On how many datanodes a balance yields to clients.
-    pub(super) fn set_yielding(&self, datanodes: usize) {
+    pub(crate) fn set_yielding(&self, datanodes: usize) {
         self.leader.yielding.set(i64::try_from(datanodes).unwrap_or(i64::MAX));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use consensus::{AppliedState, Change, Core, LogStore, Manifest, Output, Progressed, Proposal};
 use crossbeam_channel::RecvTimeoutError;
@@ -11,13 +11,14 @@ use protobuf::Message as _;
 use raft::eraftpb::Message;
 use tokio::sync::watch;
 use tracing::{info, warn};
-use types::{ClusterId, ClusterLevel, Timestamp};
+use types::{ClusterId, ClusterLevel};
 
 use super::apply::ApplyTask;
 use super::snapshot::{Exports, Fetch};
 use super::watchdog::Disk;
 use super::writer::LogTask;
 use super::{ChangeFailure, Changed, Input, Leadership, Membership, Outbox, ProposalCallback, RaftError, Readable};
+use crate::clock::wall_clock;
 use crate::metrics::Metrics;
 use crate::progress::Progress;
 use crate::quarantine::Quarantine;
@@ -286,10 +287,4 @@ impl Driver {
             changed
         });
     }
-}
-
-/// The leader's stamp. Never compared with a clock; `apply` keeps it from running backwards.
-pub(crate) fn wall_clock() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::EPOCH.saturating_add(since)
 }

@@ -6,6 +6,7 @@ use namespace::row::NodeRow;
 use types::ByteSize;
 
 use super::*;
+use crate::clock::wall_clock;
 use crate::roster::LocalMember;
 
 struct Nobody;

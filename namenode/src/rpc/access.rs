@@ -14,7 +14,7 @@ mod keys;
 mod methods;
 mod old_key;
 mod refused_hosts;
-mod requester;
+pub(super) mod requester;
 mod socket_owner;
 #[cfg(test)]
 mod tests;
@@ -44,8 +44,8 @@ use self::refused_hosts::RefusedHosts;
 pub(super) use self::requester::Requester;
 use self::socket_owner::OwnerError;
 use self::users::{AuthenticatedUser, LocalUsers};
-use super::incoming::{Peer, PeerIdentity};
 use crate::raft::Handle;
+use crate::rpc::peer::{Peer, PeerIdentity};
 use crate::settings::{Config, LocalAccess, Settings};
 use crate::store::Store;
 

@@ -20,10 +20,10 @@ use types::{ClusterLevel, Code, InodeId, NodeId, SessionId, Timestamp};
 
 use super::Service;
 use super::access::Requester;
-use super::incoming::Peer;
 use crate::audit::{AuditSource, Entry};
+use crate::clock::wall_clock;
 use crate::identity::Founder;
-use crate::raft::wall_clock;
+use crate::rpc::peer::Peer;
 use crate::store::Store;
 use crate::wire;
 

@@ -14,7 +14,8 @@ use types::Timestamp;
 use super::snapshots::{CHUNKS, send};
 use super::{Service, jobs};
 use crate::backup;
-use crate::raft::{Export, wall_clock};
+use crate::clock::wall_clock;
+use crate::raft::Export;
 
 /// Between two looks whether the checkpoint is made.
 const LOOK: Duration = Duration::from_millis(50);

@@ -15,12 +15,13 @@ use types::{ClusterLevel, Code, ErrorKind, GenStamp, NodeId, StorageId, Timestam
 
 use super::Service;
 use super::access::Requester;
-use super::incoming::Peer;
-use super::upgrade::NOT_FINALIZED;
+use crate::clock::wall_clock;
 use crate::datanodes::{Heartbeat, racks};
 use crate::diagnostics::HeartbeatReport;
 use crate::leader::{CopyBudget, Event};
-use crate::raft::{Refusal, wall_clock};
+use crate::raft::Refusal;
+use crate::rpc::jobs::NOT_FINALIZED;
+use crate::rpc::peer::Peer;
 use crate::wire;
 
 /// Results and reports of damage in one heartbeat.

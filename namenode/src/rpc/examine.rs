@@ -12,7 +12,7 @@ use tonic::Status;
 use types::{NodeId, SessionId};
 
 use super::Service;
-use crate::raft::wall_clock;
+use crate::clock::wall_clock;
 
 /// A writer that was not heard for this part of the time of its session has missed to say that it lives.
 const SILENT: u32 = 2;

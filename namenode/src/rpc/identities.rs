@@ -15,7 +15,7 @@ use types::NodeId;
 
 use super::Service;
 use super::access::Requester;
-use crate::raft::wall_clock;
+use crate::clock::wall_clock;
 
 /// How long an invitation may be used.
 const VALID: Duration = Duration::from_secs(24 * 60 * 60);

@@ -9,55 +9,18 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use futures::{Stream, StreamExt as _};
-use tls::{AcceptError, Accepted, Acceptor, PublicKey};
+use tls::{AcceptError, Accepted, Acceptor};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tonic::Request;
 use tonic::transport::server::Connected;
 use tracing::{debug, warn};
 
-use super::access::{AccessControl, ConnectionGuard, Requester};
+use super::access::{AccessControl, ConnectionGuard};
 use super::refusals::RefusalLog;
-use crate::audit::{AuditLog, AuditSource};
+use crate::audit::AuditLog;
+use crate::rpc::peer::Peer;
 
 /// Connections whose users are looked up at a time.
 const LOOKUPS: usize = 16;
-
-/// The other end of a connection.
-#[derive(Debug, Clone)]
-pub(super) struct Peer {
-    pub(super) address: SocketAddr,
-    pub(super) identity: PeerIdentity,
-}
-
-/// What a connection proves about its other end.
-#[derive(Debug, Clone)]
-pub(super) enum PeerIdentity {
-    /// Nothing, and nothing needs to be proven.
-    Unchecked,
-    /// The process that made it belongs to this uid.
-    Process(u32),
-    /// It has the secret half of this key.
-    Key(PublicKey),
-    /// Nothing, for this reason.
-    Unknown(Arc<str>),
-}
-
-impl Peer {
-    /// Returns where a request comes from, as the audit log has it.
-    pub(super) fn source_of<T>(request: &Request<T>) -> AuditSource {
-        let peer = request.extensions().get::<Self>();
-        let address = peer.map_or_else(String::new, |peer| peer.address.to_string()).into();
-        AuditSource { address, key: Requester::of(request).key_id() }
-    }
-
-    /// Returns the key that the sender of a request has proven to have.
-    pub(super) fn key_of<T>(request: &Request<T>) -> Option<PublicKey> {
-        match request.extensions().get::<Self>()?.identity {
-            PeerIdentity::Key(key) => Some(key),
-            PeerIdentity::Unchecked | PeerIdentity::Process(_) | PeerIdentity::Unknown(_) => None,
-        }
-    }
-}
 
 /// A connection whose other end is known.
 #[derive(Debug)]

@@ -17,7 +17,6 @@ use tracing::info;
 use types::{BlockId, JobId, NodeId, SessionId};
 
 use super::Service;
-use super::upgrade::NOT_FINALIZED;
 use crate::leader::{TaskCount, unit};
 use crate::raft::Refusal;
 
@@ -230,3 +229,7 @@ async fn control_task(service: &Service, name: &str, action: v1::JobAction, by: 
     order(service, PauseTask { task, paused, by }.into()).await?;
     Ok(())
 }
+
+/// Why something that a later level brings is refused.
+pub(crate) const NOT_FINALIZED: &str =
+    "not supported until the upgrade of the cluster is finalized; see ashlar admin upgrade status";

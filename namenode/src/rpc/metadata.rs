@@ -32,11 +32,11 @@ use types::{BlockId, ClusterLevel, SessionId, StorageId};
 
 use super::Service;
 use super::access::Requester;
-use super::incoming::Peer;
 use crate::audit::{AuditSource, Entry};
 use crate::queries::Query;
 use crate::raft::{Answers, ENTRY_BYTES, ENTRY_REQUESTS, Leadership, Refusal};
 use crate::readers::{Job, QueryResults};
+use crate::rpc::peer::Peer;
 use crate::wire::{self, AuditedChange, Refused};
 
 /// Operations of one stream that are not answered yet; past it the stream is not read.

@@ -17,6 +17,7 @@ use types::{ClusterLevel, DiskId};
 use super::{CONNECTION_WINDOW, STREAM_WINDOW, Service};
 use crate::raft::{Opened, Queue};
 use crate::roster::{PeerHello, Program, Refused};
+use crate::rpc::hello::hello;
 
 /// Messages in one batch, and their bytes: past either, the next batch begins.
 const BATCH_MESSAGES: usize = 64;
@@ -273,19 +274,6 @@ impl Raft {
             }
         }
         Ok(Response::new(v1::RaftClosed {}))
-    }
-}
-
-/// What this member says of itself to `to`.
-pub(super) fn hello(service: &Service, to: u64) -> v1::RaftHello {
-    let own = service.member.roster.own();
-    v1::RaftHello {
-        to,
-        disk: own.disk.map_or_else(Vec::new, |disk| disk.as_bytes().to_vec()),
-        instance: own.instance,
-        address: own.address.to_string(),
-        level: ClusterLevel::HIGHEST.get(),
-        version: crate::VERSION.to_owned(),
     }
 }
 

@@ -161,7 +161,7 @@ impl Fetcher {
                 term: fetch.manifest.term,
                 file: file.name.clone(),
                 offset: incoming.offset(),
-                hello: Some(super::peers::hello(&self.service, fetch.from)),
+                hello: Some(super::hello::hello(&self.service, fetch.from)),
             };
             let answer = tokio::time::timeout(SILENCE, client.read_snapshot(request)).await;
             let mut chunks = answer.map_err(|_| PullError::Silent)??.into_inner();

@@ -11,10 +11,6 @@ use types::{ClusterLevel, NodeId};
 use super::Service;
 use crate::diagnostics::DatanodeDiagnostics;
 
-/// Why something that a later level brings is refused.
-pub(super) const NOT_FINALIZED: &str =
-    "not supported until the upgrade of the cluster is finalized; see ashlar admin upgrade status";
-
 pub(super) fn status(service: &Service) -> v1::UpgradeReply {
     v1::UpgradeReply {
         level: service.replica.progress.level.get().get(),

@@ -11,8 +11,9 @@ use proto::{WireError, v1};
 use types::deferred::BATCH_CHANGES;
 use types::{InodeId, Timestamp};
 
-use super::{Answer, ClientRequest, Refused, inode, layout, reply, request, wrong};
+use super::{Answer, ClientRequest, Refused, inode, layout, request, wrong};
 use crate::settings::Settings;
+use crate::wire::attributes;
 
 /// What the audit log records of a deferred change.
 pub(crate) type AuditedChange = (AuditedOperation, Arc<Principal>);
@@ -74,10 +75,10 @@ fn deferred(request: ClientRequest) -> Option<DeferredCommand> {
 pub(super) fn grant(grant: Grant) -> Answer {
     let Grant { attributes, path, layout, inline_max, gid, reservation: reserved } = grant;
     Answer::Grant(Box::new(v1::Grant {
-        attributes: Some(reply::attributes(&attributes)),
+        attributes: Some(attributes::attributes(&attributes)),
         path: path.into_iter().map(|Where { base, path }| v1::Where { base: base.get(), path }).collect(),
         layout: Some(v1::Layout { replication: layout.replication.into(), block_size: layout.block_size.get() }),
-        spread: reply::spread_of(layout.spread).into(),
+        spread: attributes::spread_of(layout.spread).into(),
         inline_max: inline_max.get(),
         gid,
         reservation: Some(reservation(&reserved)),

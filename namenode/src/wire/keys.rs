@@ -4,7 +4,7 @@ use namespace::access_key::AccessKeyRow;
 use namespace::bucket::{BucketSetting, Condition};
 use namespace::command::{
     Attribute, Command, Content, CreateBucket, DeleteBucket, KeyRename, Publication, Publish, PutAccessKey,
-    RemoveAccessKey, RenameKey, SetBucketSetting, SoftDeleteKey,
+    RemoveAccessKey, RenameKey, SetBucketSetting, SoftDeleteKey, Source,
 };
 use namespace::identity::{PublicKey, UidRange, UserKeyPair};
 use namespace::key_listing::{KeyItem, KeyPage};
@@ -14,13 +14,13 @@ use proto::{WireError, v1};
 use types::{Code, Timestamp};
 
 use super::fields::{key, label};
-use super::reply::{attributes, opened_parts};
 use super::trash;
 use super::{
     FEW, MAX_XATTR, Refused, block_done, inline_content, inode, layout, ownership, place, principal, wrong, xattr_name,
 };
 use crate::datanodes::Datanodes;
 use crate::settings::Settings;
+use crate::wire::attributes::{attributes, opened_parts};
 
 type Answer = v1::reply::Result;
 
@@ -45,7 +45,7 @@ pub(super) fn publish(wire: v1::Publish, settings: &Settings) -> Result<Command,
         Wire::Copied(copy) => Content::Copied {
             ownership: ownership(copy.ownership)?,
             layout: layout(copy.layout, settings)?,
-            source: super::uploads::source(copy.source)?,
+            source: source(copy.source)?,
         },
         Wire::Directory(wire) => Content::Directory { ownership: ownership(Some(wire))? },
     };
@@ -236,6 +236,16 @@ pub(crate) fn access_keys(found: Vec<(String, FoundKey)>) -> Answer {
         v1::AccessKey { id, principal, sealed: row.sealed, created, user, disabled, public_key, acts_for }
     };
     Answer::AccessKeys(v1::AccessKeys { keys: found.into_iter().map(key).collect() })
+}
+
+pub(crate) fn source(wire: Option<v1::Source>) -> Result<Source, WireError> {
+    let wire = wire.ok_or(wrong("Source", "is missing"))?;
+    Ok(Source {
+        bucket: label(wire.bucket, "Source.bucket")?,
+        key: key(wire.key, "Source.key")?,
+        inode: inode(wire.inode, "Source.inode")?,
+        etag: label(wire.etag, "Source.etag")?,
+    })
 }
 
 #[cfg(test)]

@@ -2,15 +2,14 @@
 
 use namespace::command::{NewBlock, Reply};
 use namespace::directory_policy::EffectivePolicy;
-use namespace::placement;
-use namespace::query::{Content, ExtentMap, Listing, OpenedFile};
-use namespace::row::{self, BlockLocation, BlockState, LocatedBlock};
+use namespace::query::{ExtentMap, Listing, OpenedFile};
+use namespace::row::{self};
 use proto::v1;
 use types::token::Right;
 use types::{BlockId, ByteSize, Code, GenStamp, InodeId, StorageId};
 
 use crate::datanodes::Datanodes;
-use crate::raft::wall_clock;
+use crate::wire::attributes::{attributes, opened_parts, sign, spread_of};
 
 type Answer = v1::reply::Result;
 
@@ -86,11 +85,6 @@ pub(crate) fn refusal(error: &namespace::Error) -> v1::Error {
     v1::Error { symlink, ..proto::error(error.code(), error) }
 }
 
-/// Returns a token for the datanodes at these places.
-fn sign(datanodes: &Datanodes, block: (BlockId, GenStamp), right: Right, at: &[BlockLocation]) -> Option<v1::Token> {
-    datanodes.sign(block, right, at.iter().map(|location| location.node), wall_clock())
-}
-
 fn new_block(block: &NewBlock, datanodes: &Datanodes) -> v1::NewBlock {
     v1::NewBlock {
         block: Some(block.block.into()),
@@ -117,60 +111,6 @@ pub(crate) fn stated(row: &row::Attributes) -> Answer {
     Answer::Attributes(attributes(row))
 }
 
-pub(super) fn attributes(row: &row::Attributes) -> v1::Attributes {
-    v1::Attributes {
-        inode: row.inode.get(),
-        kind: match row.kind {
-            row::Kind::File => v1::Kind::File,
-            row::Kind::Directory => v1::Kind::Directory,
-            row::Kind::Symlink => v1::Kind::Symlink,
-            row::Kind::Fifo => v1::Kind::Fifo,
-            row::Kind::Socket => v1::Kind::Socket,
-            row::Kind::CharDevice => v1::Kind::CharDevice,
-            row::Kind::BlockDevice => v1::Kind::BlockDevice,
-        } as i32,
-        mode: row.mode,
-        uid: row.uid,
-        gid: row.gid,
-        length: row.length.get(),
-        atime: row.atime.signed_nanos(),
-        mtime: row.mtime.signed_nanos(),
-        ctime: row.ctime.signed_nanos(),
-        links: row.links,
-        replication: u32::from(row.replication),
-        block_size: row.block_size.get(),
-        writing: row.writing,
-        usage: row.usage.map(|usage| v1::Usage {
-            entries: usage.entries,
-            files: usage.files,
-            directories: usage.directories,
-            bytes: usage.bytes,
-            raw_bytes: usage.raw_bytes,
-        }),
-        quota: row.quota.map(|row::Quota { raw_bytes, inodes }| v1::Quota { raw_bytes, inodes }),
-        device: row.device.unwrap_or(0),
-        target: row.target.clone().unwrap_or_default(),
-        ttl: row.ttl_nanos,
-        spread: spread_of(row.spread).into(),
-        policy: row.policy.map(|policy| v1::DirectoryPolicy {
-            replication: policy.replication.map(u32::from),
-            spread: spread_of(policy.spread).into(),
-        }),
-        access_acl: matches!(row.lists, Some(row::Lists::Access | row::Lists::Both)),
-        default_acl: matches!(row.lists, Some(row::Lists::Default | row::Lists::Both)),
-        holes: row.holes.unwrap_or_default().get(),
-        no_xattrs: row.no_xattrs,
-    }
-}
-
-pub(crate) const fn spread_of(rule: Option<placement::Policy>) -> v1::Spread {
-    match rule {
-        None => v1::Spread::Unspecified,
-        Some(placement::Policy::TwoRacks) => v1::Spread::TwoRacks,
-        Some(placement::Policy::Spread) => v1::Spread::Wide,
-    }
-}
-
 pub(crate) fn in_force(found: EffectivePolicy) -> Answer {
     let (replication, replication_from) = found.replication.unzip();
     let (rule, spread_from) = found.spread.unzip();
@@ -193,28 +133,6 @@ pub(crate) fn listing(listing: Listing) -> Answer {
 
 pub(crate) fn opened(opened: OpenedFile, reader: &v1::Reader, datanodes: &Datanodes) -> Answer {
     Answer::Opened(opened_parts(opened, reader, datanodes))
-}
-
-pub(super) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &Datanodes) -> v1::Opened {
-    let located = |block: LocatedBlock| v1::LocatedBlock {
-        block: Some(block.block.into()),
-        generation: block.row.generation.get(),
-        offset: block.offset,
-        length: block.length.get(),
-        block_offset: block.block_offset.get(),
-        writing: block.row.state == BlockState::Writing,
-        replicas: datanodes.for_reader(&block.row.replicas, reader),
-        token: sign(datanodes, (block.block, block.row.generation), Right::Read, &block.row.replicas),
-    };
-    let (inline, blocks, known_to) = match opened.content {
-        Content::Inline(content) => {
-            let length = content.len() as u64;
-            (Some(content), Vec::new(), length)
-        }
-        Content::Blocks { blocks, known_to } => (None, blocks.into_iter().map(located).collect(), known_to),
-    };
-    let changes = Some(opened.changes);
-    v1::Opened { attributes: Some(attributes(&opened.attributes)), inline, blocks, known_to, changes }
 }
 
 pub(crate) fn extents(map: &ExtentMap) -> Answer {

@@ -8,9 +8,9 @@ use proto::{WireError, v1};
 use types::TrashId;
 
 use super::fields::trash_item;
-use super::reply::attributes;
 use super::{Answer, place};
 use crate::settings::Settings;
+use crate::wire::attributes::attributes;
 
 /// Items that one command removes for good.
 const STEP: u32 = 1000;

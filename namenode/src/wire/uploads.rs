@@ -1,7 +1,7 @@
 //! Multipart uploads, between RPC messages and what the state machine speaks.
 
 use namespace::command::{
-    AbortUpload, Command, CompleteUpload, Completion, CreateUpload, NewPart, PartContent, PartName, PutPart, Source,
+    AbortUpload, Command, CompleteUpload, Completion, CreateUpload, NewPart, PartContent, PartName, PutPart,
 };
 use namespace::query::{Part, Parts, Upload, UploadItem, UploadPage};
 use proto::{WireError, v1};
@@ -11,6 +11,7 @@ use super::fields::{key, label, part_number, upload_name};
 use super::keys::{condition, kept, too_long};
 use super::{MAX_XATTR, Refused, block_done, inode, layout, ownership, wrong};
 use crate::settings::Settings;
+use crate::wire::keys::source;
 
 type Answer = v1::reply::Result;
 
@@ -28,16 +29,6 @@ pub(super) fn create(wire: v1::CreateUpload) -> Result<Command, Refused> {
         key: key(wire.key, "CreateUpload.key")?,
         properties: wire.properties,
     }))
-}
-
-pub(super) fn source(wire: Option<v1::Source>) -> Result<Source, WireError> {
-    let wire = wire.ok_or(wrong("Source", "is missing"))?;
-    Ok(Source {
-        bucket: label(wire.bucket, "Source.bucket")?,
-        key: key(wire.key, "Source.key")?,
-        inode: inode(wire.inode, "Source.inode")?,
-        etag: label(wire.etag, "Source.etag")?,
-    })
 }
 
 pub(super) fn put_part(wire: v1::PutPart, settings: &Settings) -> Result<Command, Refused> {

@@ -23,11 +23,12 @@ use namespace::row::BlockLocation;
 use namespace::view::{View, ViewError};
 use proto::v1;
 use tracing::{debug, info, warn};
-use types::{BlockId, ByteSize, GenStamp, JobId, NodeId, StorageId};
+use types::{BlockId, ByteSize, JobId, NodeId, StorageId};
 
 use self::pace::Pace;
-use super::jobs::{JobOutcome, JobProgress};
 use crate::leader::context::Context;
+use crate::leader::events::MovedReplica;
+use crate::leader::job_progress::{JobOutcome, JobProgress};
 
 /// Blocks looked at in one go.
 const PAGE: usize = 1000;
@@ -100,15 +101,6 @@ impl Phase {
     const fn begin() -> Self {
         Self::Weighing { after: None, used: BTreeMap::new() }
     }
-}
-
-/// A copy that was made in place of another replica.
-#[derive(Debug, Clone, Copy)]
-pub(in crate::leader) struct MovedReplica {
-    pub(super) block: BlockId,
-    pub(super) generation: GenStamp,
-    pub(super) source: StorageId,
-    pub(super) target: BlockLocation,
 }
 
 impl Balance {

@@ -28,7 +28,7 @@ use types::{BlockId, GenStamp, InodeId, Sequence, SessionId, StorageId};
 use super::{BackgroundTask, Next, Task};
 use crate::datanodes::PlacementRequest;
 use crate::leader::context::Context;
-use crate::leader::events::Events;
+use crate::leader::events::{Events, GatheredReplica};
 
 /// Extents looked at in one go.
 const PAGE: usize = 1000;
@@ -71,15 +71,6 @@ struct Gathering {
     given_up_at: Instant,
     /// What each of the replicas became; not known yet.
     replicas: BTreeMap<StorageId, Option<Result<u32, String>>>,
-}
-
-/// What a datanode reports of a replica that it was to gather.
-#[derive(Debug)]
-pub(in crate::leader) struct GatheredReplica {
-    pub(super) block: BlockId,
-    pub(super) storage: StorageId,
-    /// Over the checksums of its chunks, or why there is no replica.
-    pub(super) checksum: Result<u32, String>,
 }
 
 impl Compaction {

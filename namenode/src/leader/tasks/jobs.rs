@@ -4,7 +4,6 @@
 //! 2. Its progress is kept in memory, and stored once in [`STORE_INTERVAL`] if it has changed: an idle cluster writes nothing.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use namespace::command::{Command, Job};
@@ -17,43 +16,16 @@ use types::{ByteSize, ClusterLevel, JobId, NodeId};
 
 use super::balance::Balance;
 use super::{LOOK, Next, Task, Timer};
+use crate::clock::wall_clock;
 use crate::datanodes::ScrubStatus;
 use crate::leader::context::Context;
 use crate::leader::events::Events;
-use crate::raft::wall_clock;
+use crate::leader::job_progress::{JobOutcome, JobProgress};
 
 /// Between two entries of the log that store the progress of a job.
 const STORE_INTERVAL: Duration = Duration::from_secs(30);
 /// The pace of a job is not known before.
 const PACE_AFTER: Duration = Duration::from_secs(2);
-
-/// How far a job is.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct JobProgress {
-    pub(crate) done: u64,
-    pub(crate) total: u64,
-    /// What it is at, or waits for.
-    pub(crate) note: String,
-    pub(crate) eta: Option<Duration>,
-}
-
-/// How far the jobs are that run, as the leader knows it. Empty elsewhere.
-#[derive(Debug, Default)]
-pub(crate) struct RunningJobs(Mutex<BTreeMap<JobId, JobProgress>>);
-
-impl RunningJobs {
-    fn known(&self) -> MutexGuard<'_, BTreeMap<JobId, JobProgress>> {
-        self.0.lock().expect("no holder of this lock panics")
-    }
-
-    pub(in crate::leader) fn clear(&self) {
-        self.known().clear();
-    }
-
-    pub(crate) fn progress(&self, job: JobId) -> Option<JobProgress> {
-        self.known().get(&job).cloned()
-    }
-}
 
 /// The jobs of a term.
 #[derive(Debug)]
@@ -69,12 +41,6 @@ struct Seen {
     since: Instant,
     done_then: u64,
     written: Instant,
-}
-
-/// What became of a job at a look.
-pub(super) enum JobOutcome {
-    Runs(JobProgress),
-    Ended { failed: bool, result: String, progress: JobProgress },
 }
 
 impl Task for Jobs {

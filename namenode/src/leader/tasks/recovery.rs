@@ -8,7 +8,6 @@
 //!    answers has, or where nothing is left and somebody may still have it, the file waits until that changes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Instant;
 
 use namespace::Error;
@@ -21,48 +20,17 @@ use namespace::view::ViewError;
 use proto::v1;
 use proto::v1::task::Kind as Order;
 use tracing::{debug, info, warn};
-use types::{BlockId, ByteSize, GenStamp, InodeId, StorageId};
+use types::{BlockId, ByteSize, GenStamp, StorageId};
 
 use super::{BackgroundTask, LOOK, Next, Task, Timer};
 use crate::leader::context::Context;
-use crate::leader::events::Events;
+use crate::leader::events::{Events, StepOutcome, StepResult};
 use crate::wire::{Offered, Replica};
 
 /// A recovery that takes so many times its patience is told of.
 const OVERDUE: u32 = 2;
 /// Files that are recovered at a time; more wait for their turn.
 const AT_ONCE: usize = 256;
-
-/// What became of a step on one datanode.
-#[derive(Debug)]
-pub(in crate::leader) struct StepResult {
-    pub(super) replica: Replica,
-    pub(super) outcome: Result<StepOutcome, String>,
-}
-
-#[derive(Debug)]
-pub(super) enum StepOutcome {
-    Offered(Offered),
-    Ended(ByteSize),
-}
-
-/// Files whose recovery takes too long.
-#[derive(Debug, Default)]
-pub(crate) struct StalledRecoveries(Mutex<Vec<(InodeId, v1::StuckFile)>>);
-
-impl StalledRecoveries {
-    pub(in crate::leader) fn clear(&self) {
-        self.set(Vec::new());
-    }
-
-    fn set(&self, files: Vec<(InodeId, v1::StuckFile)>) {
-        *self.0.lock().expect("no holder of this lock panics") = files;
-    }
-
-    pub(crate) fn read(&self) -> Vec<(InodeId, v1::StuckFile)> {
-        self.0.lock().expect("no holder of this lock panics").clone()
-    }
-}
 
 /// The recoveries of a term.
 #[derive(Debug)]
@@ -352,6 +320,8 @@ fn is_anybody_alive(ctx: &Context, storages: &BTreeSet<StorageId>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use types::InodeId;
+
     use super::*;
 
     fn storage(number: u8) -> StorageId {

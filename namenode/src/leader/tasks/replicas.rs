@@ -9,12 +9,12 @@ use namespace::view::ViewError;
 use tracing::{debug, info, warn};
 use types::{ErrorKind, NodeId, StorageId};
 
-use super::balance::MovedReplica;
-use super::compaction::GatheredReplica;
-use super::recovery::{StepOutcome, StepResult};
 use super::{BackgroundTask, Next, Task};
 use crate::leader::context::Context;
 use crate::leader::events::Events;
+use crate::leader::events::GatheredReplica;
+use crate::leader::events::MovedReplica;
+use crate::leader::events::{StepOutcome, StepResult};
 use crate::wire::{Replica, TaskOutcome};
 
 pub(super) struct ReplicaReports;

@@ -7,9 +7,9 @@ use tracing::{debug, info};
 use types::{InodeId, SessionId};
 
 use super::{LOOK, Next, Task, Timer};
+use crate::clock::wall_clock;
 use crate::leader::context::Context;
 use crate::leader::events::Events;
-use crate::raft::wall_clock;
 
 /// Sessions read at a time.
 const PAGE: usize = 1000;

@@ -6,9 +6,9 @@ use tracing::{debug, error, info};
 use types::token::Secret;
 
 use super::{LOOK, Next, Task, Timer};
+use crate::clock::wall_clock;
 use crate::leader::context::Context;
 use crate::leader::events::Events;
-use crate::raft::wall_clock;
 use crate::tokens;
 
 pub(super) struct TokenKeys {

@@ -5,10 +5,10 @@ use namespace::view::ViewError;
 use namespace::{Caller, QueryError, SOFT_DELETED_UID, query};
 
 use super::{BackgroundTask, LOOK, Next, Task, Timer};
+use crate::clock::wall_clock;
 use crate::leader::context::Context;
 use crate::leader::events::Events;
 use crate::leader::grace::time;
-use crate::raft::wall_clock;
 
 /// Items that one command removes. Each may change the sums of the trash, and nothing else that is large.
 const ITEMS: u32 = 500;

@@ -9,9 +9,9 @@ use namespace::view::ViewError;
 use tracing::{debug, info};
 
 use super::{BackgroundTask, Next, Task};
+use crate::clock::wall_clock;
 use crate::leader::context::Context;
 use crate::leader::events::Events;
-use crate::raft::wall_clock;
 
 /// Entries looked at in one go; one command removes what of them is too old.
 const PAGE: usize = 1000;

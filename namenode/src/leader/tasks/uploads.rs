@@ -10,9 +10,9 @@ use tracing::{debug, info};
 use types::Timestamp;
 
 use super::{BackgroundTask, LOOK, Next, Task};
+use crate::clock::wall_clock;
 use crate::leader::context::Context;
 use crate::leader::events::Events;
-use crate::raft::wall_clock;
 
 /// Uploads looked at in one go.
 const PAGE: usize = 1000;

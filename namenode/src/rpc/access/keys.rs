@@ -2,58 +2,16 @@
 
 use std::sync::Arc;
 
-use namespace::command::{Command, Principal};
-use namespace::identity::{PublicKey, UidRange};
+use namespace::identity::PublicKey;
 use namespace::query::{self, Identity};
 use namespace::view::ViewError;
 use tonic::Status;
 use tracing::warn;
 
-use super::users::{AuthenticatedUser, NOGROUP};
+use super::users::AuthenticatedUser;
 use super::{AccessControl, Requester};
-use crate::raft::wall_clock;
-
-/// The user without rights, as whom a mount acts for those whom its key does not cover.
-const NOBODY: u32 = 65_534;
-
-/// The key of a user.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::rpc) struct UserKey {
-    /// As `admin key ls` shows it.
-    pub(super) id: Arc<str>,
-    pub(super) public: PublicKey,
-    /// For whom it acts besides its user.
-    pub(super) acts_for: Vec<UidRange>,
-    /// That of the cluster.
-    pub(super) supergroup: Option<u32>,
-}
-
-impl UserKey {
-    pub(super) fn acts_for_others(&self) -> bool {
-        !self.acts_for.is_empty()
-    }
-
-    /// Returns another user as whom the key may act. That is never uid 0, and never a member of the supergroup; only a key
-    /// whose `owner` is root grants root's group.
-    pub(super) fn principal_of(&self, named: Principal, owner: u32) -> Option<Principal> {
-        if named.uid == 0 || !self.acts_for.iter().any(|range| range.contains(named.uid)) {
-            let is_squashed = named.uid == NOBODY && self.acts_for_others();
-            return is_squashed.then_some(Principal { uid: NOBODY, gid: NOGROUP, groups: Vec::new() });
-        }
-        let is_allowed = |group: &u32| Some(*group) != self.supergroup && (*group != 0 || owner == 0);
-        let gid = if is_allowed(&named.gid) { named.gid } else { NOGROUP };
-        Some(Principal { uid: named.uid, gid, groups: named.groups.into_iter().filter(is_allowed).collect() })
-    }
-
-    /// Whether the key may send a command. One that acts for others gives nobody rights, whomever it names.
-    pub(super) fn may_send(&self, command: &Command) -> bool {
-        let grants_rights = matches!(
-            command,
-            Command::User(_) | Command::PutAccessKey(_) | Command::RemoveAccessKey(_) | Command::SetSupergroup(_)
-        );
-        !(grants_rights && self.acts_for_others())
-    }
-}
+use crate::clock::wall_clock;
+use crate::rpc::access::users::UserKey;
 
 impl AccessControl {
     fn identity(&self, key: &PublicKey) -> Result<Identity, ViewError> {

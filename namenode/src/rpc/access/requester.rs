@@ -7,9 +7,9 @@ use namespace::identity::{PublicKey, SessionOwner, UidRange};
 use tonic::Request;
 use types::{Code, NodeId};
 
-use super::keys::UserKey;
 use super::methods::Permission;
 use super::users::AuthenticatedUser;
+use crate::rpc::access::users::UserKey;
 use crate::wire::Refused;
 
 /// Who is at the other end of a connection.

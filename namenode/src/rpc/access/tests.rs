@@ -4,8 +4,8 @@ use namespace::command::{Command, Principal, SetSupergroup};
 use namespace::identity::{PublicKey, SessionOwner, UidRange};
 use types::{Code, NodeId};
 
-use super::keys::UserKey;
 use super::*;
+use crate::rpc::access::users::UserKey;
 use crate::tests::credentials::methods;
 
 const SUPERGROUP: u32 = 600;

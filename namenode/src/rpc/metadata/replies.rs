@@ -12,7 +12,7 @@ use types::Code;
 use super::{Client, Done, End, PendingRequest};
 use crate::audit::Entry;
 use crate::raft::{Answers, Refusal};
-use crate::rpc::upgrade::NOT_FINALIZED;
+use crate::rpc::jobs::NOT_FINALIZED;
 use crate::wire;
 
 /// Bytes of replies in one batch, well below the limit of a message.

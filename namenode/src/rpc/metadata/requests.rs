@@ -16,13 +16,13 @@ use tracing::warn;
 use types::{Code, InodeId, Sequence, SessionId, Timestamp};
 
 use super::{Client, Done, End, PendingRequest};
+use crate::clock::wall_clock;
 use crate::datanodes::{NotEnoughDatanodes, PlacementRequest};
 use crate::leader::Event;
 use crate::locks::{self, Ended, Wait};
 use crate::queries::Query;
-use crate::raft::wall_clock;
 use crate::readers::QueryResults;
-use crate::rpc::upgrade::NOT_FINALIZED;
+use crate::rpc::jobs::NOT_FINALIZED;
 use crate::settings::Settings;
 use crate::watches::WATCHES;
 use crate::wire::{self, ClientRequest, Refused, Targets};

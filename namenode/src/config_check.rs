@@ -1,0 +1,20 @@
+//! Checks the files and directories that a configuration refers to.
+
+use crate::datanodes::racks;
+use crate::identity;
+use crate::rpc;
+use crate::settings::{Config, DatanodeSettings, MemberSettings};
+
+impl Config {
+    /// What is wrong with the files and directories that it names, as the namenode would find out at its start or later.
+    pub fn check_files(&self) -> Vec<String> {
+        let MemberSettings { dir, node, .. } = &self.settings.member;
+        let DatanodeSettings { rack_map, rack_script, .. } = &self.settings.datanodes;
+        let mut problems = Vec::new();
+        problems.extend(identity::check(dir, self.cluster, *node).err().map(|error| error.to_string()));
+        problems.extend(rpc::trusted_users(&self.settings).err());
+        problems.extend(rack_map.as_deref().and_then(|map| racks::read(map).err()));
+        problems.extend(rack_script.as_deref().and_then(racks::check_script));
+        problems
+    }
+}

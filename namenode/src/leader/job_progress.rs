@@ -1,0 +1,41 @@
+//! The progress of running jobs, which only the leader knows.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use types::JobId;
+
+/// How far a job is.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct JobProgress {
+    pub(crate) done: u64,
+    pub(crate) total: u64,
+    /// What it is at, or waits for.
+    pub(crate) note: String,
+    pub(crate) eta: Option<Duration>,
+}
+
+/// How far the jobs are that run, as the leader knows it. Empty elsewhere.
+#[derive(Debug, Default)]
+pub(crate) struct RunningJobs(Mutex<BTreeMap<JobId, JobProgress>>);
+
+impl RunningJobs {
+    pub(super) fn known(&self) -> MutexGuard<'_, BTreeMap<JobId, JobProgress>> {
+        self.0.lock().expect("no holder of this lock panics")
+    }
+
+    pub(in crate::leader) fn clear(&self) {
+        self.known().clear();
+    }
+
+    pub(crate) fn progress(&self, job: JobId) -> Option<JobProgress> {
+        self.known().get(&job).cloned()
+    }
+}
+
+/// What became of a job at a look.
+pub(crate) enum JobOutcome {
+    Runs(JobProgress),
+    Ended { failed: bool, result: String, progress: JobProgress },
+}

@@ -1,0 +1,35 @@
+//! The view of a running namenode for its HTTP server.
+
+use std::sync::{Arc, Weak};
+
+use crate::rpc::{self, Service};
+
+/// Looks into a running namenode, and keeps nothing of it alive.
+#[derive(Debug, Clone)]
+pub struct Probe(Weak<Service>);
+
+impl Probe {
+    pub(crate) fn of(service: &Arc<Service>) -> Self {
+        Self(Arc::downgrade(service))
+    }
+
+    /// Brings the numbers up to date. What cannot be read keeps its last value, and is in the log.
+    pub async fn observe(&self) {
+        let Some(service) = self.0.upgrade() else { return };
+        match rpc::status(&service).await {
+            Ok(status) => {
+                let leads = service.replica.raft.leadership().serving;
+                let yielding = if leads { service.datanodes.yielding().len() } else { 0 };
+                service.metrics.observed.set_yielding(yielding);
+                service.metrics.observed.set_space(rpc::space(&service.member.config.settings.member.dir));
+                service.metrics.observed.set(
+                    &status,
+                    service.replica.progress.persisted.get(),
+                    leads,
+                    &service.leader.orders.counts(),
+                );
+            }
+            Err(status) => tracing::warn!(%status, "the numbers of this namenode cannot be read"),
+        }
+    }
+}
