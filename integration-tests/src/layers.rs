@@ -36,7 +36,7 @@ const S3_GATEWAY: Layers = &[
 const LAYERED_CRATES: [(&str, Layers); 3] = [("namespace", NAMESPACE), ("client", CLIENT), ("s3-gateway", S3_GATEWAY)];
 
 /// Crates that still have a cycle. The test fails if one of them has none, so that it is checked from then on.
-const CYCLIC_CRATES: [&str; 4] = ["datanode", "fuse-mount", "namenode", "web"];
+const CYCLIC_CRATES: [&str; 1] = ["fuse-mount"];
 
 /// The text of each module by its path, such as `rules/tree`; that of a folder is its `mod.rs`.
 type Sources = BTreeMap<String, String>;
@@ -113,8 +113,8 @@ fn imports(module: &str, sources: &Sources) -> BTreeSet<Import> {
     let mut imports = BTreeSet::new();
     for root in ["crate::", "super::"] {
         for (at, _) in code.match_indices(root) {
-            // The rest of `super::super::` was met with its beginning.
-            if code[..at].ends_with("::") {
+            // The rest of `super::super::` was met with its beginning, and a visibility is not an import.
+            if code[..at].ends_with("::") || code[..at].ends_with("pub(in ") {
                 continue;
             }
             let mut found = Vec::new();
