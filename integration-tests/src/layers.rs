@@ -33,7 +33,15 @@ const S3_GATEWAY: Layers = &[
     ("service", &["protocol", "auth", "operations"]),
 ];
 
-const LAYERED_CRATES: [(&str, Layers); 3] = [("namespace", NAMESPACE), ("client", CLIENT), ("s3-gateway", S3_GATEWAY)];
+const NAMENODE: Layers = &[
+    ("member", &[]),
+    ("state", &["member", "clock", "queue", "metrics", "settings"]),
+    ("clients", &["queue", "state"]),
+];
+
+/// By the name of the directory.
+const LAYERED_CRATES: [(&str, Layers); 4] =
+    [("namespace", NAMESPACE), ("namenode", NAMENODE), ("client", CLIENT), ("s3", S3_GATEWAY)];
 
 /// Crates that still have a cycle. The test fails if one of them has none, so that it is checked from then on.
 const CYCLIC_CRATES: [&str; 1] = ["fuse-mount"];

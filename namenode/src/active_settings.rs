@@ -9,7 +9,7 @@ use tracing::{info, warn};
 use types::ByteSize;
 
 use crate::settings::Settings;
-use crate::store::Store;
+use crate::state::store::Store;
 
 #[derive(Debug)]
 pub(crate) struct ActiveSettings {

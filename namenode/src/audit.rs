@@ -27,9 +27,8 @@ use tokio::sync::mpsc;
 use tracing::{error, warn};
 use types::{ByteSize, Code, ErrorKind, SessionId};
 
-use crate::failure::Failures;
-use crate::store::Store;
-
+use crate::member::failure::Failures;
+use crate::state::store::Store;
 use file::Rotating;
 use recent::Recent;
 

@@ -1,7 +1,7 @@
 //! Checks the files and directories that a configuration refers to.
 
 use crate::datanodes::racks;
-use crate::identity;
+use crate::member::identity;
 use crate::rpc;
 use crate::settings::{Config, DatanodeSettings, MemberSettings};
 

@@ -28,7 +28,6 @@ use crate::clock::wall_clock;
 use crate::diagnostics::HeartbeatDiagnostics;
 use crate::settings::Settings;
 use crate::tokens::Tokens;
-
 use load::Load;
 use racks::Racks;
 pub(crate) use targets::{NotEnoughDatanodes, PlacementRequest};

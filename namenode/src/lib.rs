@@ -15,35 +15,26 @@
 
 mod active_settings;
 mod audit;
-mod backup;
+mod clients;
 mod clock;
 mod config_check;
 mod datanodes;
 mod diagnostics;
-mod failure;
-mod identity;
 mod leader;
-mod locks;
+mod member;
 mod metrics;
 mod parts;
 mod probe;
-mod progress;
-mod quarantine;
 mod queries;
 mod queue;
-mod raft;
 mod readers;
-mod roster;
 mod rpc;
-mod server_reports;
-mod sessions;
 mod settings;
 mod start;
-mod store;
+mod state;
 #[cfg(test)]
 mod tests;
 mod tokens;
-mod watches;
 mod wire;
 
 use std::future::Future;
@@ -61,20 +52,20 @@ use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
 use crate::datanodes::racks;
-use crate::failure::Failures;
+use crate::member::failure::Failures;
 use crate::metrics::Metrics;
 use crate::parts::Lifetime;
-use crate::raft::Handle;
 use crate::start::Threads;
+use crate::state::raft::Handle;
 
 pub use audit::Audit;
-pub use backup::{RestoreError, RestoredBackup, restore};
-pub use failure::Failure;
-pub use identity::{Founder, IdentityError, found, join};
+pub use member::failure::Failure;
+pub use member::identity::{Founder, IdentityError, found, join};
 pub use probe::Probe;
-pub use raft::{InstallError, LogError, RaftError};
 pub use settings::{Config, Durability, LocalAccess, Settings};
-pub use store::StoreError;
+pub use state::backup::{RestoreError, RestoredBackup, restore};
+pub use state::raft::{InstallError, LogError, RaftError};
+pub use state::store::StoreError;
 
 /// What this program says that it is, so that a cluster of several versions can be told.
 pub(crate) const VERSION: &str = concat!("ashlar-", env!("CARGO_PKG_VERSION"));
@@ -122,7 +113,8 @@ impl Namenode {
     /// and shown by `registry`.
     pub async fn start(config: Config, registry: &mut Registry) -> Result<Self, StartError> {
         config.check().map_err(StartError::Config)?;
-        let identity = identity::admit(&config.settings.member.dir, config.cluster, config.settings.member.node)?;
+        let identity =
+            member::identity::admit(&config.settings.member.dir, config.cluster, config.settings.member.node)?;
         let resolved = config.address().resolve_all_own().await;
         let addresses = resolved.map_err(|source| StartError::Resolve { address: config.address().clone(), source })?;
         let bound = tls::Listener::bind(&addresses).await;

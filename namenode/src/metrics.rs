@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::Refusal;
 use namespace::audit::{AuditClass, AuditedOperation};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -20,8 +21,7 @@ use types::Code;
 
 use self::observed::ObservedGauges;
 use crate::audit::Counted;
-use crate::progress::Counters;
-use consensus::Refusal;
+use crate::member::progress::Counters;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ReplyLabels {

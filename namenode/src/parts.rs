@@ -11,21 +11,21 @@ use tonic::transport::{Channel, Endpoint, Error};
 
 use crate::active_settings::ActiveSettings;
 use crate::audit::AuditLog;
-use crate::failure::Failures;
-use crate::identity::Founder;
-use crate::locks::LockQueue;
-use crate::progress::Progress;
-use crate::quarantine::Quarantine;
+use crate::clients::locks::LockQueue;
+use crate::clients::server_reports::ServerReports;
+use crate::clients::sessions::Sessions;
+use crate::clients::watches::Watches;
+use crate::member::failure::Failures;
+use crate::member::identity::Founder;
+use crate::member::progress::Progress;
+use crate::member::quarantine::Quarantine;
+use crate::member::roster::Roster;
 use crate::queue::Sender;
-use crate::raft::{Exports, Handle};
 use crate::readers::Job;
-use crate::roster::Roster;
 use crate::rpc::access::AccessControl;
-use crate::server_reports::ServerReports;
-use crate::sessions::Sessions;
 use crate::settings::Config;
-use crate::store::Store;
-use crate::watches::Watches;
+use crate::state::raft::{Exports, Handle};
+use crate::state::store::Store;
 
 /// This namenode as a member of its Raft group.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl Member {
 
 /// The replicated state, and the ways to change and to read it.
 #[derive(Debug)]
-pub(crate) struct Replica {
+pub(crate) struct ReplicatedState {
     pub(crate) raft: Handle,
     pub(crate) store: Arc<Store>,
     pub(crate) progress: Arc<Progress>,

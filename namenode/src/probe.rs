@@ -18,13 +18,13 @@ impl Probe {
         let Some(service) = self.0.upgrade() else { return };
         match rpc::status(&service).await {
             Ok(status) => {
-                let leads = service.replica.raft.leadership().serving;
+                let leads = service.state.raft.leadership().serving;
                 let yielding = if leads { service.datanodes.yielding().len() } else { 0 };
                 service.metrics.observed.set_yielding(yielding);
                 service.metrics.observed.set_space(rpc::space(&service.member.config.settings.member.dir));
                 service.metrics.observed.set(
                     &status,
-                    service.replica.progress.persisted.get(),
+                    service.state.progress.persisted.get(),
                     leads,
                     &service.leader.orders.counts(),
                 );

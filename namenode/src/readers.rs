@@ -9,13 +9,13 @@ use namespace::{Caller, QueryError};
 use proto::v1;
 use types::SessionId;
 
+use crate::clients::watches::Watches;
 use crate::datanodes::Datanodes;
-use crate::failure::Failures;
-use crate::progress::Progress;
+use crate::member::failure::Failures;
+use crate::member::progress::Progress;
 use crate::queries::{Context, Query};
 use crate::queue::{self, Receiver, Sender};
-use crate::store::{Recent, Store};
-use crate::watches::Watches;
+use crate::state::store::{Recent, Store};
 use crate::wire;
 
 const THREADS: usize = 2;

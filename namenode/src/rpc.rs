@@ -46,12 +46,12 @@ use tonic::transport::Server;
 
 use crate::clock::wall_clock;
 use crate::datanodes::Datanodes;
-use crate::failure::Failures;
 use crate::leader::{Event, LeaderStatus};
+use crate::member::failure::Failures;
 use crate::metrics::Metrics;
-use crate::parts::{Clients, Lifetime, Member, Replica};
+use crate::parts::{Clients, Lifetime, Member, ReplicatedState};
 use crate::queue::Sender;
-use crate::raft::{Answers, Fetch, Opened, Refusal};
+use crate::state::raft::{Answers, Fetch, Opened, Refusal};
 
 pub(crate) use access::{AccessControl, trusted_users};
 pub(crate) use admin::{space, status};
@@ -69,7 +69,7 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Service {
     pub(crate) member: Member,
-    pub(crate) replica: Replica,
+    pub(crate) state: ReplicatedState,
     pub(crate) clients: Clients,
     pub(crate) datanodes: Arc<Datanodes>,
     /// Of use while this member leads.
@@ -82,7 +82,7 @@ pub(crate) struct Service {
 
 impl Service {
     fn not_leader(&self) -> v1::NotLeader {
-        let leadership = self.replica.raft.leadership();
+        let leadership = self.state.raft.leadership();
         // A member that leads but does not serve yet is asked again, not pointed to.
         let leader = if leadership.leader == self.member.config.settings.member.node { 0 } else { leadership.leader };
         let address = self.member.roster.address(leader).map(|address| address.to_string());
@@ -90,7 +90,7 @@ impl Service {
     }
 
     fn check_leads(&self) -> Result<(), Status> {
-        match self.replica.raft.leadership().serving {
+        match self.state.raft.leadership().serving {
             true => Ok(()),
             false => Err(Status::failed_precondition("this member does not lead")),
         }
@@ -112,7 +112,7 @@ impl Service {
         let time = wall_clock();
         let requests =
             commands.into_iter().map(|command| Request { time, origin: None, command, principal: None }).collect();
-        self.replica.raft.propose(requests, Box::new(move |answer| drop(sender.send(answer))));
+        self.state.raft.propose(requests, Box::new(move |answer| drop(sender.send(answer))));
         match tokio::time::timeout(PROPOSAL_TIMEOUT, receiver).await {
             Ok(answer) => answer.unwrap_or(Err(Refusal::NotLeader)),
             Err(_) => Err(Refusal::Unknown),
@@ -130,7 +130,7 @@ pub(crate) async fn serve(service: Arc<Service>, listener: tls::Listener) -> Res
             .with_old_key(service.member.config.old_key.clone())
     });
     let incoming = incoming::accept(listener, acceptor, Arc::clone(&access), Arc::clone(&service.clients.audit));
-    let group = service.replica.raft.clone();
+    let group = service.state.raft.clone();
     let limit = proto::MAX_MESSAGE;
     let metadata = MetadataServer::new(metadata::Metadata(service.clone()))
         .max_decoding_message_size(limit)

@@ -11,9 +11,8 @@ use serde::{Deserialize, Serialize};
 use tls::{Credentials, KeyPair, NodeAddress, PublicKey};
 use types::{ByteSize, ClusterId};
 
-use section::section;
-
 use crate::audit::{Audit, Target};
+use section::section;
 
 /// Everything that a namenode needs to start.
 #[derive(Debug, Clone)]

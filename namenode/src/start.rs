@@ -11,23 +11,23 @@ use tokio::sync::watch;
 
 use crate::active_settings::ActiveSettings;
 use crate::audit::AuditLog;
+use crate::clients::locks::LockQueue;
+use crate::clients::server_reports::ServerReports;
+use crate::clients::sessions::Sessions;
+use crate::clients::watches::Watches;
 use crate::datanodes::Datanodes;
-use crate::failure::Failures;
-use crate::identity::{self, Identity};
 use crate::leader::{self, ApplyObserver, Event, Leader, LeaderStatus};
-use crate::locks::LockQueue;
+use crate::member::failure::Failures;
+use crate::member::identity::{self, Identity};
+use crate::member::progress::Progress;
+use crate::member::quarantine::Quarantine;
+use crate::member::roster::{LocalMember, Roster};
 use crate::metrics::Metrics;
-use crate::parts::{Clients, Lifetime, Member, Replica};
-use crate::progress::Progress;
-use crate::quarantine::Quarantine;
-use crate::raft::{self, Exports, Inbox, MemberDirectory, Membership, Outbox, Raft, StallTimeouts};
+use crate::parts::{Clients, Lifetime, Member, ReplicatedState};
 use crate::readers::Readers;
-use crate::roster::{LocalMember, Roster};
 use crate::rpc::{self, AccessControl, Service};
-use crate::server_reports::ServerReports;
-use crate::sessions::Sessions;
-use crate::store::Store;
-use crate::watches::Watches;
+use crate::state::raft::{self, Exports, Inbox, MemberDirectory, Membership, Outbox, Raft, StallTimeouts};
+use crate::state::store::Store;
 use crate::{Config, StartError, StoreError};
 
 /// The log is cut by at least so many entries.
@@ -57,7 +57,7 @@ impl Threads {
         let _ = snapshots.join();
         service.clients.locks.stop();
         let _ = locks.join();
-        readers.stop(&service.replica.readers);
+        readers.stop(&service.state.readers);
         service.clients.audit.stop();
         let _ = audit.join();
     }
@@ -143,7 +143,7 @@ pub(crate) fn open(
     let audit = Arc::new(audit);
     let service = Arc::new(Service {
         member,
-        replica: Replica { raft: raft.handle(), store, progress, readers: queries, exports },
+        state: ReplicatedState { raft: raft.handle(), store, progress, readers: queries, exports },
         clients: Clients {
             sessions,
             locks,

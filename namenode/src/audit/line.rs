@@ -13,7 +13,7 @@ use tracing::warn;
 use types::{Code, InodeId};
 
 use super::Entry;
-use crate::store::Store;
+use crate::state::store::Store;
 
 /// Paths of directories that entries of one group name by their number.
 #[derive(Default)]

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant, SystemTime};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-use crate::identity;
+use crate::member::identity;
 use crate::settings::Settings;
 use crate::wire::MAX_LABEL;
 

@@ -12,13 +12,13 @@ use tracing::{debug, warn};
 
 use super::status::LeaderStatus;
 use crate::active_settings::ActiveSettings;
+use crate::clients::sessions::Sessions;
 use crate::clock::wall_clock;
 use crate::datanodes::Datanodes;
 use crate::metrics::Metrics;
-use crate::raft::Handle;
-use crate::sessions::Sessions;
 use crate::settings::Settings;
-use crate::store::Store;
+use crate::state::raft::Handle;
+use crate::state::store::Store;
 
 /// How long a proposal may take before its task tries again later.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);

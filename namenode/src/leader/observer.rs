@@ -10,14 +10,14 @@ use namespace::token_key::TokenKey;
 use types::{BlockId, InodeId, SessionId, StorageId};
 
 use super::Event;
+use crate::clients::locks::LockQueue;
+use crate::clients::watches::Watches;
 use crate::datanodes::Datanodes;
-use crate::locks::LockQueue;
+use crate::member::quarantine::Quarantine;
+use crate::member::roster::Roster;
 use crate::metrics::Metrics;
-use crate::quarantine::Quarantine;
 use crate::queue::Sender;
-use crate::raft::{Group, Observer};
-use crate::roster::Roster;
-use crate::watches::Watches;
+use crate::state::raft::{Group, Observer};
 
 #[derive(Debug)]
 pub(crate) struct ApplyObserver {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use namespace::delegation::Delegation;
 use types::{InodeId, SessionId};
 
-use crate::watches::Watches;
+use crate::clients::watches::Watches;
 
 /// How long after a recall its directory is not delegated.
 const DIRECTORY_PAUSE: Duration = Duration::from_secs(10);

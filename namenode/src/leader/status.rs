@@ -12,8 +12,8 @@ use super::inventories::Inventories;
 use super::orders::DatanodeOrders;
 use super::recalls::Recalls;
 use super::redundancy::Redundancy;
+use crate::clients::watches::Watches;
 use crate::leader::job_progress::RunningJobs;
-use crate::watches::Watches;
 
 #[derive(Debug, Default)]
 pub(crate) struct LeaderStatus {

@@ -6,8 +6,8 @@ use namespace::{Caller, QueryError};
 use proto::v1;
 use types::SessionId;
 
+use crate::clients::watches::Watches;
 use crate::datanodes::Datanodes;
-use crate::watches::Watches;
 
 pub(crate) type Answer = v1::reply::Result;
 

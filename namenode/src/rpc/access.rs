@@ -44,10 +44,10 @@ use self::refused_hosts::RefusedHosts;
 pub(super) use self::requester::Requester;
 use self::socket_owner::OwnerError;
 use self::users::{AuthenticatedUser, LocalUsers};
-use crate::raft::Handle;
 use crate::rpc::peer::{Peer, PeerIdentity};
 use crate::settings::{Config, LocalAccess, Settings};
-use crate::store::Store;
+use crate::state::raft::Handle;
+use crate::state::store::Store;
 
 fn unidentified(error: &OwnerError) -> Arc<str> {
     let text = format!(

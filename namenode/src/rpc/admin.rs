@@ -22,9 +22,9 @@ use super::Service;
 use super::access::Requester;
 use crate::audit::{AuditSource, Entry};
 use crate::clock::wall_clock;
-use crate::identity::Founder;
+use crate::member::identity::Founder;
 use crate::rpc::peer::Peer;
-use crate::store::Store;
+use crate::state::store::Store;
 use crate::wire;
 
 /// How long another member may take to lead. The library gives a transfer up after an election timeout.
@@ -54,7 +54,7 @@ impl v1::admin_server::Admin for Admin {
         let stopped =
             stopped.map(|(node, reason, age)| v1::StopNotice { node, reason, age_ms: age.as_millis() as u64 });
         let stopped = stopped.collect();
-        let leads = self.0.replica.raft.leadership().serving;
+        let leads = self.0.state.raft.leadership().serving;
         let mut reply = v1::DescribeReply { settings, capacity, free, rack_map_problem, stopped, ..Default::default() };
         if leads {
             [reply.crowded_blocks, reply.exposed_blocks] = self.0.leader.redundancy.crowded_and_exposed();
@@ -250,7 +250,7 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn report(&self, _: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
-        let (serves, (leaving, _)) = (self.0.replica.raft.leadership().serving, self.0.datanodes.services());
+        let (serves, (leaving, _)) = (self.0.state.raft.leadership().serving, self.0.datanodes.services());
         let scanned = &self.0.leader.redundancy;
         let tally = |node| match leaving.contains(&node) {
             _ if !serves => None,
@@ -361,7 +361,7 @@ impl Service {
 impl Admin {
     async fn raft_transfer_now(&self, request: v1::RaftTransferRequest) -> Result<v1::RaftTransferReply, Status> {
         let (service, node) = (&self.0, request.node);
-        let leadership = service.replica.raft.leadership();
+        let leadership = service.state.raft.leadership();
         if !leadership.serving {
             return Err(Status::failed_precondition("this member does not lead"));
         }
@@ -372,7 +372,7 @@ impl Admin {
         if node != 0 && service.member.roster.group().member(node).is_none() {
             return Err(Status::invalid_argument(format!("namenode {node} is not a member")));
         }
-        match service.replica.raft.hand_over((node != 0).then_some(node), TRANSFER).await {
+        match service.state.raft.hand_over((node != 0).then_some(node), TRANSFER).await {
             Some(now) => Ok(v1::RaftTransferReply { term: now.term, leader: now.leader }),
             None => Err(Status::unavailable("no other member took over: is it running, and up to date?")),
         }
@@ -445,9 +445,9 @@ pub(crate) fn space(dir: &Path) -> (u64, u64) {
 
 /// What this member says of itself.
 pub(crate) async fn status(service: &Service) -> Result<v1::StatusReply, Status> {
-    let raft = service.replica.raft.status().await;
+    let raft = service.state.raft.status().await;
     let raft = raft.ok_or_else(|| Status::unavailable("the raft thread does not answer"))?;
-    let store = service.replica.store.clone();
+    let store = service.state.store.clone();
     let counted = tokio::task::spawn_blocking(move || count(&store)).await;
     let counted = counted
         .map_err(|error| Status::internal(error.to_string()))?
@@ -467,15 +467,15 @@ pub(crate) async fn status(service: &Service) -> Result<v1::StatusReply, Status>
         let found = report.iter().filter(counts).filter(|node| node.liveness() == liveness).count();
         u32::try_from(found).unwrap_or(u32::MAX)
     };
-    let counters = &service.replica.progress.counters;
-    let leads = service.replica.raft.leadership().serving;
+    let counters = &service.state.progress.counters;
+    let leads = service.state.raft.leadership().serving;
     Ok(v1::StatusReply {
         cluster: service.member.config.cluster.as_bytes().to_vec(),
         node: service.member.config.settings.member.node,
         term: raft.term,
         leader: raft.leader,
         commit: raft.commit,
-        applied: service.replica.progress.applied.get(),
+        applied: service.state.progress.applied.get(),
         first_index: raft.first,
         last_index: raft.last,
         members: members.collect(),
@@ -497,7 +497,7 @@ pub(crate) async fn status(service: &Service) -> Result<v1::StatusReply, Status>
         disk: service.member.roster.own().disk.map_or_else(Vec::new, |disk| disk.as_bytes().to_vec()),
         founders: service.member.founders.iter().map(founder).collect(),
         removed: raft.group.removed,
-        stalled: service.replica.raft.stalled(),
+        stalled: service.state.raft.stalled(),
         safe_mode: counted.safe_mode,
         highest_level: ClusterLevel::HIGHEST.get(),
     })

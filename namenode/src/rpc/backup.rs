@@ -1,4 +1,4 @@
-//! A backup of the metadata, in one stream: see module [`crate::backup`].
+//! A backup of the metadata, in one stream: see module [`crate::state::backup`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use types::Timestamp;
 
 use super::snapshots::{CHUNKS, send};
 use super::{Service, jobs};
-use crate::backup;
 use crate::clock::wall_clock;
-use crate::raft::Export;
+use crate::state::backup;
+use crate::state::raft::Export;
 
 /// Between two looks whether the checkpoint is made.
 const LOOK: Duration = Duration::from_millis(50);
@@ -27,7 +27,7 @@ pub(super) type Chunks = ReceiverStream<Result<v1::BackupChunk, Status>>;
 
 /// Sends the state as of now, or later. A member that does not lead may lack the latest changes, and only serves those who accept that.
 pub(super) fn start(service: &Arc<Service>, any_member: bool) -> Result<Chunks, Status> {
-    if !any_member && !service.replica.raft.leadership().serving {
+    if !any_member && !service.state.raft.leadership().serving {
         return Err(Status::failed_precondition("this member does not lead"));
     }
     let (chunks, stream) = mpsc::channel(CHUNKS);
@@ -64,9 +64,9 @@ async fn record(service: &Service, completed: Option<Timestamp>) {
 }
 
 async fn checkpoint(service: &Service) -> Arc<Export> {
-    let least = service.replica.progress.applied.get();
+    let least = service.state.progress.applied.get();
     loop {
-        if let Some(export) = service.replica.exports.export_or_order(least) {
+        if let Some(export) = service.state.exports.export_or_order(least) {
             return export;
         }
         tokio::time::sleep(LOOK).await;

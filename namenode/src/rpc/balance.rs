@@ -13,11 +13,11 @@ use types::{ByteSize, NodeId, StorageId};
 
 use super::{Service, jobs};
 use crate::leader::{plan_page, weigh_page};
-use crate::store::Store;
+use crate::state::store::Store;
 
 pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Result<v1::BalanceReply, Status> {
     let v1::BalanceRequest { threshold_permille, bandwidth, dry_run, by, token } = request;
-    if !service.replica.raft.leadership().serving {
+    if !service.state.raft.leadership().serving {
         return Err(Status::failed_precondition("this member does not lead"));
     }
     if dry_run {
@@ -29,7 +29,7 @@ pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Res
                 "another check of all blocks is under way; try again when it is over",
             ));
         };
-        let (store, facts) = (service.replica.store.clone(), service.datanodes.repair_facts());
+        let (store, facts) = (service.state.store.clone(), service.datanodes.repair_facts());
         let planned = tokio::task::spawn_blocking(move || {
             let planned = outline(&store, &facts, threshold_permille, bandwidth);
             drop(permit);

@@ -19,9 +19,9 @@ use crate::clock::wall_clock;
 use crate::datanodes::{Heartbeat, racks};
 use crate::diagnostics::HeartbeatReport;
 use crate::leader::{CopyBudget, Event};
-use crate::raft::Refusal;
 use crate::rpc::jobs::NOT_FINALIZED;
 use crate::rpc::peer::Peer;
+use crate::state::raft::Refusal;
 use crate::wire;
 
 /// Results and reports of damage in one heartbeat.
@@ -54,7 +54,7 @@ impl v1::datanodes_server::Datanodes for Datanodes {
     }
 
     async fn heartbeat(&self, request: Request<v1::HeartbeatRequest>) -> Result<Response<v1::HeartbeatReply>, Status> {
-        let leadership = self.0.replica.raft.leadership();
+        let leadership = self.0.state.raft.leadership();
         let mut reply = v1::HeartbeatReply { term: leadership.term, leader: leadership.serving, ..Default::default() };
         let (key, requester) = (Peer::key_of(&request), Requester::of(&request));
         let peer = request.extensions().get::<Peer>().cloned();
@@ -81,7 +81,7 @@ impl v1::datanodes_server::Datanodes for Datanodes {
                 self.0.metrics.hand_out(&reply.tasks);
                 reply.tasks.iter_mut().for_each(|task| self.let_copy(task));
                 reply.now = wall_clock().nanos();
-                reply.level = self.0.replica.progress.level.get().get();
+                reply.level = self.0.state.progress.level.get().get();
                 let key = if let Requester::Datanode { .. } = requester { key } else { self.0.datanodes.key_of(node) };
                 match key {
                     Some(key) => reply.own_keys = self.0.datanodes.tokens.keys_of(key),
@@ -152,7 +152,7 @@ impl Datanodes {
         keyed: Option<(PublicKey, Option<NodeId>)>,
     ) -> Result<NodeId, v1::Error> {
         self.check_cluster(&request.cluster)?;
-        if !self.0.replica.raft.leadership().serving {
+        if !self.0.state.raft.leadership().serving {
             let leader = self.0.not_leader().leader;
             return Err(proto::error(Code::NotLeader, format!("the leader is at {leader:?}")));
         }
@@ -209,7 +209,7 @@ impl Datanodes {
         if self.0.datanodes.is_at(node, &heartbeat.transfer) {
             self.0.datanodes.signs.hear(node, report, Instant::now(), wall_clock());
         }
-        let needed = self.0.replica.progress.level.get();
+        let needed = self.0.state.progress.level.get();
         if level < needed {
             let reason =
                 format!("its program supports cluster level {level}, and the cluster has {needed}: upgrade it");

@@ -38,7 +38,7 @@ pub(super) async fn run(service: &Arc<Service>) -> Result<v1::ExamineReply, Stat
         returns: u32::try_from(sign.returns).unwrap_or(u32::MAX),
     });
     let datanodes = datanodes.collect();
-    let leads = service.replica.raft.leadership().serving;
+    let leads = service.state.raft.leadership().serving;
     let stuck = if leads { service.read(find_stuck).await? } else { Vec::new() };
     let incidents = service.read(super::incidents::list).await?;
     Ok(v1::ExamineReply {
@@ -76,7 +76,7 @@ pub(super) async fn network(service: &Service, passive: bool) -> v1::ExamineNetw
 
 /// Files of writers that are silent, and those whose recovery does not end.
 fn find_stuck(service: &Service) -> Result<Vec<v1::StuckFile>, ViewError> {
-    let held = service.replica.store.state();
+    let held = service.state.store.state();
     let state = held.snapshot();
     let mut stuck = service.leader.stalled.read();
     for (inode, file) in &mut stuck {

@@ -60,7 +60,7 @@ pub(super) fn start(
 }
 
 fn lead(service: &Service) -> Result<(), Status> {
-    if service.replica.raft.leadership().serving && !service.lifetime.stop.is_cancelled() {
+    if service.state.raft.leadership().serving && !service.lifetime.stop.is_cancelled() {
         Ok(())
     } else {
         Err(Status::failed_precondition("this member does not lead; check again"))
@@ -74,7 +74,7 @@ fn walk(
     _permit: OwnedSemaphorePermit,
 ) -> Result<(), Status> {
     let damaged = |error: namespace::view::ViewError| Status::data_loss(error.to_string());
-    let held = service.replica.store.state();
+    let held = service.state.store.state();
     let state = held.snapshot();
     let facts = service.datanodes.health_facts();
     let place = Where { base: InodeId::ROOT, path: request.path.clone() };

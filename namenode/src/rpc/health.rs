@@ -57,7 +57,7 @@ fn count_unreadable(service: &Service, stopping: &BTreeSet<NodeId>) -> Result<u6
     let facts = service.datanodes.health_facts();
     let (mut count, mut after) = (0, None);
     loop {
-        let page = query::blocks(&service.replica.store.state().snapshot(), after, PAGE)?;
+        let page = query::blocks(&service.state.store.state().snapshot(), after, PAGE)?;
         count += page.iter().filter(|(_, row)| availability::becomes_unreadable(row, &facts, stopping)).count() as u64;
         after = page.last().map(|(block, _)| *block);
         if page.len() < PAGE {

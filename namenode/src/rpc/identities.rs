@@ -39,7 +39,7 @@ pub(super) async fn invite(service: &Service, request: v1::InviteNodeRequest) ->
 
 pub(super) async fn expel(service: &Arc<Service>, request: v1::ExpelNodeRequest) -> Result<v1::ExpelNodeReply, Status> {
     let v1::ExpelNodeRequest { name, force, by } = request;
-    if !service.replica.raft.leadership().serving {
+    if !service.state.raft.leadership().serving {
         return Err(Status::failed_precondition("this member does not lead"));
     }
     let node = find(service, &name).map_err(|error| Status::internal(error.to_string()))?;
@@ -85,7 +85,7 @@ pub(super) async fn join(
     let Requester::Invited { name, invitation } = requester else {
         return Err(Status::permission_denied("a node joins with its invitation; ashlar admin invite makes one"));
     };
-    if !service.replica.raft.leadership().serving {
+    if !service.state.raft.leadership().serving {
         return Ok(v1::JoinNodeReply { node: None, leader: service.not_leader().leader });
     }
     let join = JoinNode { invitation: *invitation, key: public_key(&request.key)? };
@@ -101,14 +101,14 @@ pub(super) async fn join(
 
 /// Returns the node with this name, or the one whose datanode has this number.
 fn find(service: &Service, name: &str) -> Result<Option<KeyedNode>, ViewError> {
-    let nodes = query::keyed_nodes(&*service.replica.store)?;
+    let nodes = query::keyed_nodes(&*service.state.store)?;
     let number = name.parse().ok().map(NodeId::new);
     Ok(nodes.into_iter().find(|node| node.name == name || number.is_some() && node.datanode == number))
 }
 
 /// Counts the blocks that are lost without a datanode. Unlike the scan in the background, it misses none that was written just now.
 fn last_replicas(service: &Service, datanode: NodeId) -> Result<u64, ViewError> {
-    let held = service.replica.store.state();
+    let held = service.state.store.state();
     let state = held.snapshot();
     let facts = service.datanodes.repair_facts();
     let (mut count, mut after) = (0, None);

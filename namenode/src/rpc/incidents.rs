@@ -28,7 +28,7 @@ pub(super) fn list(service: &Service) -> Result<Vec<v1::Incident>, ViewError> {
         let incident::Incident { subject, detail, count, first, last, .. } = incident;
         v1::Incident { kind: kind.into(), subject, detail, count, first: first.nanos(), last: last.nanos() }
     };
-    Ok(incident::unacknowledged(&*service.replica.store)?.into_iter().map(wire).collect())
+    Ok(incident::unacknowledged(&*service.state.store)?.into_iter().map(wire).collect())
 }
 
 pub(super) async fn report_lost_writes(
@@ -37,7 +37,7 @@ pub(super) async fn report_lost_writes(
 ) -> Result<(), Status> {
     let v1::ReportLostWritesRequest { mut client, count, inodes } = request;
     let path = |service: &Service, inode: &u64| {
-        let path = query::path(&*service.replica.store, InodeId::new(*inode))?;
+        let path = query::path(&*service.state.store, InodeId::new(*inode))?;
         Ok(path.map_or_else(|| format!("inode {inode}"), |path| String::from_utf8_lossy(&path).into_owned()))
     };
     let paths: Vec<String> =

@@ -18,7 +18,7 @@ use types::{BlockId, JobId, NodeId, SessionId};
 
 use super::Service;
 use crate::leader::{TaskCount, unit};
-use crate::raft::Refusal;
+use crate::state::raft::Refusal;
 
 /// The longest name of who asks.
 const MAX_BY: usize = 255;
@@ -45,14 +45,14 @@ pub(super) fn by(text: String) -> Result<String, Status> {
 }
 
 pub(super) async fn list(service: &Arc<Service>) -> Result<v1::JobsReply, Status> {
-    let leads = service.replica.raft.leadership().serving;
+    let leads = service.state.raft.leadership().serving;
     let reader = service.clone();
     let read = tokio::task::spawn_blocking(move || read(&reader, leads)).await;
     let jobs = read
         .map_err(|error| Status::internal(error.to_string()))?
         .map_err(|error| Status::internal(error.to_string()))?;
     let (since, tasks) = service.leader.counters.read().filter(|_| leads).unwrap_or_default();
-    let paused = background_task::paused(&service.replica.store.state().snapshot());
+    let paused = background_task::paused(&service.state.store.state().snapshot());
     let paused = paused.map_err(|error| Status::internal(error.to_string()))?;
     let tasks = tasks.into_iter().map(|(task, TaskCount { done, failed, left })| {
         let pause = paused.iter().find(|paused| paused.task == task);
@@ -100,7 +100,7 @@ fn blocker(service: &Service, job: &JobRow, is_repair_paused: bool) -> Option<St
 
 /// All jobs; from the leader with what holds datanodes back that are to leave.
 fn read(service: &Service, leads: bool) -> Result<Vec<(Numbered, Vec<v1::HeldBlock>)>, ViewError> {
-    let held = service.replica.store.state();
+    let held = service.state.store.state();
     let state = held.snapshot();
     let facts = service.datanodes.repair_facts();
     let with_held = |job: Numbered| match job.1.plan {

@@ -11,7 +11,7 @@ use types::{ClusterLevel, DiskId};
 
 use super::Service;
 use crate::parts;
-use crate::raft::{Change, ChangeError, ChangeFailure, Member};
+use crate::state::raft::{Change, ChangeError, ChangeFailure, Member};
 
 /// How long the namenode that is to be added may take to say who it is.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -24,7 +24,7 @@ pub(super) async fn add(service: &Service, address: &str) -> Result<u64, Status>
     let address = &address.parse::<NodeAddress>().map_err(|error| Status::invalid_argument(error.to_string()))?;
     service.member.config.check_address(address).map_err(Status::invalid_argument)?;
     // Before it is asked who it is: what is refused has no effect.
-    if !service.replica.raft.leadership().serving {
+    if !service.state.raft.leadership().serving {
         return Err(refused(&ChangeError::NotLeader.into()));
     }
     let unreachable = |reason: String| {
@@ -40,7 +40,7 @@ pub(super) async fn add(service: &Service, address: &str) -> Result<u64, Status>
             format!("the directory of the namenode at {address} has no disk id; make it with ashlar init --join");
         return Err(Status::invalid_argument(text));
     };
-    let (level, needed) = (ClusterLevel::reported(status.highest_level), service.replica.progress.level.get());
+    let (level, needed) = (ClusterLevel::reported(status.highest_level), service.state.progress.level.get());
     if level < needed {
         let text = format!(
             "the namenode at {address} supports cluster level {level}, and the cluster has {needed}: upgrade its program first"
@@ -50,7 +50,7 @@ pub(super) async fn add(service: &Service, address: &str) -> Result<u64, Status>
     let member = Member { node: status.node, address: address.to_string(), disk: Some(DiskId::from_bytes(disk)) };
     let known = service.member.roster.group();
     if known.member(member.node) != Some(&member) {
-        service.replica.raft.change(Change::Add(member)).await.map_err(|failure| refused(&failure))?;
+        service.state.raft.change(Change::Add(member)).await.map_err(|failure| refused(&failure))?;
     }
     Ok(status.node)
 }
@@ -66,8 +66,8 @@ async fn ask(own: &parts::Member, address: &NodeAddress) -> Result<v1::StatusRep
 
 /// Removes a member for good. Harmless when it has been removed.
 pub(super) async fn remove(service: &Service, node: u64) -> Result<(), Status> {
-    if !(service.replica.raft.leadership().serving && service.member.roster.group().removed.contains(&node)) {
-        service.replica.raft.change(Change::Remove(node)).await.map_err(|failure| refused(&failure))?;
+    if !(service.state.raft.leadership().serving && service.member.roster.group().removed.contains(&node)) {
+        service.state.raft.change(Change::Remove(node)).await.map_err(|failure| refused(&failure))?;
     }
     let settled = tokio::time::timeout(SETTLE, service.member.roster.settled()).await;
     settled.map_err(|_| Status::unknown(format!("the removal of node {node} is not finished yet; look at the status")))
@@ -75,7 +75,7 @@ pub(super) async fn remove(service: &Service, node: u64) -> Result<(), Status> {
 
 /// Brings the state to disk and cuts the log: the index that the state on disk is at.
 pub(super) async fn snapshot(service: &Service) -> Result<u64, Status> {
-    let (store, failures) = (service.replica.store.clone(), service.lifetime.failures.clone());
+    let (store, failures) = (service.state.store.clone(), service.lifetime.failures.clone());
     let flush = move || match store.flush().and_then(|()| store.persisted()) {
         Ok(index) => index,
         // As when the flush thread does it: a failed sync is not tried again.
@@ -83,8 +83,8 @@ pub(super) async fn snapshot(service: &Service) -> Result<u64, Status> {
     };
     let flushed = tokio::task::spawn_blocking(flush).await;
     let index = flushed.map_err(|error| Status::internal(error.to_string()))?;
-    service.replica.progress.persisted.raise(index);
-    service.replica.raft.cut();
+    service.state.progress.persisted.raise(index);
+    service.state.raft.cut();
     Ok(index)
 }
 

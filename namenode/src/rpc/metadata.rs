@@ -34,9 +34,9 @@ use super::Service;
 use super::access::Requester;
 use crate::audit::{AuditSource, Entry};
 use crate::queries::Query;
-use crate::raft::{Answers, ENTRY_BYTES, ENTRY_REQUESTS, Leadership, Refusal};
 use crate::readers::{Job, QueryResults};
 use crate::rpc::peer::Peer;
+use crate::state::raft::{Answers, ENTRY_BYTES, ENTRY_REQUESTS, Leadership, Refusal};
 use crate::wire::{self, AuditedChange, Refused};
 
 /// Operations of one stream that are not answered yet; past it the stream is not read.
@@ -73,7 +73,7 @@ impl metadata_server::Metadata for Metadata {
             },
             channel: Channel { batches: request.into_inner(), replies: sender, done, answers },
             work: Work::default(),
-            leadership: self.0.replica.raft.watch(),
+            leadership: self.0.state.raft.watch(),
             term: 0,
             reads_only: false,
             level: ClusterLevel::FIRST,
@@ -246,7 +246,7 @@ impl Client {
             trash_ms: u64::try_from(settings.removal.trash_expiry.as_millis()).unwrap_or(u64::MAX),
         };
         let cluster = cluster.as_bytes().to_vec();
-        let level = self.service.replica.progress.level.get().get();
+        let level = self.service.state.progress.level.get().get();
         let ranges = self.identity.requester.acts_for().iter();
         let acts_for = ranges.map(|range| v1::UidRange { first: range.first, last: range.last }).collect();
         let welcome = v1::Welcome { cluster, term: self.term, defaults: Some(defaults), level, acts_for };
@@ -284,7 +284,7 @@ impl Client {
 
     /// Whether there is a leader to ask how far the state must be, and there is anything in it.
     fn may_be_asked(&self, leadership: Leadership) -> bool {
-        leadership.leader != 0 && self.service.replica.progress.formatted.load(Ordering::Acquire)
+        leadership.leader != 0 && self.service.state.progress.formatted.load(Ordering::Acquire)
     }
 
     /// A stream belongs to one term: afterwards the client asks again, whoever leads. One for reads goes on.
@@ -313,15 +313,15 @@ impl Client {
 
     /// To whom a new session belongs, as far as that is known and can be stored.
     fn session_owner(&self) -> Option<SessionOwner> {
-        self.identity.requester.owner().filter(|_| self.service.replica.progress.level.get() >= SESSION_OWNERS)
+        self.identity.requester.owner().filter(|_| self.service.state.progress.level.get() >= SESSION_OWNERS)
     }
 
     /// Whether the requester opened a session, with this leader or an earlier one.
     fn may_continue(&self, session: SessionId) -> Result<bool, ViewError> {
-        if self.service.replica.progress.level.get() < SESSION_OWNERS {
+        if self.service.state.progress.level.get() < SESSION_OWNERS {
             return Ok(true);
         }
-        Ok(self.identity.requester.owns(query::owner_of(&*self.service.replica.store, session)?))
+        Ok(self.identity.requester.owns(query::owner_of(&*self.service.state.store, session)?))
     }
 
     /// Proposes updates in their order, in pieces that fit an entry.
@@ -358,7 +358,7 @@ impl Client {
         let done = self.channel.done.clone();
         // A stream that has ended wants no answer.
         self.service
-            .replica
+            .state
             .raft
             .propose(requests, Box::new(move |result| drop(done.send(Done::Updates { tags, result }))));
     }
@@ -367,9 +367,9 @@ impl Client {
         if queries.is_empty() {
             return;
         }
-        let (done, jobs) = (self.channel.done.clone(), self.service.replica.readers.clone());
+        let (done, jobs) = (self.channel.done.clone(), self.service.state.readers.clone());
         let (stream, session) = (self.number, self.identity.session);
-        self.service.replica.raft.read(Box::new(move |readable| match readable {
+        self.service.state.raft.read(Box::new(move |readable| match readable {
             Ok(_) => {
                 let answered = Box::new(move |results| drop(done.send(Done::Reads(results))));
                 // The readers end after the streams do.

@@ -15,9 +15,9 @@ use tracing::{debug, info, warn};
 use types::{ClusterLevel, DiskId};
 
 use super::{CONNECTION_WINDOW, STREAM_WINDOW, Service};
-use crate::raft::{Opened, Queue};
-use crate::roster::{PeerHello, Program, Refused};
+use crate::member::roster::{PeerHello, Program, Refused};
 use crate::rpc::hello::hello;
+use crate::state::raft::{Opened, Queue};
 
 /// Messages in one batch, and their bytes: past either, the next batch begins.
 const BATCH_MESSAGES: usize = 64;
@@ -93,7 +93,7 @@ impl Peer {
             self.attempts = if connected { 0 } else { self.attempts.wrapping_add(1) };
             // What waited is too old to be of use; the protocol sends it anew.
             self.queue.clear();
-            self.service.replica.raft.unreachable(self.node);
+            self.service.state.raft.unreachable(self.node);
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(RECONNECT) => {}
@@ -171,8 +171,8 @@ fn batch(service: &Service, node: u64, is_first: bool) -> v1::RaftBatch {
         cluster: if is_first { service.member.config.cluster.as_bytes().to_vec() } else { Vec::new() },
         from: service.member.config.settings.member.node,
         messages: Vec::new(),
-        persisted: service.replica.progress.persisted.get(),
-        truncatable: service.replica.progress.truncatable.get(),
+        persisted: service.state.progress.persisted.get(),
+        truncatable: service.state.progress.truncatable.get(),
         hello: is_first.then(|| hello(service, node)),
         stop_reason: String::new(),
     }
@@ -266,9 +266,9 @@ impl Raft {
                 info!(node = from.from, reason = batch.stop_reason, "a member stops");
                 self.0.member.roster.stops(from.from, &batch.stop_reason, Instant::now());
             }
-            self.0.replica.progress.truncatable.raise(batch.truncatable);
+            self.0.state.progress.truncatable.raise(batch.truncatable);
             let mut messages = batch.messages;
-            while let Err(refused) = self.0.replica.raft.messages(messages) {
+            while let Err(refused) = self.0.state.raft.messages(messages) {
                 messages = refused;
                 tokio::time::sleep(BACK_OFF).await;
             }

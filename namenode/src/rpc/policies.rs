@@ -10,7 +10,7 @@ use super::{Service, jobs};
 use crate::active_settings::configured;
 
 pub(super) fn list(service: &Service) -> Result<v1::PoliciesReply, Status> {
-    let set = policy::all(&*service.replica.store).map_err(|error| Status::internal(error.to_string()))?;
+    let set = policy::all(&*service.state.store).map_err(|error| Status::internal(error.to_string()))?;
     let wire = |policy: Policy| v1::PolicyState {
         name: policy.name().to_owned(),
         set: set.get(&policy).copied(),

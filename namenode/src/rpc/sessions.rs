@@ -25,7 +25,7 @@ pub(super) async fn list(service: &Arc<Service>, after: u64) -> Result<v1::ListS
 }
 
 fn page(service: &Service, after: SessionId) -> Result<Vec<v1::SessionSummary>, ViewError> {
-    let held = service.replica.store.state();
+    let held = service.state.store.state();
     let state = held.snapshot();
     let mut found = Vec::new();
     for session in query::sessions(&state, Some(after), PAGE)? {

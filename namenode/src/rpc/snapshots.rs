@@ -13,7 +13,7 @@ use tonic::transport::{Channel, Endpoint};
 use tracing::{debug, warn};
 
 use super::Service;
-use crate::raft::{Export, Fetch, Incoming, ManifestFile, Staging, StagingError};
+use crate::state::raft::{Export, Fetch, Incoming, ManifestFile, Staging, StagingError};
 
 /// Bytes in one message.
 const CHUNK: usize = 256 << 10;
@@ -31,7 +31,7 @@ pub(super) fn read(
     request: v1::SnapshotRead,
 ) -> Result<ReceiverStream<Result<v1::SnapshotChunk, Status>>, Status> {
     let gone = || Status::not_found("there is no such snapshot any more");
-    let export = service.replica.exports.get(request.index, request.term).ok_or_else(gone)?;
+    let export = service.state.exports.get(request.index, request.term).ok_or_else(gone)?;
     let file = export.manifest.file(&request.file).cloned().ok_or_else(gone)?;
     let (chunks, stream) = mpsc::channel(CHUNKS);
     let sending = service.clone();
@@ -119,7 +119,7 @@ impl Fetcher {
             if let Err(error) = &result {
                 warn!(from = fetch.from, index = fetch.manifest.index, %error, "a snapshot is not pulled");
             }
-            while !self.service.replica.raft.fetched(fetch.manifest.index, fetch.manifest.term, result.is_ok()) {
+            while !self.service.state.raft.fetched(fetch.manifest.index, fetch.manifest.term, result.is_ok()) {
                 tokio::time::sleep(BACK_OFF).await;
             }
         }

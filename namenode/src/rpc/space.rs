@@ -30,14 +30,14 @@ fn failed(error: ViewError) -> Status {
 
 /// Lets replicas go that only wait for their grace period, and counts those that are left.
 pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<v1::ReclaimReply, Status> {
-    if !service.replica.raft.leadership().serving {
+    if !service.state.raft.leadership().serving {
         return Err(Status::failed_precondition("this member does not lead"));
     }
     if service.member.settings.is_safe() {
         let way_out = "safe mode is on, and nothing is deleted: ashlar admin safemode leave ends it";
         return Err(Status::failed_precondition(way_out));
     }
-    let paused = background_task::paused(&service.replica.store.state().snapshot()).map_err(failed)?;
+    let paused = background_task::paused(&service.state.store.state().snapshot()).map_err(failed)?;
     let frees = |task: &BackgroundTask| matches!(task, BackgroundTask::Deletion | BackgroundTask::Garbage);
     if let Some(task) = paused.iter().map(|paused| paused.task).find(frees) {
         let name = task.name();
@@ -45,7 +45,7 @@ pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<
     }
     // The replicas of what was just removed are known when it has left the state.
     let started = Instant::now();
-    let is_pending = || query::garbage_pending(&service.replica.store.state().snapshot()).map_err(failed);
+    let is_pending = || query::garbage_pending(&service.state.store.state().snapshot()).map_err(failed);
     while is_pending()? && started.elapsed() < PATIENCE {
         tokio::time::sleep(PAUSE).await;
     }
@@ -57,7 +57,7 @@ pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<
         0
     };
     let period = service.member.settings.now().removal.delete_grace;
-    let held = service.replica.store.state();
+    let held = service.state.store.state();
     let state = held.snapshot();
     let time = leader::time(&state).map_err(failed)?;
     let until = if until == Timestamp::EPOCH { time } else { until.min(time) };
@@ -77,12 +77,12 @@ pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<
 
 /// What removed files still take, if this member can tell.
 pub(super) async fn removed(service: &Arc<Service>) -> Result<Option<v1::RemovedSpace>, Status> {
-    if !service.replica.raft.leadership().serving {
+    if !service.state.raft.leadership().serving {
         return Ok(None);
     }
     let service = Arc::clone(service);
     let counted = tokio::task::spawn_blocking(move || {
-        let trash = query::trash_usage(&service.replica.store.state().snapshot())?.raw_bytes;
+        let trash = query::trash_usage(&service.state.store.state().snapshot())?.raw_bytes;
         Ok::<_, ViewError>((trash, waiting(&service)?))
     });
     let (trash, waiting) = counted.await.map_err(|error| Status::internal(error.to_string()))?.map_err(failed)?;
@@ -107,7 +107,7 @@ fn waiting(service: &Service) -> Result<Waiting, ViewError> {
 
 fn count(service: &Service) -> Result<Waiting, ViewError> {
     let period = service.member.settings.now().removal.delete_grace;
-    let held = service.replica.store.state();
+    let held = service.state.store.state();
     let state = held.snapshot();
     let due = service.leader.grace.due(period, leader::time(&state)?, BackupsRow::load(&state)?, Instant::now());
     let mut waiting = Waiting { uploads: query::upload_bytes(&state)?, ..Waiting::default() };

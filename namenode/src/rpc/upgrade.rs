@@ -13,9 +13,9 @@ use crate::diagnostics::DatanodeDiagnostics;
 
 pub(super) fn status(service: &Service) -> v1::UpgradeReply {
     v1::UpgradeReply {
-        level: service.replica.progress.level.get().get(),
+        level: service.state.progress.level.get().get(),
         highest: ClusterLevel::HIGHEST.get(),
-        leads: service.replica.raft.leadership().serving,
+        leads: service.state.raft.leadership().serving,
         nodes: nodes(service),
     }
 }
@@ -23,11 +23,11 @@ pub(super) fn status(service: &Service) -> v1::UpgradeReply {
 /// Raises the cluster to the highest level that this program supports. Harmless when it has it.
 pub(super) async fn finalize(service: &Service) -> Result<ClusterLevel, Status> {
     let level = ClusterLevel::HIGHEST;
-    if !service.replica.raft.leadership().serving {
+    if !service.state.raft.leadership().serving {
         return Err(Status::failed_precondition("this member does not lead"));
     }
-    if service.replica.progress.level.get() >= level {
-        return Ok(service.replica.progress.level.get());
+    if service.state.progress.level.get() >= level {
+        return Ok(service.state.progress.level.get());
     }
     let obstacles: Vec<String> = nodes(service)
         .into_iter()

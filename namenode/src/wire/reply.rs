@@ -3,7 +3,7 @@
 use namespace::command::{NewBlock, Reply};
 use namespace::directory_policy::EffectivePolicy;
 use namespace::query::{ExtentMap, Listing, OpenedFile};
-use namespace::row::{self};
+use namespace::row;
 use proto::v1;
 use types::token::Right;
 use types::{BlockId, ByteSize, Code, GenStamp, InodeId, StorageId};

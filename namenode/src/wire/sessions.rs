@@ -10,8 +10,8 @@ use proto::{WireError, v1};
 use types::{InodeId, Timestamp};
 
 use super::{Answer, ClientRequest, Refused, inode, layout, ownership, place, wrong};
+use crate::clients::watches::WatchEvent;
 use crate::settings::Settings;
-use crate::watches::WatchEvent;
 
 /// Files that one message closes.
 const CLOSED: usize = 1000;

@@ -45,7 +45,7 @@ impl Client {
         } else {
             proto::error(Code::NotLeader, "only the leader can recall a delegation; ask another namenode")
         };
-        let applied = self.service.replica.progress.applied.get();
+        let applied = self.service.state.progress.applied.get();
         v1::Reply { tag, applied, result: Some(v1::reply::Result::Error(error)) }
     }
 }

@@ -11,8 +11,8 @@ use types::Code;
 
 use super::{Client, Done, End, PendingRequest};
 use crate::audit::Entry;
-use crate::raft::{Answers, Refusal};
 use crate::rpc::jobs::NOT_FINALIZED;
+use crate::state::raft::{Answers, Refusal};
 use crate::wire;
 
 /// Bytes of replies in one batch, well below the limit of a message.
@@ -78,7 +78,7 @@ impl Client {
                     Refusal::Unknown => (Code::Unknown, "the leader changed; send it again with the same number"),
                     Refusal::NotFinalized => (Code::NotSupported, NOT_FINALIZED),
                 };
-                let applied = self.service.replica.progress.applied.get();
+                let applied = self.service.state.progress.applied.get();
                 for tag in tags {
                     self.work.renewals.remove(&tag);
                     let result = Some(v1::reply::Result::Error(proto::error(code, message)));

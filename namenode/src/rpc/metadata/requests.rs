@@ -16,15 +16,15 @@ use tracing::warn;
 use types::{Code, InodeId, Sequence, SessionId, Timestamp};
 
 use super::{Client, Done, End, PendingRequest};
+use crate::clients::locks::{self, Ended, Wait};
+use crate::clients::watches::WATCHES;
 use crate::clock::wall_clock;
 use crate::datanodes::{NotEnoughDatanodes, PlacementRequest};
 use crate::leader::Event;
-use crate::locks::{self, Ended, Wait};
 use crate::queries::Query;
 use crate::readers::QueryResults;
 use crate::rpc::jobs::NOT_FINALIZED;
 use crate::settings::Settings;
-use crate::watches::WATCHES;
 use crate::wire::{self, ClientRequest, Refused, Targets};
 
 /// What a batch asks for, sorted by how it is answered.
@@ -57,7 +57,7 @@ impl Client {
             let inherited = match self.inherited(kind.as_ref(), op.principal.as_ref()) {
                 Ok(inherited) => inherited,
                 Err(refusal) => {
-                    let applied = self.service.replica.progress.applied.get();
+                    let applied = self.service.state.progress.applied.get();
                     sorted.answered.push(v1::Reply {
                         tag,
                         applied,
@@ -83,7 +83,7 @@ impl Client {
             });
             if let Err(Refused { code, message }) = result {
                 let result = Some(v1::reply::Result::Error(proto::error(code, message)));
-                sorted.answered.push(v1::Reply { tag, applied: self.service.replica.progress.applied.get(), result });
+                sorted.answered.push(v1::Reply { tag, applied: self.service.state.progress.applied.get(), result });
             }
         }
         self.work.renewals.extend(sorted.updates.iter().filter_map(|(tag, request)| match &request.command {
@@ -112,7 +112,7 @@ impl Client {
         let Some(aim) = kind.and_then(wire::intended_path) else { return Ok(None) };
         // A principal that makes no sense is refused with the operation.
         let Ok(Some(principal)) = self.speaks_for(named.cloned()) else { return Ok(None) };
-        let store = &*self.service.replica.store;
+        let store = &*self.service.state.store;
         let caller = Caller::of_query(store, Some(&principal)).map_err(QueryError::View);
         match caller.and_then(|caller| directory_policy::of_new_file(store, caller, &aim)) {
             Ok(policy) => Ok(Some(policy)),
@@ -172,7 +172,7 @@ impl Client {
             }
             ClientRequest::Unwatch(inode) => {
                 self.service.clients.watches.unwatch(self.number, inode);
-                let applied = self.service.replica.progress.applied.get();
+                let applied = self.service.state.progress.applied.get();
                 sorted.answered.push(v1::Reply { tag, applied, result: Some(wire::done()) });
             }
             ClientRequest::WaitForLock { .. } if sequence != 0 => {
@@ -185,14 +185,14 @@ impl Client {
             ClientRequest::CancelLocks { inode, owner } => {
                 let owner = LockOwner { session: self.needed_session()?, owner };
                 self.service.clients.locks.cancel(owner, inode);
-                let applied = self.service.replica.progress.applied.get();
+                let applied = self.service.state.progress.applied.get();
                 sorted.answered.push(v1::Reply { tag, applied, result: Some(wire::done()) });
             }
             ClientRequest::Doubt(replica) => {
                 self.needed(principal.as_ref())?;
                 // Without room it is lost: the next reader says it again, and the scrubber finds it.
                 let _ = self.service.events.try_send(Event::Doubted(replica));
-                let applied = self.service.replica.progress.applied.get();
+                let applied = self.service.state.progress.applied.get();
                 sorted.answered.push(v1::Reply { tag, applied, result: Some(wire::done()) });
             }
             ClientRequest::OpenSession { client } => {
@@ -214,7 +214,7 @@ impl Client {
                     return Err(refused(Code::InvalidArgument, "an update without a sequence number"));
                 }
                 // Here and not with the proposal, which the other operations of the batch are in, too.
-                if command.since() > self.service.replica.progress.level.get() {
+                if command.since() > self.service.state.progress.level.get() {
                     // Older leaders ignore this field, too. Removal must keep working during an upgrade.
                     let Command::SoftDelete(removal) = &mut command else {
                         return Err(refused(Code::NotSupported, NOT_FINALIZED));
@@ -228,7 +228,7 @@ impl Client {
                 // A retry of a command that was applied before gets its result.
                 if sorted.safe
                     && !is_allowed_in_safe_mode(&command)
-                    && !matches!(query::known_result(&*self.service.replica.store, origin), Ok(Some(_)))
+                    && !matches!(query::known_result(&*self.service.state.store, origin), Ok(Some(_)))
                 {
                     return Err(refused(Code::NotPermitted, SAFE_MODE));
                 }
@@ -241,7 +241,7 @@ impl Client {
                     && let Err(too_few) = self.choose(&mut command, &targets)
                 {
                     // A retry is answered from what is stored, however few datanodes there are by now.
-                    let known = query::known_result(&*self.service.replica.store, origin);
+                    let known = query::known_result(&*self.service.state.store, origin);
                     if !matches!(known, Ok(Some(_))) {
                         return Err(refused(Code::NoDatanodes, too_few));
                     }
@@ -264,7 +264,7 @@ impl Client {
         let origin = Some(Origin { session, sequence: Sequence::new(0) });
         let principal = Some(principal);
         let request = Request { time: wall_clock(), origin, command: locks::command(inode, wish), principal };
-        let (done, progress) = (self.channel.done.clone(), self.service.replica.progress.clone());
+        let (done, progress) = (self.channel.done.clone(), self.service.state.progress.clone());
         let answered = Box::new(move |ended| {
             // A stream that has ended wants no answer.
             let _ = done.send(match ended {
@@ -301,7 +301,7 @@ impl Client {
 
     /// Who writes the file at a place, and until when nobody may take it from that client.
     fn holder(&self, place: &Where, time: Timestamp) -> Option<Holder> {
-        let state = &*self.service.replica.store;
+        let state = &*self.service.state.store;
         // The command will not have an earlier time than this: the clock of this machine may be behind that of the cluster.
         let found = query::holder(state, Caller::SYSTEM, place)
             .and_then(|session| Ok((session, query::time(state)?.max(time))));
@@ -339,7 +339,7 @@ impl Client {
             }
             Command::AddBlock(AddBlock { inode, targets, .. }) => {
                 let place = Where { base: *inode, path: Vec::new() };
-                match query::stat(&*self.service.replica.store, Caller::SYSTEM, &place) {
+                match query::stat(&*self.service.state.store, Caller::SYSTEM, &place) {
                     Ok(row) => {
                         spread = row.spread;
                         (row.replication, row.block_size, std::slice::from_mut(targets))

@@ -1,5 +1,5 @@
 use super::*;
-use crate::raft::Member;
+use crate::state::raft::Member;
 
 const CLUSTER: ClusterId = ClusterId::from_bytes([1; 16]);
 

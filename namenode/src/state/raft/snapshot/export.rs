@@ -10,7 +10,7 @@ use consensus::{Manifest, ManifestFile, Snapshots};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use tracing::{info, warn};
 
-use crate::store::{self, Store, StoreError};
+use crate::state::store::{self, Store, StoreError};
 
 const PREFIX: &str = "state-snapshot-";
 /// A checkpoint that nobody has asked for so long is removed: it holds space that the store has given up, and the log.

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::failure::Failures;
-use crate::identity::{self, WAY_OUT};
+use crate::member::failure::Failures;
+use crate::member::identity::{self, WAY_OUT};
 
 /// What stops this member, and keeps its directory out of the cluster.
 #[derive(Debug, Clone)]

@@ -7,10 +7,10 @@ use consensus::{Append, Contents, LogError, LogStore, Write as LogWrite};
 use raft::eraftpb::Entry;
 
 use super::*;
-use crate::progress::Progress;
+use crate::member::progress::Progress;
 use crate::queue::{self, Sender};
-use crate::raft::writer::{LogTask, Writer};
-use crate::raft::{Inbox, Outbox};
+use crate::state::raft::writer::{LogTask, Writer};
+use crate::state::raft::{Inbox, Outbox};
 
 const WAIT: Duration = Duration::from_secs(20);
 

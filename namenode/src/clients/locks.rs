@@ -17,8 +17,8 @@ use namespace::view::{View, ViewError};
 use types::{Code, InodeId, SessionId};
 
 use crate::queue::{self, Receiver, Sender};
-use crate::raft::{Answers, Handle, Refusal};
-use crate::store::Store;
+use crate::state::raft::{Answers, Handle, Refusal};
+use crate::state::store::Store;
 
 /// Locks that one session waits for.
 const WAITS: usize = 1024;

@@ -12,7 +12,7 @@ use types::ByteSize;
 
 use super::super::engine::EngineLog;
 use super::*;
-use crate::store::{Store, peek};
+use crate::state::store::{Store, peek};
 
 fn store(dir: &Path) -> Arc<Store> {
     Arc::new(Store::open(dir, ByteSize::mib(8)).expect("opens"))

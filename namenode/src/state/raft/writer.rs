@@ -8,8 +8,8 @@ use crossbeam_channel::Sender as Notice;
 
 use super::watchdog::Disk;
 use super::{Input, Outbox};
-use crate::failure::Failures;
-use crate::progress::Progress;
+use crate::member::failure::Failures;
+use crate::member::progress::Progress;
 use crate::queue::{Receiver, Sender};
 
 /// Tasks that wait. When so many do, the disk has stalled; the raft thread waits with them, and the other members elect

@@ -19,11 +19,11 @@ use super::watchdog::Disk;
 use super::writer::LogTask;
 use super::{ChangeFailure, Changed, Input, Leadership, Membership, Outbox, ProposalCallback, RaftError, Readable};
 use crate::clock::wall_clock;
+use crate::member::progress::Progress;
+use crate::member::quarantine::Quarantine;
+use crate::member::roster::Roster;
 use crate::metrics::Metrics;
-use crate::progress::Progress;
-use crate::quarantine::Quarantine;
 use crate::queue::{Receiver, Sender};
-use crate::roster::Roster;
 
 /// Between two looks at whether members listen elsewhere than is recorded.
 const RECORD: Duration = Duration::from_millis(250);

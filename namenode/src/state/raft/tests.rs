@@ -7,7 +7,7 @@ use types::ByteSize;
 
 use super::*;
 use crate::clock::wall_clock;
-use crate::roster::LocalMember;
+use crate::member::roster::LocalMember;
 
 struct Nobody;
 

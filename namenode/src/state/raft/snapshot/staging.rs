@@ -4,10 +4,10 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use super::export::checksum;
 use consensus::{Manifest, ManifestFile};
 
-use crate::store::{self, StoreError};
+use super::export::checksum;
+use crate::state::store::{self, StoreError};
 
 pub(super) const NAME: &str = "state-incoming";
 

@@ -13,11 +13,11 @@ use tracing::{debug, info};
 use super::snapshot::{self, MemberDirectory};
 use super::watchdog::Disk;
 use super::{Answers, Input, Observer, ProposalCallback};
-use crate::failure::Failures;
+use crate::member::failure::Failures;
+use crate::member::progress::Progress;
 use crate::metrics::Metrics;
-use crate::progress::Progress;
 use crate::queue::{Receiver, Sender};
-use crate::store::Store;
+use crate::state::store::Store;
 
 /// Tasks that wait; past it the raft thread waits too.
 pub(super) const TASKS: usize = 1024;

@@ -36,13 +36,13 @@ use telemetry::Queue as Waiting;
 use tokio::sync::watch;
 use types::{BlockId, ClusterId, InodeId, SessionId, StorageId};
 
-use crate::failure::Failures;
+use crate::member::failure::Failures;
+use crate::member::progress::Progress;
+use crate::member::quarantine::Quarantine;
+use crate::member::roster::Roster;
 use crate::metrics::Metrics;
-use crate::progress::Progress;
-use crate::quarantine::Quarantine;
 use crate::queue::{self, Receiver, Sender};
-use crate::roster::Roster;
-use crate::store::{Store, StoreError};
+use crate::state::store::{Store, StoreError};
 
 pub use consensus::LogError;
 pub(crate) use consensus::{Change, ChangeError, Group, LogStore, Member};

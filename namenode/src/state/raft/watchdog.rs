@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use tracing::{info, warn};
 
-use crate::failure::Failures;
+use crate::member::failure::Failures;
 
 /// How long a write may take.
 #[derive(Debug, Clone, Copy)]

@@ -15,10 +15,10 @@ use namespace::{Caller, QueryError, query};
 use types::{ByteSize, ClusterLevel, Timestamp};
 
 use crate::clock::wall_clock;
-use crate::identity::{self, IdentityError};
-use crate::raft::{self, InstallError, MemberDirectory, RaftError, Staging, StagingError};
+use crate::member::identity::{self, IdentityError};
 use crate::settings::Config;
-use crate::store::{Store, StoreError};
+use crate::state::raft::{self, InstallError, MemberDirectory, RaftError, Staging, StagingError};
+use crate::state::store::{Store, StoreError};
 
 const MAGIC: &[u8; 8] = b"AshlarBk";
 const VERSION: u32 = 1;

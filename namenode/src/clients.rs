@@ -1,0 +1,6 @@
+//! The unreplicated state that a namenode keeps for connected clients and servers.
+
+pub(crate) mod locks;
+pub(crate) mod server_reports;
+pub(crate) mod sessions;
+pub(crate) mod watches;

@@ -1,0 +1,5 @@
+//! The replicated state: its store on disk, the Raft log that changes it, and its backups.
+
+pub(crate) mod backup;
+pub(crate) mod raft;
+pub(crate) mod store;
