@@ -79,4 +79,4 @@ thrash: setup ## files under faults for three minutes, or ASHLAR_THRASHER_SECOND
 	@$(cargo) test $(flags) --workspace --test thrasher -- --nocapture
 
 fuzz: setup ## search for inputs that break a parser, for an hour or FUZZ_SECONDS
-	@. scripts/env.sh && fuzz/run.sh $(TARGETS)
+	@. scripts/env.sh && testing/fuzz/run.sh $(TARGETS)

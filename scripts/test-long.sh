@@ -37,5 +37,5 @@ for mode in close fsync; do
     step "fsx, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode "ASHLAR_FSX_SECONDS=$((seconds / 6))" scripts/fsx.sh
     step "programs, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode ASHLAR_LONG=1 scripts/mount-programs.sh
 done
-step "fuzzing" env "FUZZ_SECONDS=$seconds" fuzz/run.sh
+step "fuzzing" env "FUZZ_SECONDS=$seconds" testing/fuzz/run.sh
 finish_steps

@@ -1,7 +1,7 @@
 //! How the process ends: its exit code, and the line on stderr that says why.
 
 use std::fmt;
-use std::io::{self};
+use std::io;
 use std::process::ExitCode;
 
 use types::{Code, Printable};

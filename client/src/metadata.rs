@@ -25,13 +25,12 @@ use crate::model::attributes::{Attributes, Defaults};
 use crate::model::config::{Config, ReadFrom};
 use crate::model::error::Fault;
 use crate::model::wire;
-use credentials::NamenodeConnector;
-use watching::Watching;
-
 use connection::{Connection, Lead, Welcome};
+use credentials::NamenodeConnector;
 use deferred::Deferral;
 pub(crate) use dial::chain;
 use operations::LatestIndex;
+use watching::Watching;
 
 /// Operations that wait to be taken up by the task.
 const QUEUE: usize = 1024;

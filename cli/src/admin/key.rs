@@ -12,7 +12,6 @@ use client::{Client, Config, KeyOwner, KeyPair, User};
 use serde::Serialize;
 
 use self::client_file::ClientFile;
-
 use crate::exit::Failure;
 use crate::output::{Align, Output, Table, local_minutes, rfc3339};
 use crate::session;

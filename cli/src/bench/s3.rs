@@ -17,13 +17,12 @@ use s3_gateway::{Gateway, Presign, Settings};
 use tokio::sync::Mutex;
 use types::{ByteSize, Path};
 
-use bare::BareServer;
-use connection::Connection;
-
 use super::limits::PIECE;
 use super::load::drive;
 use super::report::{Measurement, Reporter, Sample};
 use super::testbed::{Place, Shape, Testbed};
+use bare::BareServer;
+use connection::Connection;
 
 const REGION: &str = "us-east-1";
 /// Keys in a page of a listing.

@@ -18,7 +18,6 @@ use crate::client::Client;
 use crate::model::attributes::Attributes;
 use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
-
 use ahead::Ahead;
 pub(crate) use attempt::read_replica;
 use blocks::OpenFile;

@@ -4,9 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::model::placement::{DirectoryPolicy, Spread};
 use serde::{Deserialize, Serialize};
 use types::{ByteSize, InodeId, Name, Timestamp};
+
+use crate::model::placement::{DirectoryPolicy, Spread};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]

@@ -13,7 +13,7 @@
 //! | `operators` | too few datanodes, lost writes, wrong key of a gateway, restore, expelled datanode |
 //!
 //! Elsewhere: a mount without its cluster (`mount/outage.rs`), the loss of all namenodes (`cluster/backup.rs`), uploads that the web page
-//! refuses (`cluster/web.rs`), wrong files for TLS (`http-listener/src/certificate.rs`).
+//! refuses (`cluster/web.rs`), wrong files for TLS (`libs/http-listener/src/certificate.rs`).
 
 mod datanodes;
 mod disks;

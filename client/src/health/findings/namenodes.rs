@@ -1,10 +1,10 @@
 //! Namenodes that are lost or in trouble, and addresses where none listens.
 
-use crate::admin::status::MemberStatus;
-use crate::health::{AddressOrigin, Answer};
+use types::count;
 
 use super::{Assessment, Cause, HealthFinding, LOW_PERCENT};
-use types::count;
+use crate::admin::status::MemberStatus;
+use crate::health::{AddressOrigin, Answer};
 
 /// A member that is further behind cannot keep up.
 const MAX_LAG: u64 = 10_000;

@@ -1,6 +1,6 @@
 //! Runs the test write of a volume.
 
-use std::io::{self};
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -9,7 +9,7 @@ use fuzz::{TARGETS, Target};
 static TARGET: LazyLock<Target> = LazyLock::new(|| {
     let name = std::env::var("FUZZ_TARGET").expect("FUZZ_TARGET names a target");
     let named = TARGETS.iter().find(|target| target.name == name);
-    *named.unwrap_or_else(|| panic!("no target is called {name:?}; fuzz/src/lib.rs lists them"))
+    *named.unwrap_or_else(|| panic!("no target is called {name:?}; testing/fuzz/src/lib.rs lists them"))
 });
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {

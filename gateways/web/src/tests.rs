@@ -93,9 +93,9 @@ async fn every_metric_that_rules_and_dashboards_name_exists() {
     for prefix in ["ashlar_cluster_", "ashlar_http_"] {
         let known = telemetry::names_in(&told, prefix);
         for text in [
-            include_str!("../../docs/operations/alerts.yml"),
-            include_str!("../../docs/operations/grafana.json"),
-            include_str!("../../docs/operations/monitoring.md"),
+            include_str!("../../../docs/operations/alerts.yml"),
+            include_str!("../../../docs/operations/grafana.json"),
+            include_str!("../../../docs/operations/monitoring.md"),
         ] {
             let named = telemetry::names_in(text, prefix);
             assert!(named.is_subset(&known), "{:?}", named.difference(&known).collect::<Vec<_>>());

@@ -17,12 +17,11 @@ use subtle::ConstantTimeEq as _;
 use tracing::{info, warn};
 use types::Code;
 
-use crate::origin::Origin;
-
 use super::Site;
 use super::failure::Failure;
 use super::page::{Frame, ok, render};
 use super::session::{Session, with_cookie};
+use crate::origin::Origin;
 
 #[derive(Template)]
 #[template(path = "sign-in.html")]

@@ -26,7 +26,6 @@ use crate::reads::Reads;
 use crate::storage::{Snapshots, Storage};
 use crate::write::Write;
 use crate::{Leadership, Proposal, Refusal, Status};
-
 use hand_over::HandOver;
 use proposals::Waiting;
 use reading::ForwardedReads;

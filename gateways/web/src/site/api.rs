@@ -12,14 +12,13 @@ use client::{Attributes, CheckedBlock, Entry, Kind, User};
 use serde::Serialize;
 use types::ByteSize;
 
-use crate::origin::Origin;
-
 use super::Site;
 use super::failure::Failure;
 use super::page::shown;
 use super::path::encode;
 use super::session::Session;
 use super::sign_in::Refused;
+use crate::origin::Origin;
 use crate::site::target::Target;
 
 /// Who asks, by a session or by a key.

@@ -2,10 +2,10 @@
 # run.sh [TARGET]...: searches with libFuzzer for inputs that break a rule; without arguments, all targets share the time.
 # FUZZ_SECONDS is how long it takes, an hour by default. Interesting inputs are kept in ~/.cache/ashlar/fuzz for the next run.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 if [ $# = 0 ]; then
-    mapfile -t targets < <(ls fuzz/seeds)
+    mapfile -t targets < <(ls testing/fuzz/seeds)
     set -- "${targets[@]}"
 fi
 export KEPT=$HOME/.cache/ashlar/fuzz
@@ -25,7 +25,7 @@ export PROGRAM=$CARGO_TARGET_DIR/$host/debug/fuzz
 search() {
     mkdir -p "$KEPT/$1"
     if FUZZ_TARGET=$1 "$PROGRAM" -max_total_time="$EACH" -timeout=10 -rss_limit_mb=2048 -max_len=8192 -print_final_stats=1 \
-        -artifact_prefix="$KEPT/$1." "$KEPT/$1" "fuzz/seeds/$1" 2>"$KEPT/$1.log"; then
+        -artifact_prefix="$KEPT/$1." "$KEPT/$1" "testing/fuzz/seeds/$1" 2>"$KEPT/$1.log"; then
         echo "$1: $(sed -n 's/^stat::number_of_executed_units: *//p' "$KEPT/$1.log") inputs, no fault"
     else
         echo "$1: FAULT"

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use access_keys::{SealingKey, SecretError};
 use client::{Client, MkdirOptions, User};
 use http_listener::{ServerCertificate, TlsError};
 use s3s::config::{S3Config, StaticConfigProvider};
@@ -28,7 +29,6 @@ use crate::http::server::Server;
 use crate::self_check;
 use crate::service::OperationContext;
 use crate::settings::Settings;
-use access_keys::{SealingKey, SecretError};
 
 /// Everybody may make a bucket, and remove only one's own.
 const ROOT_MODE: u32 = 0o1777;

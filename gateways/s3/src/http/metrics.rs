@@ -90,9 +90,10 @@ mod tests {
         metrics.answered("GetObject", 200, Duration::ZERO);
         let told = metrics.text();
         let known = telemetry::names_in(&told, "ashlar_s3_");
-        for text in
-            [include_str!("../../../docs/operations/alerts.yml"), include_str!("../../../docs/operations/grafana.json")]
-        {
+        for text in [
+            include_str!("../../../../docs/operations/alerts.yml"),
+            include_str!("../../../../docs/operations/grafana.json"),
+        ] {
             assert!(telemetry::names_in(text, "ashlar_s3_").is_subset(&known));
         }
     }

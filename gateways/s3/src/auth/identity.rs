@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use access_keys::SealingKey;
 use client::objects::Objects;
 use client::{Client, User};
 use s3s::auth::{S3Auth, SecretKey};
@@ -12,7 +13,6 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::Code;
 
 use crate::protocol::failure;
-use access_keys::SealingKey;
 
 /// A key that was taken away opens nothing after this.
 const REMEMBERED: Duration = Duration::from_secs(5);
