@@ -345,6 +345,11 @@ impl Peers {
         opened
     }
 
+    /// Checks in the background that the machine at `address` answers, and lists it as unreachable until it does.
+    pub(crate) fn check_reachability(&self, address: SocketAddr) {
+        self.unreachable.suspect(address);
+    }
+
     /// The addresses of those whose machine does not answer, with the reasons.
     pub(crate) fn unreachable(&self) -> Vec<(SocketAddr, String)> {
         self.unreachable.list()

@@ -26,6 +26,7 @@ use crate::volume_monitor::VolumeMonitor;
 const CONTAINERS_SINCE: ClusterLevel = ClusterLevel::new(2);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
+const NEIGHBOR_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// A node without an id, or without keys, asks this often at least: nothing works before it has both.
 const REGISTER_EVERY: Duration = Duration::from_millis(250);
 /// News come in swarms, such as a thousand deletions: they share heartbeats.
@@ -112,6 +113,7 @@ async fn report(
         refused: None,
         leads: false,
         digests: Vec::new(),
+        neighbor_checked: Instant::now(),
     };
     let mut news = reporter.node.news.subscribe();
     loop {
@@ -156,9 +158,20 @@ struct Reporter {
     leads: bool,
     /// The storages whose digests it asked for.
     digests: Vec<StorageId>,
+    neighbor_checked: Instant,
 }
 
 impl Reporter {
+    /// Without this, a blocked port would go unnoticed for as long as no pipeline or copy uses it.
+    fn check_neighbor(&mut self, address: &str) {
+        if self.neighbor_checked.elapsed() >= NEIGHBOR_CHECK_INTERVAL
+            && let Ok(address) = address.parse()
+        {
+            self.neighbor_checked = Instant::now();
+            self.node.peers.check_reachability(address);
+        }
+    }
+
     /// Reports why this process ends. Without that it would count as alive for a while, and then as lost.
     async fn announce_stop(&mut self, node_stops: bool) {
         if self.node.has_failed() {
@@ -232,6 +245,7 @@ impl Reporter {
             self.node.volumes.values().for_each(|volume| volume.allow_containers());
         }
         self.node.tokens.hear(id, &reply);
+        self.check_neighbor(&reply.neighbor);
         if told {
             self.node.heard(&news);
         }

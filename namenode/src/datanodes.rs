@@ -246,6 +246,16 @@ impl Datanodes {
         self.known().heard.get(&node).is_some_and(|heard| self.is_running(heard))
     }
 
+    /// Returns the transfer address of the next running datanode by ID, cyclically, so that each one is checked by another.
+    pub(crate) fn neighbor(&self, node: NodeId) -> Option<String> {
+        let known = self.known();
+        let mut others = known.rows.range(node..).chain(known.rows.range(..node)).filter(|(id, _)| **id != node);
+        let (_, row) = others.find(|(id, row)| {
+            row.service() != Service::Decommissioned && known.heard.get(id).is_some_and(|heard| self.is_running(heard))
+        })?;
+        Some(row.transfer.clone())
+    }
+
     fn is_running(&self, heard: &DatanodeEntry) -> bool {
         !heard.stopped && heard.at.elapsed() < self.suspect_after
     }

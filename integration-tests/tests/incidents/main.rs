@@ -9,6 +9,7 @@
 //! | `datanodes` | killed, hanging, copied identity, wrong clock, other version, restarting again and again |
 //! | `disks` | full, read-only, replaced by an empty one; damaged and missing replicas |
 //! | `files` | lost writer, full quota, decommission without room, too few racks, wrong racks, slow datanode |
+//! | `firewall` | a blocked port of a datanode on an idle cluster |
 //! | `volumes` | a disk that is drained, a disk of a dead host |
 //! | `operators` | too few datanodes, lost writes, wrong key of a gateway, restore, expelled datanode |
 //!
@@ -19,6 +20,7 @@ mod datanodes;
 mod disks;
 mod doctor;
 mod files;
+mod firewall;
 mod namenodes;
 mod operators;
 mod volumes;

@@ -264,3 +264,14 @@ fn only_volumes_in_service_count_as_writable() {
     assert_eq!(datanodes.writable(&wish(2, &[]))[1], ByteSize::ZERO);
     assert_eq!(datanodes.write_refusal(&wish(2, &[])).map(|refusal| refusal.full), Some(true));
 }
+
+#[test]
+fn running_datanodes_form_a_ring_of_neighbors() {
+    let datanodes = datanodes(&Settings::default());
+    datanodes.load((1..=4).map(row).collect());
+    let neighbor = |node| datanodes.neighbor(NodeId::new(node));
+    assert!(datanodes.hear(heartbeat(1, 500)));
+    assert_eq!(neighbor(1), None);
+    assert!(datanodes.hear(heartbeat(3, 500)) && datanodes.hear(heartbeat(4, 0)));
+    assert_eq!([1, 3, 4].map(neighbor), [3, 4, 1].map(|node| Some(row(node).transfer)));
+}

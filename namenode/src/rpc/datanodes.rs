@@ -80,6 +80,7 @@ impl v1::datanodes_server::Datanodes for Datanodes {
                 );
                 self.0.metrics.hand_out(&reply.tasks);
                 reply.tasks.iter_mut().for_each(|task| self.let_copy(task));
+                reply.neighbor = self.0.datanodes.neighbor(node).unwrap_or_default();
                 reply.now = wall_clock().nanos();
                 reply.level = self.0.state.progress.level.get().get();
                 let key = if let Requester::Datanode { .. } = requester { key } else { self.0.datanodes.key_of(node) };

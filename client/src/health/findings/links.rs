@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use crate::{BrokenLink, Liveness};
 use types::NodeId;
 
 use super::{Assessment, Cause, HealthFinding, name};
+use crate::{BrokenLink, Liveness};
 
 impl Assessment {
     /// Whether the heartbeats of a datanode reach some namenodes and not others.
