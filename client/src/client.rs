@@ -114,7 +114,7 @@ impl Client {
     }
 
     /// The same connection, for changes that are made under this session or not at all: they fail with
-    /// [`Code::SessionExpired`] once it has ended, and with it the locks that it held.
+    /// [`Code::SessionExpired`](types::Code::SessionExpired) once it has ended, and with it the locks that it held.
     pub fn under_session(&self, session: SessionId) -> Self {
         self.sharing(self.0.metadata.under_session(session), self.0.config.clone())
     }

@@ -11,7 +11,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use futures::StreamExt;
 use proto::v1;
 use proto::v1::change::What;
 use tokio::sync::Notify;
