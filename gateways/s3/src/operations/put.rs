@@ -1,6 +1,5 @@
 //! Storing an object.
 
-use base64::Engine as _;
 use bytes::Bytes;
 use client::objects::{ObjectWriter, PartWriter, PutOptions, Stored, TAGS};
 use futures::StreamExt as _;

@@ -2,7 +2,6 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode};
 use s3s::dto::PutObjectInput;
 use s3s::{S3Error, S3ErrorCode, S3Result, TrailingHeaders};

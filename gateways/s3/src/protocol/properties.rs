@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use futures::StreamExt as _;
 use s3s::dto::Metadata;
 
 pub(crate) use client::objects::{Algorithm, Checksum, Properties};

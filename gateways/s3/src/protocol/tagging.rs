@@ -1,6 +1,5 @@
 //! Tags as they are kept: a query string, in an attribute that the mount shows too.
 
-use futures::StreamExt as _;
 use s3s::dto::{Tag, Tagging};
 use s3s::xml::Deserialize as _;
 use s3s::{S3Error, S3ErrorCode, S3Result};
