@@ -21,11 +21,11 @@ pub struct Batch {
 pub enum DecodeError {
     #[error("the entry is empty")]
     Empty,
-    #[error("the entry has {length} bytes; at most {MAX_ENTRY} are read")]
+    #[error("the entry has {length} bytes; the limit is {MAX_ENTRY}")]
     TooLong { length: usize },
     #[error("the entry has format {found}; this version reads up to {VERSION}")]
     Version { found: u8 },
-    #[error("the entry holds what only a later version of the program knows ({reason}): run that version")]
+    #[error("the entry requires a later version of the program ({reason}); run that version")]
     Unknown { reason: String },
     #[error("the entry is damaged: {reason}")]
     Malformed { reason: String },

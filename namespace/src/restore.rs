@@ -20,9 +20,9 @@ const BY: &str = "ashlar restore";
 pub enum RestoreError {
     #[error(transparent)]
     View(#[from] ViewError),
-    #[error("it is the state of cluster {found}, and the configuration names {expected}")]
+    #[error("it is the state of cluster {found}, but the configuration specifies {expected}")]
     OtherCluster { found: ClusterId, expected: ClusterId },
-    #[error("it holds no cluster")]
+    #[error("it contains no cluster")]
     Empty,
 }
 

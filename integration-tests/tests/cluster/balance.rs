@@ -60,7 +60,7 @@ async fn an_empty_datanode_in_a_full_cluster_gets_its_share() -> Result<()> {
     let begun = ["admin", "balance", "--bandwidth", "2MiB", "--no-wait", "--json"];
     let id = json(&cluster.ashlar(&begun)?)?["id"].as_u64().context("the number of the job")?;
     let twice = cluster.ashlar_raw(&begun);
-    ensure!(String::from_utf8_lossy(&twice.stderr).contains("is a balance that is under way"), "{twice:?}");
+    ensure!(String::from_utf8_lossy(&twice.stderr).contains("is a balance that is in progress"), "{twice:?}");
     until("some replicas have moved", async || Ok(job(&cluster, id)?["done"].as_u64() > Some(0))).await?;
     cluster.ashlar(&["admin", "job", "pause", &id.to_string()])?;
     until("it waits", async || {
@@ -128,7 +128,7 @@ async fn a_balance_that_is_cancelled_stops_and_one_that_makes_no_sense_is_refuse
     .await?;
     for order in ["pause", "resume", "cancel"] {
         let late = cluster.ashlar_raw(&["admin", "job", order, &id.to_string()]);
-        ensure!(String::from_utf8_lossy(&late.stderr).contains("has ended already"), "{late:?}");
+        ensure!(String::from_utf8_lossy(&late.stderr).contains("has already ended"), "{late:?}");
     }
     let unknown = cluster.ashlar_raw(&["admin", "job", "show", "999"]);
     ensure!(unknown.status.code() == Some(1), "{unknown:?}");

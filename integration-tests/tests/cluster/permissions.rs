@@ -44,7 +44,7 @@ async fn users_are_kept_apart_and_told_why() -> Result<()> {
     refused(&cluster, bob, &["fs", "put", local, "/alice/mine"], "/alice: permission denied: uid 1001 has no write")?;
     refused(&cluster, bob, &["fs", "rm", "-r", "-y", "/alice"], "/alice: operation not permitted")?;
     refused(&cluster, bob, &["fs", "chmod", "777", "/alice/sub/f"], "neither its owner nor the superuser")?;
-    refused(&cluster, alice, &["fs", "chown", "1001", "/alice/sub/f"], "only the superuser gives it")?;
+    refused(&cluster, alice, &["fs", "chown", "1001", "/alice/sub/f"], "only the superuser can change the owner")?;
 
     works(&cluster, alice, &["fs", "chmod", "-R", "go-rwx", "/alice"])?;
     refused(&cluster, bob, &["fs", "cat", "/alice/sub/f"], "/alice: permission denied: uid 1001 has no search")?;
@@ -63,7 +63,7 @@ async fn users_are_kept_apart_and_told_why() -> Result<()> {
     ensure!(works(&cluster, bob, &["fs", "getfattr", "-n", "user.colour", "/alice/sub"])? == "red");
     let dumped = works(&cluster, bob, &["fs", "getfattr", "-d", "/alice/sub"])?;
     ensure!(dumped == "# file: /alice/sub\nuser.colour=\"red\"\n\n", "{dumped}");
-    refused(&cluster, bob, &["fs", "setfattr", "-n", "trusted.x", "/alice/sub"], "only the superuser does this")?;
+    refused(&cluster, bob, &["fs", "setfattr", "-n", "trusted.x", "/alice/sub"], "only the superuser can do this")?;
     works(&cluster, bob, &["fs", "setfattr", "-x", "user.colour", "/alice/sub"])?;
     refused(&cluster, bob, &["fs", "getfattr", "-n", "user.colour", "/alice/sub"], "has no attribute user.colour")?;
 
@@ -130,7 +130,7 @@ async fn lists_let_others_in_and_the_supergroup_goes_everywhere() -> Result<()> 
     refused(&cluster, bob, &["fs", "cat", "/alice/f"], "/alice: permission denied")?;
 
     ensure!(works(&cluster, bob, &["admin", "supergroup"])? == "none\n");
-    refused(&cluster, bob, &["admin", "supergroup", "100"], "only the superuser does this")?;
+    refused(&cluster, bob, &["admin", "supergroup", "100"], "only the superuser can do this")?;
     works(&cluster, root, &["admin", "supergroup", "100"])?;
     works(&cluster, bob, &["fs", "rm", "-r", "-y", "/alice"])?;
     works(&cluster, bob, &["admin", "supergroup", "--none"])?;

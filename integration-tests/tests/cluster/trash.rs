@@ -37,7 +37,7 @@ async fn what_was_removed_is_had_back_byte_by_byte() -> Result<()> {
     cluster.spawn("nn1")?;
     cluster.until_healthy().await?;
     cluster.ashlar(&["fs", "mkdir", "/a"])?;
-    refused(&cluster, &["fs", "trash", "restore", "/a"], "/a exists already")?;
+    refused(&cluster, &["fs", "trash", "restore", "/a"], "/a already exists")?;
     refused(&cluster, &["fs", "trash", "restore", "/b"], "nothing that was removed from there")?;
     refused(&cluster, &["fs", "trash", "restore", "999999"], "there is no trash_999999")?;
     refused(&cluster, &["fs", "trash", "restore", "--to", "/x/y", "/a"], "/x: no such file")?;

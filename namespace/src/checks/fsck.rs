@@ -45,29 +45,29 @@ pub enum FindingKind {
 pub enum BrokenInvariant {
     #[error("{0}")]
     Unreadable(ViewError),
-    #[error("its sums say {stored:?}, and what is in it sums up to {counted:?}")]
+    #[error("the stored usage is {stored:?}, but the contents add up to {counted:?}")]
     Sums { stored: Usage, counted: Usage },
-    #[error("it says that it has {stored} directories in it, and has {counted}")]
+    #[error("the stored subdirectory count is {stored}, but {counted} were found")]
     Subdirectories { stored: u64, counted: u64 },
-    #[error("no row leads from the inode back to a name")]
+    #[error("the inode has no back reference to a name")]
     NoWayBack,
-    #[error("the row that leads back from the inode means another name")]
+    #[error("the back reference of the inode points to another name")]
     OtherWayBack,
     #[error("extents overlap at offset {offset}")]
     Overlap { offset: u64 },
-    #[error("it has {length} bytes, and the extent at offset {offset} ends behind them")]
+    #[error("the extent at offset {offset} ends beyond the file length of {length} bytes")]
     BehindTheEnd { offset: u64, length: ByteSize },
-    #[error("the extent at offset {offset} lies in {block}, which does not exist")]
+    #[error("the extent at offset {offset} refers to {block}, which does not exist")]
     NoBlock { offset: u64, block: BlockId },
-    #[error("the extent at offset {offset} ends behind the end of {block}")]
+    #[error("the extent at offset {offset} ends beyond the end of {block}")]
     OutOfBlock { offset: u64, block: BlockId },
-    #[error("{block} counts {live} bytes in use, and the extent at offset {offset} alone uses {held}")]
+    #[error("{block} records {live} bytes in use, but the extent at offset {offset} alone uses {held}")]
     LiveBytes { offset: u64, block: BlockId, live: ByteSize, held: ByteSize },
-    #[error("{block} is wanted on {wanted} datanodes, and the file asks for {asked}")]
+    #[error("{block} has replication {wanted}, but the file requires {asked}")]
     Wanted { block: BlockId, wanted: u8, asked: u8 },
-    #[error("the file asks for {block} to be in more racks than the block does")]
+    #[error("the file requires a wider rack spread than {block} has")]
     Spread { block: BlockId },
-    #[error("it says that it has {stored} extents, and has {counted}")]
+    #[error("the stored extent count is {stored}, but {counted} were found")]
     Extents { stored: u64, counted: u64 },
 }
 

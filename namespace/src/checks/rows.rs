@@ -114,10 +114,10 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
                 b'w' => drop(key::session_of_mark(key)?),
                 b'W' => drop(key::storage_of(key)?),
                 b'v' | b'z' => {}
-                _ => return Err(ViewError::Row { key: key::show(key), reason: "no row has such a key".to_owned() }),
+                _ => return Err(ViewError::Row { key: key::show(key), reason: "unknown row key".to_owned() }),
             }
             if value != EMPTY {
-                return Err(ViewError::Row { key: key::show(key), reason: "it has a value".to_owned() });
+                return Err(ViewError::Row { key: key::show(key), reason: "unexpected value".to_owned() });
             }
             return Ok(EMPTY.to_vec());
         }

@@ -98,7 +98,7 @@ macro_rules! commands {
             fn decode(decoder: &mut minicbor::Decoder<'b>, context: &mut C) -> Result<Self, minicbor::decode::Error> {
                 let start = decoder.position();
                 if decoder.array()? != Some(2) {
-                    return Err(minicbor::decode::Error::message("a command is an array of two").at(start));
+                    return Err(minicbor::decode::Error::message("a command must be a pair").at(start));
                 }
                 let at = decoder.position();
                 match decoder.u32()? {

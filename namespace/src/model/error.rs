@@ -18,16 +18,16 @@ use crate::model::usage::QuotaKind;
 /// A refusal, with the thing it is about and the way out. Stored with the session like any other answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 pub enum Error {
-    #[error("the cluster is not formatted yet; retry once its first leader has done so")]
+    #[error("the cluster is not formatted yet; retry after the first leader has formatted it")]
     #[n(0)]
     NotFormatted,
-    #[error("this cluster is formatted already, as {cluster}; a second one needs its own directories")]
+    #[error("this cluster is already formatted as {cluster}; a second cluster needs its own directories")]
     #[n(1)]
     AlreadyFormatted {
         #[n(0)]
         cluster: ClusterId,
     },
-    #[error("{path:?} is not a path of the namespace: {reason}")]
+    #[error("{path:?} is not a valid path: {reason}")]
     #[n(2)]
     InvalidPath {
         #[n(0)]
@@ -55,13 +55,13 @@ pub enum Error {
         #[n(0)]
         place: String,
     },
-    #[error("{place} is a directory; name a file")]
+    #[error("{place} is a directory; specify a file")]
     #[n(6)]
     IsDirectory {
         #[n(0)]
         place: String,
     },
-    #[error("{place} exists already; ask to overwrite it, or choose another name")]
+    #[error("{place} already exists; overwrite it, or choose another name")]
     #[n(7)]
     Exists {
         #[n(0)]
@@ -73,7 +73,7 @@ pub enum Error {
         #[n(0)]
         place: String,
     },
-    #[error("the directory {from} cannot move to {to}, which lies inside it")]
+    #[error("cannot move the directory {from} to {to}, which is inside it")]
     #[n(9)]
     Cycle {
         #[n(0)]
@@ -81,11 +81,12 @@ pub enum Error {
         #[n(1)]
         to: String,
     },
-    #[error("the root directory can be neither moved, removed nor replaced")]
+    #[error("the root directory cannot be moved, removed or replaced")]
     #[n(10)]
     RootFixed,
     #[error(
-        "{place} is being written by {holder}{}; retry when that writer has closed it, or take the file from it with `ashlar fs recover`",
+        "{place} is being written by {holder}{}; retry when that writer has closed it, or recover the lease with \
+         `ashlar fs recover`",
         until(*soft_limit)
     )]
     #[n(11)]
@@ -104,17 +105,17 @@ pub enum Error {
         #[n(0)]
         inode: InodeId,
     },
-    #[error("{session} is over; open a new session, and open files again")]
+    #[error("{session} has ended; open a new session and reopen the files")]
     #[n(13)]
     SessionExpired {
         #[n(0)]
         session: SessionId,
     },
-    #[error("this operation belongs to a session, and none was given; open one and number the operation")]
+    #[error("this operation requires a session; open one and send a sequence number")]
     #[n(14)]
     SessionNeeded,
     #[error(
-        "{sequence} of {session} is out of order: {stored} has taken its place; number operations from 1 without gaps"
+        "{sequence} of {session} is out of order: it was superseded by {stored}; number operations from 1 without gaps"
     )]
     #[n(15)]
     BadSequence {
@@ -126,7 +127,7 @@ pub enum Error {
         stored: Sequence,
     },
     #[error(
-        "{block} is at {current}, not {given}: its writer was overtaken, or it was recovered; ask for its state again"
+        "{block} is at {current}, not {given}: its writer was superseded, or it was recovered; query its state again"
     )]
     #[n(16)]
     StaleGeneration {
@@ -137,25 +138,25 @@ pub enum Error {
         #[n(2)]
         current: GenStamp,
     },
-    #[error("there is no {block}; its file was removed, or the block abandoned")]
+    #[error("{block} does not exist; its file was removed, or the block was abandoned")]
     #[n(17)]
     NoSuchBlock {
         #[n(0)]
         block: BlockId,
     },
-    #[error("{block} is not the block being written of its file; only that one can be changed")]
+    #[error("{block} is not the open block of its file; only the open block can be changed")]
     #[n(18)]
     NotLastBlock {
         #[n(0)]
         block: BlockId,
     },
-    #[error("{block} is still being written; say how it ends, or abandon it, first")]
+    #[error("{block} is still being written; finish or abandon it first")]
     #[n(19)]
     BlockOpen {
         #[n(0)]
         block: BlockId,
     },
-    #[error("{block} has {length} visible to readers already and cannot be dropped or made shorter; complete the file")]
+    #[error("{block} already has {length} visible to readers and cannot be dropped or shortened; complete the file")]
     #[n(20)]
     BlockVisible {
         #[n(0)]
@@ -163,7 +164,7 @@ pub enum Error {
         #[n(1)]
         length: ByteSize,
     },
-    #[error("{block} cannot be {length} long: blocks of this file hold 1B to {limit}")]
+    #[error("invalid length {length} for {block}: blocks of this file hold 1B to {limit}")]
     #[n(21)]
     BlockLength {
         #[n(0)]
@@ -173,7 +174,7 @@ pub enum Error {
         #[n(2)]
         limit: ByteSize,
     },
-    #[error("{storage} is not in the pipeline of {block}; name replicas that the block was given")]
+    #[error("{storage} is not in the pipeline of {block}; specify replicas that were assigned to the block")]
     #[n(22)]
     UnknownReplica {
         #[n(0)]
@@ -181,7 +182,9 @@ pub enum Error {
         #[n(1)]
         storage: StorageId,
     },
-    #[error("{block} is finished on {finished} storages and {needed} are needed; finish it on more, or write it again")]
+    #[error(
+        "{block} is finished on {finished} storages, but {needed} are needed; finish it on more, or write it again"
+    )]
     #[n(23)]
     NotEnoughReplicas {
         #[n(0)]
@@ -192,7 +195,7 @@ pub enum Error {
         needed: u32,
     },
     #[error(
-        "targets for a block of {inode} are missing, too many, or name a node twice; choose 1 to {limit} distinct nodes"
+        "invalid targets for a block of {inode}: none, too many, or duplicates; choose 1 to {limit} distinct nodes"
     )]
     #[n(24)]
     BadTargets {
@@ -201,7 +204,7 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("a replication of {replication} is not possible; choose 1 to {limit}")]
+    #[error("invalid replication {replication}; choose 1 to {limit}")]
     #[n(25)]
     BadReplication {
         #[n(0)]
@@ -209,7 +212,7 @@ pub enum Error {
         #[n(1)]
         limit: u8,
     },
-    #[error("a block size of {block_size} is not possible; choose 1B to {limit}")]
+    #[error("invalid block size {block_size}; choose 1B to {limit}")]
     #[n(26)]
     BadBlockSize {
         #[n(0)]
@@ -217,13 +220,13 @@ pub enum Error {
         #[n(1)]
         limit: ByteSize,
     },
-    #[error("the mode {mode:#o} has bits beyond the permissions; use at most 0o7777")]
+    #[error("invalid mode {mode:#o}; use at most 0o7777")]
     #[n(27)]
     BadMode {
         #[n(0)]
         mode: u32,
     },
-    #[error("{length} is too much for a file stored inline, which holds {limit}; write it as blocks")]
+    #[error("{length} exceeds the limit of {limit} for inline content; write the file as blocks")]
     #[n(28)]
     InlineTooLarge {
         #[n(0)]
@@ -241,19 +244,19 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("{inode} has a name already; complete it without another one, and rename it")]
+    #[error("{inode} already has a name; complete it without a new name, then rename it")]
     #[n(30)]
     AlreadyNamed {
         #[n(0)]
         inode: InodeId,
     },
-    #[error("{inode} has no name yet; say where to publish it, or abandon it")]
+    #[error("{inode} has no name yet; specify where to publish it, or abandon it")]
     #[n(31)]
     NameNeeded {
         #[n(0)]
         inode: InodeId,
     },
-    #[error("the replica of {block} on {storage} stays: no good one would be left")]
+    #[error("cannot remove the replica of {block} on {storage}: no good replica would be left")]
     #[n(32)]
     LastReplica {
         #[n(0)]
@@ -262,7 +265,7 @@ pub enum Error {
         storage: StorageId,
     },
     #[error(
-        "a replica of {block} cannot be added on {storage} while an older one is listed there; wait until that is deleted"
+        "cannot add a replica of {block} on {storage} while an older one is listed there; wait until that is deleted"
     )]
     #[n(33)]
     ReplicaInTheWay {
@@ -271,7 +274,10 @@ pub enum Error {
         #[n(1)]
         storage: StorageId,
     },
-    #[error("{storage} belongs to {owner}; a disk is served by one datanode: remove it, or its copy, from the other")]
+    #[error(
+        "{storage} belongs to {owner}; only one datanode can serve a disk: remove the disk, or its copy, from the \
+         other"
+    )]
     #[n(34)]
     StorageTaken {
         #[n(0)]
@@ -289,7 +295,7 @@ pub enum Error {
         #[n(1)]
         text: u32,
     },
-    #[error("the name of the client has {length} bytes; at most {limit} are kept")]
+    #[error("the client name has {length} bytes; the limit is {limit}")]
     #[n(36)]
     ClientNameTooLong {
         #[n(0)]
@@ -297,7 +303,7 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("{inode} would be longer than {limit}; continue in another file")]
+    #[error("{inode} would exceed the maximum length of {limit}; continue in another file")]
     #[n(37)]
     FileTooLarge {
         #[n(0)]
@@ -324,7 +330,8 @@ pub enum Error {
         uid: u32,
     },
     #[error(
-        "{place}: operation not permitted: only the superuser gives it to another user, and only its owner to a group of its own; uid {uid} may not"
+        "{place}: operation not permitted for uid {uid}: only the superuser can change the owner, and the owner can \
+         change the group only to one of its own groups"
     )]
     #[n(40)]
     OwnerFixed {
@@ -333,7 +340,10 @@ pub enum Error {
         #[n(1)]
         uid: u32,
     },
-    #[error("{place}: operation not permitted: its directory is sticky, and uid {uid} owns neither of them")]
+    #[error(
+        "{place}: operation not permitted: its directory is sticky, and uid {uid} owns neither the entry nor the \
+         directory"
+    )]
     #[n(41)]
     Sticky {
         #[n(0)]
@@ -341,9 +351,7 @@ pub enum Error {
         #[n(1)]
         uid: u32,
     },
-    #[error(
-        "{place} has more than {limit} entries below, too many to check the right to remove each; remove its parts"
-    )]
+    #[error("{place} contains more than {limit} entries, too many to check permissions for; remove it in parts")]
     #[n(42)]
     TreeTooLarge {
         #[n(0)]
@@ -351,7 +359,7 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("{place}: operation not permitted: only the superuser does this, and not uid {uid}")]
+    #[error("{place}: operation not permitted: only the superuser can do this, not uid {uid}")]
     #[n(43)]
     OnlySuperuser {
         #[n(0)]
@@ -359,19 +367,19 @@ pub enum Error {
         #[n(1)]
         uid: u32,
     },
-    #[error("there is no bucket {bucket}; make it first")]
+    #[error("bucket {bucket} does not exist; create it first")]
     #[n(90)]
     NoSuchBucket {
         #[n(0)]
         bucket: String,
     },
-    #[error("{place}: what is there is not what the condition asks for; look at it, and decide again")]
+    #[error("{place}: precondition failed; check the current state and retry")]
     #[n(91)]
     PreconditionFailed {
         #[n(0)]
         place: String,
     },
-    #[error("{key:?} cannot be a key here: {reason}; keys are paths below the bucket")]
+    #[error("invalid key {key:?}: {reason}; keys are paths below the bucket")]
     #[n(92)]
     BadKey {
         #[n(0)]
@@ -380,21 +388,23 @@ pub enum Error {
         reason: String,
     },
     #[error(
-        "{bucket:?} cannot be the name of a bucket; write 3 to 63 of a-z, 0-9, '-' and '.', a letter or digit at both ends"
+        "invalid bucket name {bucket:?}; use 3 to 63 characters of a-z, 0-9, '-' and '.', with a letter or digit at \
+         both ends"
     )]
     #[n(93)]
     BadBucketName {
         #[n(0)]
         bucket: String,
     },
-    #[error("{id:?} cannot be stored as an access key; its name has 3 to 128 of A-Z, a-z, 0-9, '_', '-' and '.'")]
+    #[error("invalid access key id {id:?}; use 3 to 128 characters of A-Z, a-z, 0-9, '_', '-' and '.'")]
     #[n(94)]
     BadAccessKey {
         #[n(0)]
         id: String,
     },
     #[error(
-        "{place}: quota exceeded: {needed} {counted} would be below it, and {limit} are allowed; remove some, or have the quota raised"
+        "{place}: quota exceeded: {needed} {counted} would be used, and the limit is {limit}; \
+         remove some, or raise the quota"
     )]
     #[n(44)]
     QuotaExceeded {
@@ -407,9 +417,7 @@ pub enum Error {
         #[n(3)]
         needed: u64,
     },
-    #[error(
-        "{name:?} is not a valid attribute name; write up to 255 bytes that begin with user., trusted. or security."
-    )]
+    #[error("{name:?} is not a valid attribute name; use up to 255 bytes that begin with user., trusted. or security.")]
     #[n(45)]
     XattrName {
         #[n(0)]
@@ -425,7 +433,7 @@ pub enum Error {
         #[n(2)]
         limit: u64,
     },
-    #[error("{place}: has the attribute {name} already")]
+    #[error("{place}: the attribute {name} already exists")]
     #[n(47)]
     XattrExists {
         #[n(0)]
@@ -441,7 +449,7 @@ pub enum Error {
         #[n(1)]
         name: String,
     },
-    #[error("{place}: has {limit} attributes, and no room for more; remove one")]
+    #[error("{place}: the limit of {limit} attributes is reached; remove one")]
     #[n(49)]
     TooManyXattrs {
         #[n(0)]
@@ -451,7 +459,7 @@ pub enum Error {
     },
     /// What the caller needs to go on by itself: of `place`, the first `names` names lead to a symbolic link.
     #[error(
-        "{}: is a symbolic link to {}, which nobody followed; name what it leads to",
+        "{}: is a symbolic link to {}, which was not followed; specify its target",
         crate::model::path::show(place),
         String::from_utf8_lossy(target)
     )]
@@ -465,7 +473,7 @@ pub enum Error {
         #[cbor(with = "minicbor::bytes")]
         target: Vec<u8>,
     },
-    #[error("a symbolic link cannot lead to {length} bytes; write 1 to {limit}, and no zero among them")]
+    #[error("invalid symbolic link target of {length} bytes; use 1 to {limit} bytes without NUL")]
     #[n(51)]
     BadTarget {
         #[n(0)]
@@ -473,13 +481,13 @@ pub enum Error {
         #[n(1)]
         limit: u64,
     },
-    #[error("{place}: holds no bytes; it is a symbolic link, a fifo, a socket or a device")]
+    #[error("{place}: not a regular file; it is a symbolic link, a fifo, a socket or a device")]
     #[n(52)]
     NotAFile {
         #[n(0)]
         place: String,
     },
-    #[error("{place}: has {limit} names, as many as one file may have; copy it")]
+    #[error("{place}: the limit of {limit} hard links is reached; copy the file")]
     #[n(53)]
     TooManyLinks {
         #[n(0)]
@@ -487,25 +495,25 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("{place}: operation not permitted: a directory has one name; make a symbolic link to it")]
+    #[error("{place}: operation not permitted: a directory cannot have hard links; create a symbolic link to it")]
     #[n(54)]
     LinkDirectory {
         #[n(0)]
         place: String,
     },
-    #[error("a {kind:?} cannot be made here; name a fifo, a socket, or a device with its number")]
+    #[error("cannot create a {kind:?} with this operation; specify a fifo, a socket, or a device with its number")]
     #[n(55)]
     BadKind {
         #[n(0)]
         kind: Kind,
     },
-    #[error("{place}: operation not permitted: only files and directories have attributes of users")]
+    #[error("{place}: operation not permitted: only files and directories can have user attributes")]
     #[n(56)]
     UserXattr {
         #[n(0)]
         place: String,
     },
-    #[error("{place}: the access control list makes no sense: {reason}")]
+    #[error("{place}: invalid access control list: {reason}")]
     #[n(100)]
     BadAcl {
         #[n(0)]
@@ -513,13 +521,13 @@ pub enum Error {
         #[n(1)]
         reason: String,
     },
-    #[error("{place}: a symbolic link has no access control list; name what it leads to")]
+    #[error("{place}: a symbolic link has no access control list; specify its target")]
     #[n(101)]
     AclOfSymlink {
         #[n(0)]
         place: String,
     },
-    #[error("{place}: permission denied: only a directory has a default access control list")]
+    #[error("{place}: permission denied: only a directory can have a default access control list")]
     #[n(102)]
     DefaultAclOfFile {
         #[n(0)]
@@ -533,13 +541,13 @@ pub enum Error {
         #[n(1)]
         held: HeldLock,
     },
-    #[error("the bytes {range} are not a range; the last comes after the first")]
+    #[error("invalid byte range {range}; the end must not precede the start")]
     #[n(71)]
     BadLockRange {
         #[n(0)]
         range: LockRange,
     },
-    #[error("{inode} has {limit} locks, and no room for more; unlock some, or lock longer ranges")]
+    #[error("{inode} has reached the limit of {limit} locks; unlock some, or lock longer ranges")]
     #[n(72)]
     TooManyLocks {
         #[n(0)]
@@ -547,7 +555,7 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("{session} holds {limit} locks and can hold no more; unlock some")]
+    #[error("{session} has reached the limit of {limit} locks; unlock some")]
     #[n(73)]
     TooManyLocksHeld {
         #[n(0)]
@@ -555,7 +563,7 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("{session} has {limit} files open and can open no more; close some")]
+    #[error("{session} has reached the limit of {limit} open files; close some")]
     #[n(74)]
     TooManyOpen {
         #[n(0)]
@@ -563,7 +571,7 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("{session} has {inode} not open, or not so often")]
+    #[error("{session} does not have {inode} open, or closes it more often than it opened it")]
     #[n(75)]
     NotOpen {
         #[n(0)]
@@ -571,27 +579,28 @@ pub enum Error {
         #[n(1)]
         inode: InodeId,
     },
-    #[error("one request notes at most {limit} reads; send several")]
+    #[error("one request can record at most {limit} reads; send several")]
     #[n(180)]
     TooManyNoted {
         #[n(0)]
         limit: u32,
     },
-    #[error("one request closes at most {limit} files; send several")]
+    #[error("one request can close at most {limit} files; send several")]
     #[n(76)]
     TooManyClosed {
         #[n(0)]
         limit: u32,
     },
     #[error(
-        "{block} is not one that this session allocated in advance: it is used, released or another's; allocate one"
+        "{block} is not preallocated for this session: it was used or released, or belongs to another session; \
+         allocate a new one"
     )]
     #[n(60)]
     NotPending {
         #[n(0)]
         block: BlockId,
     },
-    #[error("{session} would hold more than {limit} blocks allocated in advance; use or release some")]
+    #[error("{session} would hold more than {limit} preallocated blocks; use or release some")]
     #[n(61)]
     TooManyPending {
         #[n(0)]
@@ -599,7 +608,7 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("{count} blocks cannot be allocated or released at once; ask for 1 to {limit}")]
+    #[error("cannot allocate or release {count} blocks at once; request 1 to {limit}")]
     #[n(62)]
     BadAllocation {
         #[n(0)]
@@ -617,7 +626,7 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("{inode} stores its first {length} inline, where no block can follow; write those anew, in a block")]
+    #[error("{inode} stores its first {length} inline, so no block can follow; rewrite those bytes as a block")]
     #[n(64)]
     InlineInTheWay {
         #[n(0)]
@@ -625,14 +634,15 @@ pub enum Error {
         #[n(1)]
         length: ByteSize,
     },
-    #[error("{inode} is stored in blocks and takes no bytes; write them into a block first")]
+    #[error("{inode} is stored in blocks and accepts no inline content; write the bytes to a block first")]
     #[n(65)]
     StoredInBlocks {
         #[n(0)]
         inode: InodeId,
     },
     #[error(
-        "the edits of {inode} make no sense: bring 1 to {limit}, in order and apart, all bytes or all of blocks that come with them, each block used"
+        "invalid edits of {inode}: send 1 to {limit}, in order and without overlap, either all inline or all in \
+         blocks of this request, and use every block"
     )]
     #[n(66)]
     BadEdits {
@@ -641,19 +651,22 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("a range of {inode} cannot be cloned onto itself; choose one apart from it")]
+    #[error("a range of {inode} cannot be cloned onto itself; choose ranges that do not overlap")]
     #[n(67)]
     RangesOverlap {
         #[n(0)]
         inode: InodeId,
     },
-    #[error("{inode} is open or has several names, and cannot go into another file; clone it, and remove it")]
+    #[error(
+        "{inode} is open or has several hard links, and cannot be concatenated to another file; \
+         clone it, then remove it"
+    )]
     #[n(69)]
     SourceShared {
         #[n(0)]
         inode: InodeId,
     },
-    #[error("{inode} takes 1 to {limit} other files at its end; name so many, and not itself")]
+    #[error("invalid sources to concatenate to {inode}; specify 1 to {limit} other files")]
     #[n(68)]
     BadSources {
         #[n(0)]
@@ -661,7 +674,7 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("{place}: a time to live is at least {}; give a longer one", nanos(*least_nanos))]
+    #[error("{place}: the time to live must be at least {}", nanos(*least_nanos))]
     #[n(106)]
     BadTtl {
         #[n(0)]
@@ -669,7 +682,7 @@ pub enum Error {
         #[n(1)]
         least_nanos: u64,
     },
-    #[error("{count} things cannot be removed at once for their age; name at most {limit}")]
+    #[error("cannot remove {count} expired entries at once; specify at most {limit}")]
     #[n(107)]
     TooManyAged {
         #[n(0)]
@@ -683,7 +696,7 @@ pub enum Error {
         #[n(0)]
         node: NodeId,
     },
-    #[error("datanode {} is the last one in service and cannot leave; add another one first", node.get())]
+    #[error("datanode {} is the last one in service and cannot be decommissioned; add another one first", node.get())]
     #[n(109)]
     LastInService {
         #[n(0)]
@@ -695,9 +708,7 @@ pub enum Error {
         #[n(0)]
         node: NodeId,
     },
-    #[error(
-        "{name:?} is not a valid node name: write up to {limit} letters, digits and _ - . that are not only digits"
-    )]
+    #[error("{name:?} is not a valid node name: use up to {limit} letters, digits and _ - . (not only digits)")]
     #[n(260)]
     BadNodeName {
         #[n(0)]
@@ -706,7 +717,8 @@ pub enum Error {
         limit: u32,
     },
     #[error(
-        "node {name} has a key; if it was installed anew, run ashlar admin invite {name} --replace, which ends the old key"
+        "node {name} already has a key; if it was reinstalled, run ashlar admin invite {name} --replace, which \
+         revokes the old key"
     )]
     #[n(261)]
     NodeHasKey {
@@ -719,16 +731,15 @@ pub enum Error {
         #[n(0)]
         name: String,
     },
-    #[error(
-        "the invitation was used, has expired, or was replaced by another one; make a new one with ashlar admin invite"
-    )]
+    #[error("the invitation was used, has expired, or was replaced; create a new one with ashlar admin invite")]
     #[n(263)]
     InvitationOver,
-    #[error("the cluster knows this key pair already, and each is for one holder; make a new one")]
+    #[error("this key pair is already registered and cannot be shared; generate a new one")]
     #[n(264)]
     KeyPairKnown,
     #[error(
-        "the cluster has {limit} nodes with keys or invitations and takes no more; expel some with ashlar admin expel"
+        "the cluster has reached the limit of {limit} nodes with keys or invitations; \
+         expel some with ashlar admin expel"
     )]
     #[n(265)]
     TooManyNodeKeys {
@@ -738,7 +749,7 @@ pub enum Error {
     #[error("the key of this node was revoked; invite it again with ashlar admin invite")]
     #[n(266)]
     KeyRevoked,
-    #[error("a key acts for up to {limit} ranges of uids, each from the lowest to the highest; write fewer")]
+    #[error("a key can act for up to {limit} uid ranges, each written from lowest to highest; correct the ranges")]
     #[n(267)]
     BadActsFor {
         #[n(0)]
@@ -750,13 +761,13 @@ pub enum Error {
         #[n(0)]
         job: JobId,
     },
-    #[error("{job} has ended already; see ashlar admin job show {}", job.get())]
+    #[error("{job} has already ended; see ashlar admin job show {}", job.get())]
     #[n(241)]
     JobEnded {
         #[n(0)]
         job: JobId,
     },
-    #[error("{job} is a {kind} that is under way; wait for it, or cancel it")]
+    #[error("{job} is a {kind} that is in progress; wait for it, or cancel it")]
     #[n(242)]
     JobUnderWay {
         #[n(0)]
@@ -764,13 +775,13 @@ pub enum Error {
         #[n(1)]
         kind: String,
     },
-    #[error("{limit} jobs are under way; wait for one of them, or cancel one")]
+    #[error("{limit} jobs are in progress; wait for one of them, or cancel one")]
     #[n(243)]
     TooManyJobs {
         #[n(0)]
         limit: u32,
     },
-    #[error("{job} is a {kind}, which cannot be paused; cancel it, or let it go on")]
+    #[error("{job} is a {kind}, which cannot be paused; cancel it, or let it finish")]
     #[n(244)]
     JobNeverPauses {
         #[n(0)]
@@ -786,14 +797,15 @@ pub enum Error {
         #[n(1)]
         kind: String,
     },
-    #[error("a {kind} begins with what is said of the datanode, not by itself")]
+    #[error("a {kind} cannot be started directly; change the service state of the datanode")]
     #[n(246)]
     JobOfService {
         #[n(0)]
         kind: String,
     },
     #[error(
-        "a balance within {threshold_permille} parts of a thousand at {bandwidth} in a second makes no sense; choose 0.1% to 100%, and 1MiB or more"
+        "invalid balance threshold ({threshold_permille} per mille) or bandwidth ({bandwidth} per second); \
+         choose 0.1% to 100%, and 1MiB or more"
     )]
     #[n(247)]
     BadBalance {
@@ -802,7 +814,7 @@ pub enum Error {
         #[n(1)]
         bandwidth: ByteSize,
     },
-    #[error("user {name} cannot be that: {reason}")]
+    #[error("invalid user {name}: {reason}")]
     #[n(249)]
     BadUser {
         #[n(0)]
@@ -810,7 +822,7 @@ pub enum Error {
         #[n(1)]
         reason: String,
     },
-    #[error("user {name} has {keys} access keys; remove them first, or with it")]
+    #[error("user {name} has {keys} access keys; remove them first, or together with the user")]
     #[n(250)]
     UserHasKeys {
         #[n(0)]
@@ -818,13 +830,13 @@ pub enum Error {
         #[n(1)]
         keys: u32,
     },
-    #[error("there are {limit} users; remove some")]
+    #[error("the limit of {limit} users is reached; remove some")]
     #[n(251)]
     TooManyUsers {
         #[n(0)]
         limit: u32,
     },
-    #[error("user {name} has {limit} access keys; remove some")]
+    #[error("user {name} has reached the limit of {limit} access keys; remove some")]
     #[n(252)]
     TooManyUserKeys {
         #[n(0)]
@@ -832,7 +844,7 @@ pub enum Error {
         #[n(1)]
         limit: u32,
     },
-    #[error("{policy} cannot be that: {reason}")]
+    #[error("invalid value for {policy}: {reason}")]
     #[n(248)]
     BadPolicy {
         #[n(0)]
@@ -840,7 +852,7 @@ pub enum Error {
         #[n(1)]
         reason: String,
     },
-    #[error("there is no {item} of uid {uid} in the trash: it was restored, removed, or its time was over")]
+    #[error("there is no {item} of uid {uid} in the trash: it was restored or removed, or has expired")]
     #[n(105)]
     NoSuchTrash {
         #[n(0)]
@@ -848,7 +860,7 @@ pub enum Error {
         #[n(1)]
         item: TrashId,
     },
-    #[error("{place}: there is no such upload; it was completed, aborted, or never begun")]
+    #[error("{place}: no such upload; it was completed, aborted, or never started")]
     #[n(115)]
     NoSuchUpload {
         #[n(0)]
@@ -862,19 +874,19 @@ pub enum Error {
         #[n(1)]
         limit: u16,
     },
-    #[error("part {number} is not there, or not as it was; list the parts, and put it again if need be")]
+    #[error("part {number} is missing or has changed; list the parts, and upload it again if necessary")]
     #[n(117)]
     NoSuchPart {
         #[n(0)]
         number: u16,
     },
-    #[error("an object is made of 1 to {limit} parts in the order of their numbers; name them so")]
+    #[error("invalid part list; specify 1 to {limit} parts in ascending order")]
     #[n(118)]
     BadParts {
         #[n(0)]
         limit: u16,
     },
-    #[error("{place}: has changed since it was looked at; look again")]
+    #[error("{place}: has changed since it was read; read it again")]
     #[n(119)]
     SourceChanged {
         #[n(0)]
@@ -887,7 +899,8 @@ pub enum Error {
         place: String,
     },
     #[error(
-        "{place} has {length} kept with its inode, more than one of its blocks of {block_size} holds, and cannot be continued; write it again"
+        "{place} has {length} of inline content, more than its block size of {block_size}, and cannot be appended to; \
+         write it again"
     )]
     #[n(81)]
     InlineBeyondBlock {
@@ -898,15 +911,13 @@ pub enum Error {
         #[n(2)]
         block_size: ByteSize,
     },
-    #[error("most of what was to be joined in {inode} is not there any more: it was written over; plan anew")]
+    #[error("most of the data to compact in {inode} has been overwritten; plan the compaction again")]
     #[n(82)]
     ExtentsReplaced {
         #[n(0)]
         inode: InodeId,
     },
-    #[error(
-        "the parts of {inode} to be joined make no sense: bring 1 to {limit}, one behind the other, that fill the block"
-    )]
+    #[error("invalid extents to compact in {inode}: specify 1 to {limit}, in order, that fill the block")]
     #[n(83)]
     BadJoin {
         #[n(0)]
@@ -915,13 +926,13 @@ pub enum Error {
         limit: u32,
     },
     /// Never stored: the same operation is applied once the delegations are returned.
-    #[error("another client has changes here that it has not committed yet; retry in a moment")]
+    #[error("another client has uncommitted changes here; retry in a moment")]
     #[n(270)]
     Delegated {
         #[n(0)]
         delegations: Vec<Delegation>,
     },
-    #[error("{directory} cannot be delegated: {reason}; commit each change by itself")]
+    #[error("{directory} cannot be delegated: {reason}; commit each change separately")]
     #[n(271)]
     NotDelegable {
         #[n(0)]
@@ -937,7 +948,7 @@ pub enum Error {
         #[n(0)]
         directory: InodeId,
     },
-    #[error("the delegation of {directory} does not cover {inode}; commit this change by itself")]
+    #[error("the delegation of {directory} does not cover {inode}; commit this change separately")]
     #[n(273)]
     OutsideDelegation {
         #[n(0)]

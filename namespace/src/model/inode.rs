@@ -302,7 +302,7 @@ impl InodeRow {
     }
 
     fn not_a_file(&self) -> ViewError {
-        ViewError::Row { key: self.inode.to_string(), reason: "something else stands where a file must be".to_owned() }
+        ViewError::Row { key: self.inode.to_string(), reason: "the inode is not a file".to_owned() }
     }
 
     /// Times of modification and change; those of a directory are in its [`DirectoryRow`].

@@ -474,7 +474,8 @@ pub(crate) fn session_of_mark(mark: &[u8]) -> Result<(PublicKey, SessionId), Vie
 /// The text in the key of a bucket, an access key, a user or a node.
 pub(crate) fn text_of(key: &[u8]) -> Result<String, ViewError> {
     let text = key.get(1..).unwrap_or_default().to_vec();
-    String::from_utf8(text).map_err(|_| ViewError::Row { key: show(key), reason: "the key is not a text".to_owned() })
+    String::from_utf8(text)
+        .map_err(|_| ViewError::Row { key: show(key), reason: "the key is not valid text".to_owned() })
 }
 
 fn block_part(block: BlockId) -> [u8; 13] {

@@ -7,7 +7,7 @@ pub enum ViewError {
     #[error("reading the state failed: {0}")]
     Store(String),
     /// A row is there and cannot be read.
-    #[error("the row under {key} is damaged: {reason}")]
+    #[error("the row with key {key} is damaged: {reason}")]
     Row { key: String, reason: String },
 }
 

@@ -114,7 +114,10 @@ fn hand_over<V: View>(txn: &mut Transaction<'_, V>, gone: &EntryRef, row: &Inode
             break;
         }
     }
-    let missing = || ViewError::Row { key: inode.to_string(), reason: "it counts names that are not there".to_owned() };
+    let missing = || ViewError::Row {
+        key: inode.to_string(),
+        reason: "its link count includes names that do not exist".to_owned(),
+    };
     let heir = heir.or(names.first()).ok_or_else(missing)?;
     let delta = UsageChange::of_one(&row.body);
     txn.put_link(inode, heir.directory, &heir.name);
