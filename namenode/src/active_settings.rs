@@ -42,13 +42,13 @@ impl ActiveSettings {
         let mut last = self.last.lock().expect("no holder of this lock panics");
         match policies {
             Ok(policies) if policies != last.0 => {
-                info!(?policies, "the policies of the cluster are others");
+                info!(?policies, "cluster policies changed");
                 let settings = Arc::new(over(&self.own, &policies));
                 *last = (policies, settings);
             }
             Ok(_) => {}
             // What cannot be read stops the process elsewhere.
-            Err(error) => warn!(%error, "the policies of the cluster cannot be read"),
+            Err(error) => warn!(%error, "cannot read the cluster policies"),
         }
         last.1.clone()
     }

@@ -136,7 +136,7 @@ impl AuditLog {
         let recent = Arc::new(Recent::default());
         match file.as_ref().map(Rotating::newest_lines) {
             Some(Ok(lines)) => recent.load(&lines),
-            Some(Err(error)) => warn!(%error, "what the audit log has from before cannot be read"),
+            Some(Err(error)) => warn!(%error, "cannot read the existing audit log"),
             None => {}
         }
         let writer =
@@ -160,7 +160,7 @@ impl AuditLog {
         let number = entries.len() as u64;
         let sent = self.messages.send_timeout(Message::Entries(entries), PATIENCE).await;
         if sent.is_err() && self.counted.lost.inc_by(number) == 0 {
-            warn!("the audit log does not take up its lines, and some are lost");
+            warn!("audit log queue is full; lines dropped");
         }
     }
 
@@ -213,7 +213,7 @@ impl Writer {
             Ok(()) => drop(self.counted.lines.inc_by(lines)),
             Err(error) => {
                 self.counted.lost.inc_by(lines);
-                error!(path = %file.path().display(), %error, "lines of the audit log are lost");
+                error!(path = %file.path().display(), %error, "audit log lines lost");
             }
         }
     }

@@ -296,7 +296,7 @@ impl Datanodes {
         if is_back {
             stability.returned(at - self.started, self.hold_down);
             if let Some(Held { left, returns }) = stability.held(at - self.started) {
-                warn!(%node, returns, ?left, "a datanode comes and goes, and gets nothing new for a while");
+                warn!(%node, returns, ?left, "datanode is flapping; temporarily excluded from placement");
             }
         }
         heard.insert(
@@ -361,7 +361,7 @@ impl Datanodes {
             let before = duplicates.insert(registration.transfer.clone(), Instant::now());
             // It asks several times a second.
             if before.is_none() {
-                warn!(%node, address, transfer = registration.transfer, "another process has the identity of a datanode");
+                warn!(%node, address, transfer = registration.transfer, "duplicate datanode identity");
             }
         }
         Some((node, address))

@@ -79,19 +79,19 @@ const PARTING: Duration = Duration::from_secs(5);
 /// Why a namenode did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("the configuration is wrong: {0}")]
+    #[error("invalid configuration: {0}")]
     Config(String),
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error("cannot resolve {address}: {source}")]
     Resolve { address: NodeAddress, source: std::io::Error },
-    #[error("cannot bind {address}: {source}; is another process there?")]
+    #[error("cannot bind {address}: {source}; is another process using the address?")]
     Bind { address: SocketAddr, source: std::io::Error },
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
     Raft(#[from] RaftError),
-    #[error("a part of the process does not start: {0}")]
+    #[error("cannot start a component: {0}")]
     Io(#[from] std::io::Error),
 }
 
@@ -150,7 +150,7 @@ impl Namenode {
                 reporter.report("rpc server", error);
             }
         });
-        info!(node, %cluster, %address, "namenode serves");
+        info!(node, %cluster, %address, "namenode started");
         Ok(Self { address, probe, failures, stop: stop.drop_guard(), tasks, server, threads })
     }
 
@@ -178,22 +178,22 @@ impl Namenode {
     pub async fn shutdown(self) {
         let Self { address, stop, tasks, server, threads, failures, .. } = self;
         hand_over(&threads.raft.handle()).await;
-        failures.announce("it was told to stop");
+        failures.announce("shutdown requested");
         failures.announced().await;
         stop.disarm().cancel();
         tasks.close();
         if tokio::time::timeout(PARTING, tasks.wait()).await.is_err() {
-            warn!("some streams do not end");
+            warn!("some streams did not close in time");
         }
         let aborted = server.abort_handle();
         if tokio::time::timeout(PARTING, server).await.is_err() {
-            warn!("some connections do not end");
+            warn!("some connections did not close in time");
             aborted.abort();
         }
         if let Err(error) = tokio::task::spawn_blocking(move || threads.stop()).await {
-            warn!(%error, "the threads did not end well");
+            warn!(%error, "threads did not stop cleanly");
         }
-        info!(%address, "namenode has stopped");
+        info!(%address, "namenode stopped");
     }
 }
 
@@ -203,7 +203,7 @@ async fn hand_over(raft: &Handle) {
         return;
     }
     match raft.hand_over(None, HANDOVER).await {
-        Some(now) => info!(term = now.term, leader = now.leader, "another member leads"),
-        None => warn!("no other member took over the lead"),
+        Some(now) => info!(term = now.term, leader = now.leader, "leadership transferred"),
+        None => warn!("no other member took over leadership"),
     }
 }

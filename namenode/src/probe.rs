@@ -29,7 +29,7 @@ impl Probe {
                     &service.leader.orders.counts(),
                 );
             }
-            Err(status) => tracing::warn!(%status, "the numbers of this namenode cannot be read"),
+            Err(status) => tracing::warn!(%status, "cannot read the metrics of this namenode"),
         }
     }
 }

@@ -92,7 +92,7 @@ impl Service {
     fn check_leads(&self) -> Result<(), Status> {
         match self.state.raft.leadership().serving {
             true => Ok(()),
-            false => Err(Status::failed_precondition("this member does not lead")),
+            false => Err(Status::failed_precondition("this member is not the leader")),
         }
     }
 

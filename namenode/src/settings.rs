@@ -266,7 +266,7 @@ impl Config {
         let Settings { member, files, sessions, datanodes, log, audit, .. } = &self.settings;
         let MemberSettings { node, ref listen, ref advertise, .. } = *member;
         if !(1..=MEMBERS).contains(&self.namenodes.len()) {
-            return Err(format!("there are {} namenodes; a cluster has 1 to {MEMBERS}", self.namenodes.len()));
+            return Err(format!("there are {} namenodes; a cluster must have 1 to {MEMBERS}", self.namenodes.len()));
         }
         if node == 0 || (listen.is_none() && node > self.namenodes.len() as u64) {
             let count = self.namenodes.len();
@@ -281,7 +281,8 @@ impl Config {
         let others_reach = self.namenodes.iter().chain([self.advertised()]);
         if let Some(address) = others_reach.into_iter().find(|address| address.is_unspecified()) {
             return Err(format!(
-                "nobody can connect to {address}; write the address of this machine to advertise in [namenode]"
+                "{address} is not an address that others can connect to; \
+                 set advertise in [namenode] to the address of this machine"
             ));
         }
         for (at, address) in self.namenodes.iter().enumerate() {
@@ -290,7 +291,7 @@ impl Config {
             }
         }
         if files.replication == 0 || files.min_replicas == 0 {
-            return Err("replication and min_replicas are at least 1".to_owned());
+            return Err("replication and min_replicas must be at least 1".to_owned());
         }
         if files.block_size.get() == 0 || !files.block_size.get().is_multiple_of(types::checksum::CHUNK as u64) {
             return Err(format!(
@@ -303,22 +304,22 @@ impl Config {
             return Err(format!("inline_max = {} is more than {INLINE_LIMIT}", files.inline_max));
         }
         if log.snapshot_rate.get() == 0 {
-            return Err("snapshot_rate is zero".to_owned());
+            return Err("snapshot_rate must not be zero".to_owned());
         }
         if log.stall_hand_over.is_zero() || log.stall_abort < log.stall_hand_over {
-            return Err("stall_hand_over is more than zero, and stall_abort at least as long".to_owned());
+            return Err("stall_hand_over must be more than zero, and stall_abort at least as long".to_owned());
         }
         if sessions.lease_hard_limit < sessions.lease_soft_limit {
-            return Err("lease_hard_limit is less than lease_soft_limit".to_owned());
+            return Err("lease_hard_limit must not be less than lease_soft_limit".to_owned());
         }
         if audit.audit_size.get() == 0 {
-            return Err("audit_size is zero".to_owned());
+            return Err("audit_size must not be zero".to_owned());
         }
         if log.tick.is_zero() {
-            return Err("tick is zero".to_owned());
+            return Err("tick must not be zero".to_owned());
         }
         if datanodes.rack_interval.is_zero() {
-            return Err("rack_interval is zero".to_owned());
+            return Err("rack_interval must not be zero".to_owned());
         }
         Ok(())
     }
@@ -329,8 +330,8 @@ impl Config {
                 Err("local_access = \"keys\" needs cluster_key and [credentials]".to_owned())
             }
             Some(Credentials { cluster_key, key_pair }) if key_pair.public() != *cluster_key => Err(format!(
-                "the key in [credentials] is {}, and not that of the cluster, {cluster_key}, which each namenode needs; copy \
-                 cluster.key from another namenode",
+                "the key in [credentials] is {}, but a namenode needs the cluster key, {cluster_key}; \
+                 copy cluster.key from another namenode",
                 key_pair.public()
             )),
             _ => Ok(()),
@@ -343,8 +344,8 @@ impl Config {
             return Ok(());
         }
         Err(format!(
-            "{address} is not a loopback address, and a cluster without keys is on one machine; ashlar init DIR --add-keys \
-             gives it keys"
+            "{address} is not a loopback address, and a cluster without keys is limited to one machine; \
+             add keys with ashlar init DIR --add-keys"
         ))
     }
 
@@ -446,7 +447,7 @@ mod tests {
             settings.member.listen = "127.0.0.1:4".parse().ok();
         });
         assert_eq!(config(&good, later).check(), Ok(()));
-        assert!(refusal(&["10.0.0.1:1"], Settings::default()).contains("without keys is on one machine"));
+        assert!(refusal(&["10.0.0.1:1"], Settings::default()).contains("without keys is limited to one machine"));
         assert!(refusal(&good, Settings::default().but(|settings| settings.member.node = 4)).contains("position"));
         assert!(
             refusal(&good, Settings::default().but(|settings| settings.files.replication = 0)).contains("at least 1")

@@ -234,7 +234,7 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
                 v1::XattrMode::Replace => XattrMode::Replace,
             };
             if set.value.len() > MAX_XATTR {
-                let message = format!("{} bytes are too many for an attribute; store a file", set.value.len());
+                let message = format!("an attribute of {} bytes is too large; store it as a file", set.value.len());
                 return Err(Refused { code: Code::TooLarge, message });
             }
             let (place, name) = (place(set.place, "SetXattr.place")?, xattr_name(set.name)?);

@@ -49,6 +49,6 @@ async fn paused_repair_copies_nothing_until_it_is_resumed_whoever_leads() -> Res
     ensure!(repair(&cluster)?["pause"].is_null());
     let wrong = cluster.ashlar_raw(&["admin", "job", "pause", "repairs"]);
     let wrong = String::from_utf8_lossy(&wrong.stderr).into_owned();
-    ensure!(wrong.contains("no background task \"repairs\"") && wrong.contains("repair, deletion"), "{wrong}");
+    ensure!(wrong.contains("unknown background task \"repairs\"") && wrong.contains("repair, deletion"), "{wrong}");
     cluster.finish(&[]).await
 }

@@ -82,7 +82,7 @@ async fn a_cluster_without_namenodes_is_restored_as_the_commands_say() -> Result
     cluster.until_healthy().await?;
     check(&cluster, "newer", 3).await?;
     check(&cluster, "old", 4).await?;
-    cluster.finish(&["quarantined", "the namenode failed", "no part in the cluster"]).await
+    cluster.finish(&["quarantined", "the namenode failed", "excluded from the cluster"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,8 +103,8 @@ async fn a_damaged_backup_is_refused_and_leaves_no_namenode() -> Result<()> {
     for (bad, reason) in [
         (&b"PK\x03\x04 a file of another program"[..], "not a backup"),
         (b"", "not a backup"),
-        (&good[..middle], "ends too early"),
-        (&flipped, "not what the manifest tells"),
+        (&good[..middle], "is truncated"),
+        (&flipped, "does not match the manifest"),
         (&later, "run a later version"),
     ] {
         fs::write(&backup, bad)?;

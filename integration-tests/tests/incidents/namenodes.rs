@@ -34,7 +34,7 @@ async fn namenodes() -> Result<()> {
         "has to stop",
         "the namenode failed",
         "audit log",
-        "no part in the cluster",
+        "excluded from the cluster",
     ];
     cluster.finish(&expected).await
 }

@@ -25,7 +25,7 @@ impl Paths {
         let look = || match query::path(&store.state().snapshot(), inode) {
             Ok(path) => path.map(Arc::from),
             Err(error) => {
-                warn!(%inode, %error, "the path of an audited inode cannot be read");
+                warn!(%inode, %error, "cannot read the path of an audited inode");
                 None
             }
         };

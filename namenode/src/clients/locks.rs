@@ -204,11 +204,11 @@ impl LockQueue {
     pub(crate) fn ask(self: &Arc<Self>, wait: Wait) {
         let mut queue = self.queue();
         if queue.streams.get(&wait.session) != Some(&wait.stream) {
-            let message = "the session has gone on to another stream";
+            let message = "the session has moved to another stream";
             return (wait.answered)(Ended::Refused(Code::Busy, message.to_owned()));
         }
         if queue.waits.values().filter(|(other, _)| other.session == wait.session).count() >= WAITS {
-            let message = format!("{} waits for {WAITS} locks already", wait.session);
+            let message = format!("{} is already waiting for {WAITS} locks", wait.session);
             return (wait.answered)(Ended::Refused(Code::NoLocks, message));
         }
         queue.next += 1;
@@ -289,7 +289,7 @@ impl LockQueue {
                 if !circle(state, &queue, place)? {
                     return Ok(());
                 }
-                let message = format!("{}: waiting would never end, since the holder waits for this owner", place.0);
+                let message = format!("{}: deadlock: the holder is waiting for this owner", place.0);
                 Ended::Refused(Code::Deadlock, message)
             }
         };
@@ -333,7 +333,7 @@ impl LockQueue {
 }
 
 fn interrupted(inode: InodeId) -> Ended {
-    Ended::Refused(Code::Interrupted, format!("waiting for a lock on {inode} was given up"))
+    Ended::Refused(Code::Interrupted, format!("the wait for a lock on {inode} was cancelled"))
 }
 
 /// Whether one who begins to wait is waited for by those it waits for (invariant 4). As with fcntl(2), only locks on

@@ -147,12 +147,12 @@ impl Racks {
             return Ok(());
         }
         let map = read(path)?;
-        info!(hosts = map.len(), path = %path.display(), "the map of racks is read");
+        info!(hosts = map.len(), path = %path.display(), "rack map loaded");
         // A host may have left the map while this process was away.
         let before = read(&self.dir.join(LAST_GOOD)).unwrap_or_default();
         let lines: String = map.iter().map(|(host, rack)| format!("{host} {rack}\n")).collect();
         if let Err(error) = identity::replace(&self.dir, LAST_GOOD, &lines) {
-            warn!(%error, "the rack map is not stored for a restart with an invalid one");
+            warn!(%error, "cannot store the fallback copy of the rack map");
         }
         let mut known = self.known();
         known.map = map;
@@ -168,7 +168,7 @@ impl Racks {
         if let Some(found) = known.found.take_if(|found| !found.is_empty()) {
             let strangers: Vec<&String> = known.map.keys().filter(|name| !found.contains(*name)).collect();
             if !strangers.is_empty() {
-                info!(?strangers, "no datanode has these names of the map of racks");
+                info!(?strangers, "rack map entries match no datanode");
             }
         }
     }
@@ -184,7 +184,7 @@ impl Racks {
                     let room = MAX_HOSTS.saturating_sub(known.scripted.len());
                     known.scripted.extend(hosts.iter().cloned().zip(racks).take(room));
                 }
-                Err(problem) => warn!(script = %script.display(), problem, "the script tells no racks"),
+                Err(problem) => warn!(script = %script.display(), problem, "rack script failed"),
             }
         }
     }
@@ -219,7 +219,7 @@ pub(crate) async fn refresh(racks: Arc<Racks>, interval: Duration, stop: Cancell
     while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
         let racks = Arc::clone(&racks);
         if let Err(error) = tokio::task::spawn_blocking(move || racks.look_again()).await {
-            warn!(%error, "looking for racks ended early");
+            warn!(%error, "rack refresh aborted");
         }
     }
 }
@@ -253,11 +253,14 @@ fn parse(text: &str) -> Result<Map, (usize, String)> {
             if words.is_empty() {
                 continue;
             }
-            return Err(wrong(format!("write a host and its rack, such as dn1 /room1/rack7, not {:?}", line.trim())));
+            return Err(wrong(format!(
+                "expected a host and its rack, such as dn1 /room1/rack7, not {:?}",
+                line.trim()
+            )));
         };
         check(rack).map_err(wrong)?;
         if map.insert(host.to_lowercase(), rack.to_owned()).is_some_and(|before| before != rack) {
-            return Err(wrong(format!("{host} was there before")));
+            return Err(wrong(format!("{host} is already listed with another rack")));
         }
         if map.len() > MAX_HOSTS {
             return Err(wrong(format!("there are more than {MAX_HOSTS} hosts")));
@@ -277,7 +280,7 @@ fn check(rack: &str) -> Result<(), String> {
 pub(crate) fn check_script(path: &Path) -> Option<String> {
     let problem = match fs::metadata(path) {
         Ok(script) if script.is_file() && script.permissions().mode() & 0o111 != 0 => return None,
-        Ok(_) => "is not a program; `chmod +x` it".to_owned(),
+        Ok(_) => "is not executable; `chmod +x` it".to_owned(),
         Err(error) => error.to_string(),
     };
     Some(format!("rack_script {}: {problem}", path.display()))
@@ -297,7 +300,7 @@ fn run(script: &Path, hosts: &[String]) -> Result<Vec<String>, String> {
                 // If it has ended meanwhile, so much the better.
                 let _ = child.kill();
                 let _ = child.wait();
-                return Err(format!("it did not end within {SCRIPT_DEADLINE:?}"));
+                return Err(format!("it did not finish within {SCRIPT_DEADLINE:?}"));
             }
         }
     };
@@ -306,10 +309,10 @@ fn run(script: &Path, hosts: &[String]) -> Result<Vec<String>, String> {
     }
     let mut answer = String::new();
     let stdout = child.stdout.take().expect("it was piped");
-    stdout.take(MAX_ANSWER).read_to_string(&mut answer).map_err(|error| format!("its answer: {error}"))?;
+    stdout.take(MAX_ANSWER).read_to_string(&mut answer).map_err(|error| format!("cannot read its output: {error}"))?;
     let racks: Vec<String> = answer.split_whitespace().map(str::to_owned).collect();
     if racks.len() != hosts.len() {
-        return Err(format!("it told {} racks of {} hosts", racks.len(), hosts.len()));
+        return Err(format!("it returned {} racks for {} hosts", racks.len(), hosts.len()));
     }
     racks.iter().try_for_each(|rack| check(rack))?;
     Ok(racks)

@@ -26,7 +26,7 @@ pub(crate) struct PlacementRequest<'a> {
 /// Too few targets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{} can take a block of {block_size} and {least} are needed ({want} wanted); start more, or free space",
+    "{} can take a block of {block_size} and {least} are needed ({want} wanted); start more datanodes, or free space",
     types::count(*have as u64, "datanode", "datanodes")
 )]
 pub(crate) struct NotEnoughDatanodes {

@@ -120,12 +120,12 @@ impl Context {
             Ok(Ok(answers)) => answers.outcomes,
             Ok(Err(refusal)) => {
                 self.metrics.losses.refused_duties.inc();
-                debug!(?refusal, "the proposal of a background task is refused");
+                debug!(?refusal, "background task proposal refused");
                 Vec::new()
             }
             Err(error) => {
                 self.metrics.losses.refused_duties.inc();
-                warn!(%error, "the proposal of a background task got no reply");
+                warn!(%error, "background task proposal got no reply");
                 Vec::new()
             }
         }

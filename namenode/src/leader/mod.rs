@@ -82,7 +82,7 @@ impl Leader {
     }
 
     fn begin(&mut self, number: u64) -> Term {
-        info!(term = number, "this member leads; its background tasks begin");
+        info!(term = number, "became leader; starting background tasks");
         self.context.begin_term();
         Term { number, tasks: tasks::all(Instant::now(), &self.context.settings), busy: true }
     }

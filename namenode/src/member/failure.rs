@@ -97,7 +97,7 @@ impl Failures {
     /// Ends the process because stable storage failed. A failed write or sync is never tried again: the kernel may have
     /// dropped the pages, and a second sync would report success over them.
     pub(crate) fn abort(&self, part: &'static str, reason: impl std::fmt::Display) -> ! {
-        error!(part, %reason, "stable storage failed; the process ends so that nothing unsafe is acknowledged");
+        error!(part, %reason, "stable storage failed; exiting so that no unsafe write is acknowledged");
         self.announce(&format!("{part}: {reason}"));
         // The thread that failed waits here, and writes nothing more.
         let begun = Instant::now();

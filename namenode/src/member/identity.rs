@@ -55,19 +55,19 @@ pub struct Founder {
 pub enum IdentityError {
     #[error("{path} is missing: format the directory first, or check that its disk is mounted")]
     Missing { path: PathBuf },
-    #[error("{path} cannot be read as an identity: {reason}")]
+    #[error("{path} is not a valid identity file: {reason}")]
     Unreadable { path: PathBuf, reason: String },
-    #[error("{path} has version {version}; this program knows version {VERSION} and those before")]
+    #[error("{path} has version {version}; this program supports versions up to {VERSION}")]
     Version { path: PathBuf, version: u32 },
     #[error("{path} belongs to node {node} of cluster {cluster}")]
     Foreign { path: PathBuf, cluster: ClusterId, node: u64 },
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
-    #[error("{path} is there, and the directories of the other members are not formatted")]
+    #[error("{path} exists, but the directories of the other members are not formatted")]
     Partial { path: PathBuf },
     #[error("no source of randomness: {0}")]
     Random(String),
-    #[error("{dir} is quarantined: {reason}. It takes no part in the cluster any more. {WAY_OUT}")]
+    #[error("{dir} is quarantined: {reason}. It is permanently excluded from the cluster. {WAY_OUT}")]
     Quarantined { dir: PathBuf, reason: String },
 }
 

@@ -29,7 +29,7 @@ impl Quarantine {
         let noted = identity::quarantine(&self.dir, reason);
         let told = match noted {
             Ok(()) => format!("this member is quarantined: {reason}. {WAY_OUT}"),
-            Err(error) => format!("this member must not take part any more: {reason}; and that is not noted: {error}"),
+            Err(error) => format!("this member must be quarantined: {reason}; cannot record the quarantine: {error}"),
         };
         self.failures.report("membership", told);
     }

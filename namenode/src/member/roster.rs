@@ -70,7 +70,7 @@ pub(crate) enum Refused {
     Cluster(ClusterId),
     #[error("this is node {0}")]
     Misdirected(u64),
-    #[error("node {0} is the number of the member that is called")]
+    #[error("node {0} is the id of the member being called")]
     SameNumber(u64),
     #[error("another process of node {0} is running; two have the same directory, or copies of it")]
     SecondProcess(u64),

@@ -34,7 +34,7 @@ impl Operation for KeepAlive {
         if query::sessions(ctx.state, before, 1)?.first() == Some(&session) {
             return Ok(wire::done());
         }
-        let message = format!("{session} is over; open a new session, and open files again");
+        let message = format!("{session} has ended; open a new session and reopen the files");
         Ok(Answer::Error(proto::error(Code::SessionExpired, message)))
     }
 }

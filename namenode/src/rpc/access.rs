@@ -51,8 +51,8 @@ use crate::state::store::Store;
 
 fn unidentified(error: &OwnerError) -> Arc<str> {
     let text = format!(
-        "the namenode cannot tell which user this is: {error}; local_access = \"trusted\" in [namenode] of every namenode \
-         turns the check off"
+        "the namenode cannot identify the user: {error}; \
+         local_access = \"trusted\" in [namenode] of every namenode turns the check off"
     );
     text.into()
 }
@@ -61,8 +61,8 @@ fn unidentified(error: &OwnerError) -> Arc<str> {
 const KEY_NEEDED: &str = "the namenodes require a key, and this client has none; use a configuration file with cluster_key \
                           and [credentials], such as the client.toml that ashlar init wrote";
 
-const NO_LEADER: &str = "this namenode knows no leader, and cannot tell whether the key is still valid; try again, or use \
-                         a configuration file with cluster.key";
+const NO_LEADER: &str = "this namenode has no leader and cannot check whether the key is still valid; \
+     try again, or use a configuration file with cluster.key";
 
 /// Decides who callers are, by the configuration.
 #[derive(Debug)]
@@ -127,15 +127,15 @@ impl AccessControl {
             Some(PeerIdentity::Process(uid)) => *uid,
             Some(PeerIdentity::Key(key)) => return self.holder(*key),
             Some(PeerIdentity::Unknown(reason)) => return Ok(Requester::Unidentified(Arc::clone(reason))),
-            None => return Ok(Requester::Unidentified("the connection is not known".into())),
+            None => return Ok(Requester::Unidentified("unknown connection".into())),
         };
         if self.trusted.contains(&uid) {
             return Ok(Requester::Trusted(Some(uid)));
         }
         self.users.find(uid).await.map(Requester::User).map_err(|error| {
-            warn!(uid, %error, "the groups of a user cannot be looked up");
+            warn!(uid, %error, "cannot look up the groups of a user");
             // Clients try again.
-            Status::unavailable(format!("the groups of uid {uid} cannot be looked up: {error}"))
+            Status::unavailable(format!("cannot look up the groups of uid {uid}: {error}"))
         })
     }
 
@@ -144,11 +144,11 @@ impl AccessControl {
         let requester = self.requester(peer).await?;
         // Invariant 3.
         let Some(needed) = permission(method) else {
-            return Err(Status::unimplemented(format!("there is no method {method}")));
+            return Err(Status::unimplemented(format!("unknown method {method}")));
         };
         let supergroup = if needed == Permission::Superuser { self.supergroup()? } else { None };
         requester.check(needed, supergroup).map_err(|reason| {
-            debug!(method, reason, "a request is refused");
+            debug!(method, reason, "request refused");
             Status::permission_denied(reason)
         })?;
         // Invariant 5: a member that is cut off has not heard of a revocation.

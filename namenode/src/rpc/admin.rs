@@ -363,7 +363,7 @@ impl Admin {
         let (service, node) = (&self.0, request.node);
         let leadership = service.state.raft.leadership();
         if !leadership.serving {
-            return Err(Status::failed_precondition("this member does not lead"));
+            return Err(Status::failed_precondition("this member is not the leader"));
         }
         if node == service.member.config.settings.member.node {
             let reply = v1::RaftTransferReply { term: leadership.term, leader: node };
@@ -374,7 +374,7 @@ impl Admin {
         }
         match service.state.raft.hand_over((node != 0).then_some(node), TRANSFER).await {
             Some(now) => Ok(v1::RaftTransferReply { term: now.term, leader: now.leader }),
-            None => Err(Status::unavailable("no other member took over: is it running, and up to date?")),
+            None => Err(Status::unavailable("no other member took over; is one running and up to date?")),
         }
     }
 
@@ -419,7 +419,7 @@ impl Admin {
             return Err(Status::failed_precondition(format!("datanode {node} is running: stop it first")));
         }
         super::jobs::order(&self.0, ForgetDatanode { node }.into()).await?;
-        info!(%node, "a datanode is forgotten");
+        info!(%node, "datanode forgotten");
         Ok(v1::ForgetDatanodeReply {})
     }
 
@@ -429,7 +429,7 @@ impl Admin {
         let by = super::jobs::by(request.by)?;
         let command = Command::SetService(SetService { node, service, only_if: None, by: Some(by.clone()) });
         super::jobs::order(&self.0, command).await?;
-        info!(%node, ?service, by, "an operator says whether a datanode takes part");
+        info!(%node, ?service, by, "datanode service state changed");
         Ok(v1::SetServiceReply {})
     }
 }
@@ -446,7 +446,7 @@ pub(crate) fn space(dir: &Path) -> (u64, u64) {
 /// What this member says of itself.
 pub(crate) async fn status(service: &Service) -> Result<v1::StatusReply, Status> {
     let raft = service.state.raft.status().await;
-    let raft = raft.ok_or_else(|| Status::unavailable("the raft thread does not answer"))?;
+    let raft = raft.ok_or_else(|| Status::unavailable("the raft thread does not respond"))?;
     let store = service.state.store.clone();
     let counted = tokio::task::spawn_blocking(move || count(&store)).await;
     let counted = counted

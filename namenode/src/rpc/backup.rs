@@ -28,7 +28,7 @@ pub(super) type Chunks = ReceiverStream<Result<v1::BackupChunk, Status>>;
 /// Sends the state as of now, or later. A member that does not lead may lack the latest changes, and only serves those who accept that.
 pub(super) fn start(service: &Arc<Service>, any_member: bool) -> Result<Chunks, Status> {
     if !any_member && !service.state.raft.leadership().serving {
-        return Err(Status::failed_precondition("this member does not lead"));
+        return Err(Status::failed_precondition("this member is not the leader"));
     }
     let (chunks, stream) = mpsc::channel(CHUNKS);
     let service = service.clone();
@@ -41,12 +41,12 @@ pub(super) fn start(service: &Arc<Service>, any_member: bool) -> Result<Chunks, 
                 let sent = tokio::task::spawn_blocking(move || send_all(&sending, &export, &chunks)).await;
                 sent.unwrap_or_else(|error| Err(error.to_string()))
             }
-            Err(_) => Err("no checkpoint of the state could be made; the log says why".to_owned()),
+            Err(_) => Err("cannot create a checkpoint of the state; see the namenode log".to_owned()),
         };
         match sent {
             Ok(()) => record(&service, Some(started)).await,
             Err(error) => {
-                warn!(error, "a backup is not complete");
+                warn!(error, "backup incomplete");
                 // The caller may be gone.
                 let _ = chunks.send(Err(Status::aborted(error))).await;
             }
@@ -79,16 +79,20 @@ fn send_all(
     chunks: &mpsc::Sender<Result<v1::BackupChunk, Status>>,
 ) -> Result<(), String> {
     let mut give = |data| chunks.blocking_send(Ok(v1::BackupChunk { data })).is_ok();
-    let gone = || "whoever asked for it is gone".to_owned();
+    let gone = || "the client disconnected".to_owned();
     if !give(backup::header(&export.manifest)) {
         return Err(gone());
     }
     for file in &export.manifest.files {
         let sent = send(service, export, file, 0, &mut give).map_err(|error| format!("{}: {error}", file.name))?;
         if sent != file.length {
-            return Err(if service.lifetime.stop.is_cancelled() { "the namenode stops".to_owned() } else { gone() });
+            return Err(if service.lifetime.stop.is_cancelled() {
+                "the namenode is shutting down".to_owned()
+            } else {
+                gone()
+            });
         }
     }
-    info!(index = export.manifest.index, bytes = export.manifest.bytes(), "a backup was sent");
+    info!(index = export.manifest.index, bytes = export.manifest.bytes(), "backup sent");
     Ok(())
 }

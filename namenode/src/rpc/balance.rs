@@ -18,7 +18,7 @@ use crate::state::store::Store;
 pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Result<v1::BalanceReply, Status> {
     let v1::BalanceRequest { threshold_permille, bandwidth, dry_run, by, token } = request;
     if !service.state.raft.leadership().serving {
-        return Err(Status::failed_precondition("this member does not lead"));
+        return Err(Status::failed_precondition("this member is not the leader"));
     }
     if dry_run {
         if threshold_permille == 0 || bandwidth == 0 {
@@ -26,7 +26,7 @@ pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Res
         }
         let Ok(permit) = service.lifetime.checks.clone().try_acquire_owned() else {
             return Err(Status::resource_exhausted(
-                "another check of all blocks is under way; try again when it is over",
+                "another check of all blocks is in progress; try again when it has finished",
             ));
         };
         let (store, facts) = (service.state.store.clone(), service.datanodes.repair_facts());
@@ -45,7 +45,7 @@ pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Res
     let (owner, reason) = (jobs::by(by)?, "volumes are to be evenly full".to_owned());
     match jobs::order(service, Command::Job(Job { order: JobOrder::Start { plan, owner, reason, token } })).await? {
         Reply::Job { job } => Ok(v1::BalanceReply { job: job.get(), outline: None }),
-        other => Err(Status::internal(format!("a balance answered {other:?}"))),
+        other => Err(Status::internal(format!("unexpected reply to a balance: {other:?}"))),
     }
 }
 

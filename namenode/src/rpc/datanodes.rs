@@ -165,26 +165,28 @@ impl Datanodes {
         node.rack = racks::of_datanode(&self.0.datanodes.racks, &node.host, &node.transfer, node.rack).await;
         let (host, transfer) = (node.host.clone(), node.transfer.clone());
         if let Some((id, address)) = self.0.datanodes.speaks_elsewhere(&node) {
-            let reason =
-                format!("{id} speaks from {address}: is this a copy of its disk or key? If not, it may register soon");
+            let reason = format!(
+                "{id} is already active at {address}; is this a copy of its disk or key? If not, it can register \
+                     shortly"
+            );
             return Err(proto::error(Code::Busy, reason));
         }
         let key = keyed.map(|(key, _)| identity::PublicKey::from_bytes(*key.as_bytes()));
         match self.0.propose(vec![Command::RegisterDatanode(RegisterDatanode { node, key })]).await {
             Ok(answers) => match answers.outcomes.into_iter().next() {
                 Some(Ok(Reply::Node { node })) => {
-                    info!(%node, host, transfer, "a datanode registered");
+                    info!(%node, host, transfer, "datanode registered");
                     Ok(node)
                 }
                 Some(Err(error)) => {
-                    warn!(host, transfer, %error, "a datanode is refused");
+                    warn!(host, transfer, %error, "datanode registration refused");
                     Err(proto::error(error.code(), error))
                 }
-                other => Err(proto::error(Code::Io, format!("the registration answered {other:?}"))),
+                other => Err(proto::error(Code::Io, format!("unexpected reply to the registration: {other:?}"))),
             },
-            Err(Refusal::NotLeader) => Err(proto::error(Code::NotLeader, "the lead was lost meanwhile")),
-            Err(Refusal::Busy) => Err(proto::error(Code::Busy, "too much is under way")),
-            Err(Refusal::Unknown) => Err(proto::error(Code::Unknown, "the leader changed meanwhile")),
+            Err(Refusal::NotLeader) => Err(proto::error(Code::NotLeader, "leadership was lost during the request")),
+            Err(Refusal::Busy) => Err(proto::error(Code::Busy, "too many requests in progress")),
+            Err(Refusal::Unknown) => Err(proto::error(Code::Unknown, "the leader changed during the request")),
             Err(Refusal::NotFinalized) => Err(proto::error(Code::NotSupported, NOT_FINALIZED)),
         }
     }
@@ -213,7 +215,7 @@ impl Datanodes {
         let needed = self.0.state.progress.level.get();
         if level < needed {
             let reason =
-                format!("its program supports cluster level {level}, and the cluster has {needed}: upgrade it");
+                format!("its program supports cluster level {level}, but the cluster has {needed}: upgrade it");
             return Err(proto::error(Code::Incompatible, reason));
         }
         let (results, unknown): (Vec<_>, Vec<_>) = request

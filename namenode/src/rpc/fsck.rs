@@ -46,12 +46,13 @@ pub(super) fn start(
 ) -> Result<ReceiverStream<Result<v1::FsckBatch, Status>>, Status> {
     lead(service)?;
     let permit = service.lifetime.checks.clone().try_acquire_owned();
-    let permit = permit.map_err(|_| Status::resource_exhausted("another check is under way; wait for its end"))?;
+    let permit =
+        permit.map_err(|_| Status::resource_exhausted("another check is in progress; wait for it to finish"))?;
     let (batches, stream) = mpsc::channel(BATCHES);
     let service = service.clone();
     service.lifetime.tasks.clone().spawn_blocking(move || {
         if let Err(status) = walk(&service, &request, &batches, permit) {
-            debug!(%status, "a check ends early");
+            debug!(%status, "fsck aborted");
             // Who asked may be gone.
             let _ = batches.try_send(Err(status));
         }
@@ -63,7 +64,7 @@ fn lead(service: &Service) -> Result<(), Status> {
     if service.state.raft.leadership().serving && !service.lifetime.stop.is_cancelled() {
         Ok(())
     } else {
-        Err(Status::failed_precondition("this member does not lead; check again"))
+        Err(Status::failed_precondition("this member is not the leader; run the check again"))
     }
 }
 
@@ -143,12 +144,12 @@ fn send(service: &Service, batches: &Batches, batch: v1::FsckBatch) -> Result<()
     loop {
         match Handle::current().block_on(batches.send_timeout(batch, LOOK)) {
             Ok(()) => return Ok(()),
-            Err(mpsc::error::SendTimeoutError::Closed(_)) => return Err(Status::cancelled("nobody listens any more")),
+            Err(mpsc::error::SendTimeoutError::Closed(_)) => return Err(Status::cancelled("the client disconnected")),
             Err(mpsc::error::SendTimeoutError::Timeout(back)) => batch = back,
         }
         lead(service)?;
         if Instant::now() >= until {
-            return Err(Status::deadline_exceeded("nobody takes what is found"));
+            return Err(Status::deadline_exceeded("the client is not reading the results"));
         }
     }
 }

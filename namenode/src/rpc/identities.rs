@@ -24,7 +24,7 @@ const PAGE: usize = 10_000;
 
 /// Reads a public key from a message.
 pub(super) fn public_key(bytes: &[u8]) -> Result<PublicKey, Status> {
-    let bytes = bytes.try_into().map_err(|_| Status::invalid_argument("a public key has 32 bytes"))?;
+    let bytes = bytes.try_into().map_err(|_| Status::invalid_argument("a public key must have 32 bytes"))?;
     Ok(PublicKey::from_bytes(bytes))
 }
 
@@ -40,7 +40,7 @@ pub(super) async fn invite(service: &Service, request: v1::InviteNodeRequest) ->
 pub(super) async fn expel(service: &Arc<Service>, request: v1::ExpelNodeRequest) -> Result<v1::ExpelNodeReply, Status> {
     let v1::ExpelNodeRequest { name, force, by } = request;
     if !service.state.raft.leadership().serving {
-        return Err(Status::failed_precondition("this member does not lead"));
+        return Err(Status::failed_precondition("this member is not the leader"));
     }
     let node = find(service, &name).map_err(|error| Status::internal(error.to_string()))?;
     let name = node.as_ref().map_or(name, |node| node.name.clone());
@@ -54,8 +54,8 @@ pub(super) async fn expel(service: &Arc<Service>, request: v1::ExpelNodeRequest)
         if last > 0 {
             let (blocks, node) = (types::count(last, "block", "blocks"), datanode.get());
             let text = format!(
-                "{name} has the only good replica of {blocks}, which would be lost; have them copied with ashlar admin \
-                 decommission {node}, or add --force"
+                "{name} has the only good replica of {blocks}, which would be lost; \
+                 copy them with ashlar admin decommission {node}, or add --force"
             );
             return Err(Status::failed_precondition(text));
         }
@@ -72,7 +72,7 @@ pub(super) async fn expel(service: &Arc<Service>, request: v1::ExpelNodeRequest)
     if let Some(datanode) = datanode {
         service.datanodes.give_up(datanode);
     }
-    info!(name, "a node is expelled");
+    info!(name, "node expelled");
     Ok(v1::ExpelNodeReply { name, datanode: datanode.map_or(0, NodeId::get) })
 }
 
@@ -83,14 +83,16 @@ pub(super) async fn join(
     request: &v1::JoinNodeRequest,
 ) -> Result<v1::JoinNodeReply, Status> {
     let Requester::Invited { name, invitation } = requester else {
-        return Err(Status::permission_denied("a node joins with its invitation; ashlar admin invite makes one"));
+        return Err(Status::permission_denied(
+            "a node needs an invitation to join; create one with ashlar admin invite",
+        ));
     };
     if !service.state.raft.leadership().serving {
         return Ok(v1::JoinNodeReply { node: None, leader: service.not_leader().leader });
     }
     let join = JoinNode { invitation: *invitation, key: public_key(&request.key)? };
     super::jobs::order(service, join.into()).await?;
-    info!(%name, "a node has joined");
+    info!(%name, "node joined");
     let node = v1::JoinedNode {
         name: name.to_string(),
         cluster: service.member.config.cluster.as_bytes().to_vec(),

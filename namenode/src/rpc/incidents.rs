@@ -46,7 +46,7 @@ pub(super) async fn report_lost_writes(
     for text in [&mut client, &mut paths] {
         text.truncate(text.floor_char_boundary(MAX_TEXT));
     }
-    warn!(client, count, paths, "a client has lost writes");
+    warn!(client, count, paths, "client reported lost writes");
     jobs::order(service, ReportLostWrites { client, paths, count }.into()).await.map(drop)
 }
 

@@ -96,7 +96,7 @@ async fn identify(
     let (identity, stream) = match accepted {
         Ok(Accepted::Plain(stream)) if !address.ip().to_canonical().is_loopback() => {
             drop(stream);
-            refusals.record(address, "it comes from another machine, and is not encrypted".to_owned()).await;
+            refusals.record(address, "it comes from another machine and is not encrypted".to_owned()).await;
             return None;
         }
         Ok(Accepted::Plain(stream)) if access.is_checked() => {
@@ -106,7 +106,7 @@ async fn identify(
             match identified {
                 Ok((Ok(identity), stream)) => (identity, Accepted::Plain(stream)),
                 Ok((Err(error), _)) => {
-                    warn!(%address, %error, "a connection is closed, because its user cannot be looked up");
+                    warn!(%address, %error, "connection closed: cannot look up its user");
                     return None;
                 }
                 // The process ends.
@@ -125,7 +125,7 @@ async fn identify(
             return None;
         }
         Err(error) => {
-            debug!(%address, %error, "a connection was lost at once");
+            debug!(%address, %error, "connection lost during setup");
             return None;
         }
     };

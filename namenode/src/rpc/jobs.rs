@@ -29,9 +29,9 @@ pub(super) async fn order(service: &Service, command: Command) -> Result<Reply, 
     match service.propose(vec![command]).await.map(|answers| answers.outcomes.into_iter().next()) {
         Ok(Some(Ok(reply))) => Ok(reply),
         Ok(Some(Err(error))) => Err(Status::failed_precondition(error.to_string())),
-        Ok(None) => Err(Status::internal("the proposal has no answer")),
+        Ok(None) => Err(Status::internal("the proposal got no reply")),
         Err(Refusal::Busy | Refusal::Unknown) => Err(Status::aborted("the cluster is busy; try again")),
-        Err(Refusal::NotLeader) => Err(Status::aborted("the lead was lost meanwhile; try again")),
+        Err(Refusal::NotLeader) => Err(Status::aborted("leadership was lost during the request; try again")),
         Err(Refusal::NotFinalized) => Err(Status::failed_precondition(NOT_FINALIZED)),
     }
 }
@@ -39,7 +39,7 @@ pub(super) async fn order(service: &Service, command: Command) -> Result<Reply, 
 /// The name of who asks.
 pub(super) fn by(text: String) -> Result<String, Status> {
     if text.len() > MAX_BY {
-        return Err(Status::invalid_argument(format!("the name of who asks is longer than {MAX_BY} bytes")));
+        return Err(Status::invalid_argument(format!("the requester name is longer than {MAX_BY} bytes")));
     }
     Ok(text)
 }
@@ -204,10 +204,10 @@ pub(super) async fn control(service: &Service, request: v1::ControlJobRequest) -
         v1::JobAction::Pause => JobOrder::Pause { job, pause: true },
         v1::JobAction::Resume => JobOrder::Pause { job, pause: false },
         v1::JobAction::Cancel => JobOrder::Cancel { job, by: by.clone() },
-        v1::JobAction::Unspecified => return Err(Status::invalid_argument("ControlJobRequest.action is not known")),
+        v1::JobAction::Unspecified => return Err(Status::invalid_argument("ControlJobRequest.action is unknown")),
     };
     order(service, Command::Job(Job { order: asked })).await?;
-    info!(%job, ?action, by, "an operator has a word with a job");
+    info!(%job, ?action, by, "job control request applied");
     Ok(())
 }
 
@@ -215,17 +215,17 @@ pub(super) async fn control(service: &Service, request: v1::ControlJobRequest) -
 async fn control_task(service: &Service, name: &str, action: v1::JobAction, by: String) -> Result<(), Status> {
     let Some(task) = BackgroundTask::named(name) else {
         let known = BackgroundTask::ALL.map(BackgroundTask::name).join(", ");
-        return Err(Status::not_found(format!("there is no background task {name:?}; there are {known}")));
+        return Err(Status::not_found(format!("unknown background task {name:?}; the tasks are {known}")));
     };
     let paused = match action {
         v1::JobAction::Pause => true,
         v1::JobAction::Resume => false,
         v1::JobAction::Cancel => {
-            return Err(Status::invalid_argument(format!("{name} never ends; it can be paused")));
+            return Err(Status::invalid_argument(format!("{name} cannot be cancelled; it can be paused")));
         }
-        v1::JobAction::Unspecified => return Err(Status::invalid_argument("ControlJobRequest.action is not known")),
+        v1::JobAction::Unspecified => return Err(Status::invalid_argument("ControlJobRequest.action is unknown")),
     };
-    info!(name, paused, by, "an operator controls a background task");
+    info!(name, paused, by, "background task control request applied");
     order(service, PauseTask { task, paused, by }.into()).await?;
     Ok(())
 }

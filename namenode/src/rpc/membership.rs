@@ -37,13 +37,14 @@ pub(super) async fn add(service: &Service, address: &str) -> Result<u64, Status>
     }
     let Ok(disk) = <[u8; 16]>::try_from(status.disk.as_slice()) else {
         let text =
-            format!("the directory of the namenode at {address} has no disk id; make it with ashlar init --join");
+            format!("the directory of the namenode at {address} has no disk id; create it with ashlar init --join");
         return Err(Status::invalid_argument(text));
     };
     let (level, needed) = (ClusterLevel::reported(status.highest_level), service.state.progress.level.get());
     if level < needed {
         let text = format!(
-            "the namenode at {address} supports cluster level {level}, and the cluster has {needed}: upgrade its program first"
+            "the namenode at {address} supports cluster level {level}, but the cluster has {needed}: upgrade its \
+             program first"
         );
         return Err(Status::failed_precondition(text));
     }
@@ -70,7 +71,7 @@ pub(super) async fn remove(service: &Service, node: u64) -> Result<(), Status> {
         service.state.raft.change(Change::Remove(node)).await.map_err(|failure| refused(&failure))?;
     }
     let settled = tokio::time::timeout(SETTLE, service.member.roster.settled()).await;
-    settled.map_err(|_| Status::unknown(format!("the removal of node {node} is not finished yet; look at the status")))
+    settled.map_err(|_| Status::unknown(format!("the removal of node {node} is not finished yet; check the status")))
 }
 
 /// Brings the state to disk and cuts the log: the index that the state on disk is at.

@@ -180,7 +180,7 @@ impl Client {
                 let _ = self.send(batch).await;
             }
             End::Status(status) => {
-                debug!(%status, "a client is refused");
+                debug!(%status, "client refused");
                 let _ = self.channel.replies.try_send(Err(status));
             }
         }
@@ -195,14 +195,14 @@ impl Client {
         let batch = match batch {
             Ok(Ok(Some(batch))) => batch,
             Ok(Ok(None) | Err(_)) => return Err(End::Gone),
-            Err(_) => return Err(End::Status(Status::deadline_exceeded("no hello arrived"))),
+            Err(_) => return Err(End::Status(Status::deadline_exceeded("no hello received"))),
         };
         let Some(hello) = batch.hello else {
             return Err(End::Status(Status::invalid_argument("the first batch has no hello")));
         };
         if hello.protocol != proto::PROTOCOL {
             let (theirs, ours) = (hello.protocol, proto::PROTOCOL);
-            let message = format!("protocol {theirs} is spoken there and {ours} here");
+            let message = format!("protocol mismatch: the client uses {theirs}, the namenode {ours}");
             return Err(End::Status(Status::failed_precondition(message)));
         }
         let cluster = self.service.member.config.cluster;
@@ -220,7 +220,7 @@ impl Client {
         self.reads_only = hello.reads_only;
         self.level = ClusterLevel::reported(hello.level);
         if self.reads_only && hello.session != 0 {
-            return Err(End::Status(Status::invalid_argument("a stream for reads has no session")));
+            return Err(End::Status(Status::invalid_argument("a read-only stream cannot have a session")));
         }
         if !(leadership.serving || self.reads_only && self.may_be_asked(leadership)) {
             return Err(End::NotLeader);
@@ -269,7 +269,7 @@ impl Client {
                 },
                 batch = self.channel.batches.message(), if self.work.under_way < UNDER_WAY => match batch {
                     Ok(Some(batch)) if batch.hello.is_some() => {
-                        Err(End::Status(Status::invalid_argument("a second hello")))
+                        Err(End::Status(Status::invalid_argument("duplicate hello")))
                     }
                     Ok(Some(batch)) => self.take(batch.ops).await,
                     // What is under way takes effect or not; there is nobody to tell.

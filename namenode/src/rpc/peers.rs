@@ -55,7 +55,7 @@ struct Peer {
 /// Why there is no connection (any more).
 #[derive(Debug, thiserror::Error)]
 enum Broken {
-    #[error("no address of it is known")]
+    #[error("its address is unknown")]
     Nowhere,
     #[error("{}", crate::rpc::chain(.0))]
     Transport(#[from] tonic::transport::Error),
@@ -85,9 +85,9 @@ impl Peer {
                     self.service.member.quarantine.enter(status.message());
                     return;
                 }
-                Err(error) if connected => info!(node = self.node, address, %error, "member not reached"),
-                Err(error) => debug!(node = self.node, address, %error, "member not reached"),
-                Ok(()) => info!(node = self.node, "the stream to a member has ended"),
+                Err(error) if connected => info!(node = self.node, address, %error, "member unreachable"),
+                Err(error) => debug!(node = self.node, address, %error, "member unreachable"),
+                Ok(()) => info!(node = self.node, "stream to a member closed"),
             }
             connected = result.is_ok();
             self.attempts = if connected { 0 } else { self.attempts.wrapping_add(1) };
@@ -99,7 +99,7 @@ impl Peer {
                 () = tokio::time::sleep(RECONNECT) => {}
             }
         }
-        debug!(node = self.node, "no member any more");
+        debug!(node = self.node, "node is no longer a member");
     }
 
     /// Carries messages until the connection breaks.
@@ -217,11 +217,11 @@ impl Raft {
         hello: Option<v1::RaftHello>,
         persisted: u64,
     ) -> Result<PeerHello, Status> {
-        let hello = hello.ok_or_else(|| Status::invalid_argument("the sender does not say who it is"))?;
+        let hello = hello.ok_or_else(|| Status::invalid_argument("the sender did not identify itself"))?;
         let disk = match <[u8; 16]>::try_from(hello.disk.as_slice()) {
             Ok(disk) => Some(DiskId::from_bytes(disk)),
             Err(_) if hello.disk.is_empty() => None,
-            Err(_) => return Err(Status::invalid_argument("a disk id has 16 bytes")),
+            Err(_) => return Err(Status::invalid_argument("a disk id must have 16 bytes")),
         };
         let config = &self.0.member.config;
         let address = hello.address.parse().ok().filter(|address| config.check_address(address).is_ok());
@@ -263,7 +263,7 @@ impl Raft {
             // With every batch: it may have been removed meanwhile.
             self.admit(from)?;
             if !batch.stop_reason.is_empty() {
-                info!(node = from.from, reason = batch.stop_reason, "a member stops");
+                info!(node = from.from, reason = batch.stop_reason, "member is stopping");
                 self.0.member.roster.stops(from.from, &batch.stop_reason, Instant::now());
             }
             self.0.state.progress.truncatable.raise(batch.truncatable);
@@ -279,9 +279,9 @@ impl Raft {
 
 fn refuse(greeting: &PeerHello, refused: Refused) -> Status {
     if matches!(refused, Refused::Misdirected(_)) {
-        debug!(from = greeting.from, to = greeting.to, "a member looks for another one here");
+        debug!(from = greeting.from, to = greeting.to, "received a connection intended for another member");
     } else {
-        warn!(from = greeting.from, %refused, "a member is refused");
+        warn!(from = greeting.from, %refused, "member refused");
     }
     if refused.is_final() {
         Status::failed_precondition(refused.to_string())

@@ -22,9 +22,9 @@ pub(super) fn list(service: &Service) -> Result<v1::PoliciesReply, Status> {
 pub(super) async fn set(service: &Service, request: v1::SetPolicyRequest) -> Result<(), Status> {
     let v1::SetPolicyRequest { name, value, by } = request;
     let known = Policy::ALL.into_iter().find(|policy| policy.name() == name);
-    let policy = known.ok_or_else(|| Status::invalid_argument(format!("there is no policy {name:?}")))?;
+    let policy = known.ok_or_else(|| Status::invalid_argument(format!("unknown policy {name:?}")))?;
     let by = jobs::by(by)?;
     jobs::order(service, Command::SetPolicy(SetPolicy { policy, value, by: Some(by.clone()) })).await?;
-    info!(name, ?value, by, "an operator sets a policy");
+    info!(name, ?value, by, "policy set");
     Ok(())
 }

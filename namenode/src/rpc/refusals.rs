@@ -30,7 +30,7 @@ impl RefusalLog {
         if !self.limit.lock().unwrap_or_else(PoisonError::into_inner).admit(address.ip(), Instant::now()) {
             return;
         }
-        info!(%address, reason, "a connection is refused");
+        info!(%address, reason, "connection rejected");
         let (operation, refused) = (AuditedOperation::read("Connect").on(reason), Some(Code::NotPermitted));
         if self.audit.takes(operation.class, refused) {
             let (at, from) = (SystemTime::now(), AuditSource { address: address.to_string().into(), key: None });

@@ -49,6 +49,6 @@ fn page(service: &Service, after: SessionId) -> Result<Vec<v1::SessionSummary>, 
 /// Succeeds for a session that has ended already, so that the request can be repeated.
 pub(super) async fn end(service: &Service, session: SessionId) -> Result<(), Status> {
     while jobs::order(service, ExpireSession { session, limit: STEP }.into()).await? == (Reply::Step { more: true }) {}
-    info!(%session, "an operator has ended a session");
+    info!(%session, "session ended by an operator");
     Ok(())
 }

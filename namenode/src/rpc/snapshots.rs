@@ -30,7 +30,7 @@ pub(super) fn read(
     service: &Arc<Service>,
     request: v1::SnapshotRead,
 ) -> Result<ReceiverStream<Result<v1::SnapshotChunk, Status>>, Status> {
-    let gone = || Status::not_found("there is no such snapshot any more");
+    let gone = || Status::not_found("the snapshot no longer exists");
     let export = service.state.exports.get(request.index, request.term).ok_or_else(gone)?;
     let file = export.manifest.file(&request.file).cloned().ok_or_else(gone)?;
     let (chunks, stream) = mpsc::channel(CHUNKS);
@@ -38,7 +38,7 @@ pub(super) fn read(
     service.lifetime.tasks.spawn_blocking(move || {
         let mut give = |data| chunks.blocking_send(Ok(v1::SnapshotChunk { data })).is_ok();
         if let Err(error) = send(&sending, &export, &file, request.offset, &mut give) {
-            warn!(file = file.name, %error, "a file of a snapshot cannot be read");
+            warn!(file = file.name, %error, "cannot read a snapshot file");
             // Who asked may be gone.
             let _ = chunks.blocking_send(Err(Status::internal(error.to_string())));
         }
@@ -89,7 +89,7 @@ enum PullError {
     Status(#[from] Status),
     #[error("{name} ended {missing} bytes too early")]
     Short { name: String, missing: u64 },
-    #[error("the source is silent")]
+    #[error("the source does not respond")]
     Silent,
     #[error("node {0} is not a member")]
     Stranger(u64),
@@ -117,7 +117,7 @@ impl Fetcher {
                 result = self.pull(&fetch) => result,
             };
             if let Err(error) = &result {
-                warn!(from = fetch.from, index = fetch.manifest.index, %error, "a snapshot is not pulled");
+                warn!(from = fetch.from, index = fetch.manifest.index, %error, "cannot fetch a snapshot");
             }
             while !self.service.state.raft.fetched(fetch.manifest.index, fetch.manifest.term, result.is_ok()) {
                 tokio::time::sleep(BACK_OFF).await;

@@ -31,17 +31,19 @@ fn failed(error: ViewError) -> Status {
 /// Lets replicas go that only wait for their grace period, and counts those that are left.
 pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<v1::ReclaimReply, Status> {
     if !service.state.raft.leadership().serving {
-        return Err(Status::failed_precondition("this member does not lead"));
+        return Err(Status::failed_precondition("this member is not the leader"));
     }
     if service.member.settings.is_safe() {
-        let way_out = "safe mode is on, and nothing is deleted: ashlar admin safemode leave ends it";
+        let way_out = "nothing is deleted in safe mode; leave it with ashlar admin safemode leave";
         return Err(Status::failed_precondition(way_out));
     }
     let paused = background_task::paused(&service.state.store.state().snapshot()).map_err(failed)?;
     let frees = |task: &BackgroundTask| matches!(task, BackgroundTask::Deletion | BackgroundTask::Garbage);
     if let Some(task) = paused.iter().map(|paused| paused.task).find(frees) {
         let name = task.name();
-        return Err(Status::failed_precondition(format!("{name} is paused: ashlar admin job resume {name} ends that")));
+        return Err(Status::failed_precondition(format!(
+            "{name} is paused; resume it with ashlar admin job resume {name}"
+        )));
     }
     // The replicas of what was just removed are known when it has left the state.
     let started = Instant::now();
@@ -67,7 +69,7 @@ pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<
     for location in service.datanodes.live_storages() {
         left += due.replicas(&state, location.storage, COUNTED).map_err(failed)?.len() as u64;
     }
-    info!(left, "the space of removed files is reclaimed");
+    info!(left, "reclaiming the space of removed files");
     let wait_ms = service.leader.grace.pause(Instant::now()).as_millis() as u64;
     let (_, counters) = service.leader.counters.read().unwrap_or_default();
     let deleted =

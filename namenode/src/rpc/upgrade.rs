@@ -24,7 +24,7 @@ pub(super) fn status(service: &Service) -> v1::UpgradeReply {
 pub(super) async fn finalize(service: &Service) -> Result<ClusterLevel, Status> {
     let level = ClusterLevel::HIGHEST;
     if !service.state.raft.leadership().serving {
-        return Err(Status::failed_precondition("this member does not lead"));
+        return Err(Status::failed_precondition("this member is not the leader"));
     }
     if service.state.progress.level.get() >= level {
         return Ok(service.state.progress.level.get());
@@ -72,7 +72,7 @@ fn nodes(service: &Service) -> Vec<v1::NodeLevel> {
 
 fn node(node: u64, is_datanode: bool, name: String, level: Option<ClusterLevel>, version: String) -> v1::NodeLevel {
     let obstacle = match level {
-        None => "it was not heard lately; is it running?".to_owned(),
+        None => "no recent contact; is it running?".to_owned(),
         Some(level) if level < ClusterLevel::HIGHEST => {
             format!("its program supports cluster level {level}; upgrade it")
         }

@@ -17,7 +17,7 @@ pub(super) async fn drain(service: &Service, storage: StorageId, drain: bool) ->
     if !drain {
         service.leader.redundancy.forget_drain(storage);
     }
-    info!(%storage, drain, "an operator has changed the service of a volume");
+    info!(%storage, drain, "volume service state changed");
     Ok(())
 }
 

@@ -40,9 +40,9 @@ pub enum RestoreError {
     Manifest(String),
     #[error("it cannot be read: {0}")]
     Read(io::Error),
-    #[error("it ends too early, in the file {0}")]
+    #[error("it is truncated in the file {0}")]
     Short(String),
-    #[error("{} is the directory of a namenode already: move it away first", .0.display())]
+    #[error("{} is already the directory of a namenode: move it away first", .0.display())]
     Exists(PathBuf),
     #[error(transparent)]
     State(#[from] restore::RestoreError),

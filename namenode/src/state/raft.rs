@@ -109,7 +109,7 @@ pub(crate) enum ChangeFailure {
     #[error(transparent)]
     Refused(#[from] ChangeError),
     /// It may have been made.
-    #[error("the answer was lost; look at the status, and try again")]
+    #[error("the reply was lost; check the status and try again")]
     Lost(Refusal),
 }
 
@@ -136,9 +136,9 @@ pub enum RaftError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Start(#[from] StartError),
-    #[error("a snapshot is not installed: {0}")]
+    #[error("cannot install a snapshot: {0}")]
     Install(#[from] InstallError),
-    #[error("a thread does not start: {0}")]
+    #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
 }
 

@@ -88,7 +88,7 @@ async fn an_invited_datanode_reports_on_itself_until_it_is_expelled() {
         assert_eq!((node.name.as_str(), &node.cluster[..], node.namenodes.len()), ("dn5", &CLUSTER.as_bytes()[..], 1));
     }
     let refused = invited.join(v1::JoinNodeRequest { key: key(&other) }).await.expect_err("it was used");
-    assert!(refused.message().contains("make a new one"), "{refused}");
+    assert!(refused.message().contains("create a new one"), "{refused}");
     assert!(invited.join(v1::JoinNodeRequest { key: vec![1; 31] }).await.is_err());
 
     let mut datanode = DatanodesClient::new(keyed.channel(&own).await);

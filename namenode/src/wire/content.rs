@@ -19,7 +19,7 @@ const MANY: usize = 10_000;
 pub(super) fn allocate(allocate: v1::AllocateBlocks, settings: &Settings) -> Result<ClientRequest, WireError> {
     let count = allocate.count as usize;
     if count > MANY {
-        return Err(wrong("AllocateBlocks.count", "is too much"));
+        return Err(wrong("AllocateBlocks.count", "is too large"));
     }
     let wanted = match allocate.replication {
         0 => settings.files.replication,
@@ -43,12 +43,12 @@ pub(super) fn write(write: v1::WriteExtents, settings: &Settings) -> Result<Comm
     check(write.blocks.len(), "WriteExtents.blocks")?;
     check(write.edits.len(), "WriteExtents.edits")?;
     if write.inline.as_ref().is_some_and(|inline| inline.len() as u64 > namespace::MAX_INLINE.get()) {
-        return Err(wrong("WriteExtents.inline", "is longer than any file is inline").into());
+        return Err(wrong("WriteExtents.inline", "exceeds the limit for inline content").into());
     }
     let bytes: u64 = write.edits.iter().map(|edit| edit.content.len() as u64).sum();
     if bytes > settings.files.inline_max.get() {
         let limit = settings.files.inline_max;
-        let message = format!("{bytes} bytes are too many for the metadata, which takes {limit}; write blocks");
+        let message = format!("{bytes} bytes exceed the limit of {limit} for inline content; write blocks");
         return Err(Refused { code: Code::TooLarge, message });
     }
     let block = |wire| block_done(wire, "WriteExtents.blocks");
@@ -73,7 +73,7 @@ fn edit(wire: v1::Edit) -> Result<Edit, WireError> {
             block: proto::block_id(block, "Edit.block")?,
             block_offset: BlockOffset::new(block_offset),
         }),
-        None | Some(_) => Err(wrong("Edit.content", "stands beside a piece of a block")),
+        None | Some(_) => Err(wrong("Edit.content", "cannot be combined with a block range")),
     }
 }
 
@@ -133,7 +133,7 @@ fn terms(wire: Option<v1::ContentTerms>, settings: &Settings) -> ContentTerms {
 }
 
 fn check(count: usize, field: &'static str) -> Result<(), WireError> {
-    if count > MANY { Err(wrong(field, "names too many")) } else { Ok(()) }
+    if count > MANY { Err(wrong(field, "has too many items")) } else { Ok(()) }
 }
 
 /// About how many bytes such a command has in the log.

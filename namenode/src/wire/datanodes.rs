@@ -29,7 +29,7 @@ pub(crate) fn node_row(wire: v1::RegisterRequest) -> Result<NodeRow, WireError> 
         return Err(wrong("RegisterRequest.transfer", "is not an address such as 127.0.0.1:9866"));
     }
     if wire.storages.is_empty() {
-        return Err(wrong("RegisterRequest.storages", "names none"));
+        return Err(wrong("RegisterRequest.storages", "is empty"));
     }
     Ok(NodeRow {
         id: NodeId::new(wire.node),
@@ -44,15 +44,15 @@ pub(crate) fn node_row(wire: v1::RegisterRequest) -> Result<NodeRow, WireError> 
 /// Reads whether a datanode is to take part.
 pub(crate) fn service(wire: &v1::SetServiceRequest, now: Timestamp) -> Result<(NodeId, Service), WireError> {
     let wanted = v1::Service::try_from(wire.service);
-    let service = match wanted.map_err(|_| wrong("SetServiceRequest.service", "is not known"))? {
+    let service = match wanted.map_err(|_| wrong("SetServiceRequest.service", "is unknown"))? {
         v1::Service::InService => Service::InService,
         v1::Service::Decommissioning => Service::Decommissioning,
         // That is for the leader to find out.
-        v1::Service::Decommissioned => return Err(wrong("SetServiceRequest.service", "cannot be asked for")),
+        v1::Service::Decommissioned => return Err(wrong("SetServiceRequest.service", "cannot be requested")),
         v1::Service::Maintenance => {
             let time = Duration::from_millis(wire.for_ms);
             if time.is_zero() || time > MAX_MAINTENANCE {
-                return Err(wrong("SetServiceRequest.for_ms", "is not more than zero and at most 30 days"));
+                return Err(wrong("SetServiceRequest.for_ms", "must be more than zero and at most 30 days"));
             }
             Service::Maintenance { until: now.saturating_add(time) }
         }
@@ -63,7 +63,7 @@ pub(crate) fn service(wire: &v1::SetServiceRequest, now: Timestamp) -> Result<(N
 /// Reads the part of a heartbeat that describes the node.
 pub(crate) fn heartbeat(wire: &v1::HeartbeatRequest) -> Result<Heartbeat, WireError> {
     if wire.storages.len() > MAX_STORAGES {
-        return Err(wrong("HeartbeatRequest.storages", "names too many"));
+        return Err(wrong("HeartbeatRequest.storages", "has too many items"));
     }
     let storages = wire.storages.iter().map(|report| {
         Ok(StorageReport {
@@ -223,7 +223,7 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
 
 fn bad_replicas(wire: Vec<v1::BadReplica>) -> Result<Vec<Replica>, WireError> {
     if wire.len() > MAX_SOURCES {
-        return Err(wrong("Gathered.bad", "names too many"));
+        return Err(wrong("Gathered.bad", "has too many items"));
     }
     wire.into_iter().map(bad_replica).collect()
 }

@@ -26,7 +26,7 @@ pub(super) fn inline_content(
 ) -> Result<Vec<u8>, Refused> {
     if content.as_ref().len() as u64 > settings.files.inline_max.get() {
         let (length, limit) = (content.as_ref().len(), settings.files.inline_max);
-        let message = format!("{length} bytes are too many for the metadata, which takes {limit}; write blocks");
+        let message = format!("{length} bytes exceed the limit of {limit} for inline content; write blocks");
         return Err(Refused { code: Code::TooLarge, message });
     }
     Ok(content.into())
@@ -68,7 +68,7 @@ pub(super) fn layout(wire: Option<v1::Layout>, settings: &Settings) -> Result<La
 }
 
 pub(super) fn spread_rule(wire: i32, field: &'static str) -> Result<Option<placement::Policy>, WireError> {
-    match v1::Spread::try_from(wire).map_err(|_| wrong(field, "is not known"))? {
+    match v1::Spread::try_from(wire).map_err(|_| wrong(field, "is unknown"))? {
         v1::Spread::Unspecified => Ok(None),
         v1::Spread::TwoRacks => Ok(Some(placement::Policy::TwoRacks)),
         v1::Spread::Wide => Ok(Some(placement::Policy::Spread)),
@@ -83,7 +83,7 @@ pub(super) fn replication(count: u32, field: &'static str) -> Result<u8, WireErr
 }
 
 pub(crate) fn inode(wire: u64, field: &'static str) -> Result<InodeId, WireError> {
-    if wire == 0 { Err(wrong(field, "names inode 0")) } else { Ok(InodeId::new(wire)) }
+    if wire == 0 { Err(wrong(field, "refers to inode 0")) } else { Ok(InodeId::new(wire)) }
 }
 
 pub(super) fn generation(wire: u64, field: &'static str) -> Result<GenStamp, WireError> {
@@ -91,12 +91,12 @@ pub(super) fn generation(wire: u64, field: &'static str) -> Result<GenStamp, Wir
 }
 
 pub(super) fn few(wire: Vec<u64>, field: &'static str) -> Result<Vec<u64>, WireError> {
-    if wire.len() > FEW { Err(wrong(field, "names too many")) } else { Ok(wire) }
+    if wire.len() > FEW { Err(wrong(field, "has too many items")) } else { Ok(wire) }
 }
 
 pub(super) fn storages(wire: &[Vec<u8>], field: &'static str) -> Result<Vec<StorageId>, WireError> {
     if wire.len() > MAX_STORAGES {
-        return Err(wrong(field, "names too many"));
+        return Err(wrong(field, "has too many items"));
     }
     wire.iter().map(|bytes| proto::storage_id(bytes, field)).collect()
 }
@@ -143,9 +143,9 @@ pub(crate) fn upload_name(wire: Option<v1::UploadName>) -> Result<UploadName, Wi
 }
 
 pub(crate) fn part_number(number: u32) -> Result<u16, WireError> {
-    u16::try_from(number).map_err(|_| wrong("a part's number", "is out of range"))
+    u16::try_from(number).map_err(|_| wrong("part number", "is out of range"))
 }
 
 pub(crate) fn trash_item(wire: u64, field: &'static str) -> Result<TrashId, WireError> {
-    if wire == 0 { Err(wrong(field, "names item 0")) } else { Ok(TrashId::new(wire)) }
+    if wire == 0 { Err(wrong(field, "refers to item 0")) } else { Ok(TrashId::new(wire)) }
 }

@@ -24,7 +24,7 @@ pub(crate) struct Deltas {
 
 pub(crate) fn deltas(wire: Vec<v1::StorageDeltas>, instance: u64) -> Result<Vec<Deltas>, WireError> {
     if wire.len() > super::MAX_STORAGES || wire.iter().map(|of| of.deltas.len()).sum::<usize>() > MAX_DELTAS {
-        return Err(wrong("HeartbeatRequest.deltas", "are too many"));
+        return Err(wrong("HeartbeatRequest.deltas", "has too many items"));
     }
     let of = |wire: v1::StorageDeltas| {
         // No number that follows may wrap around.
@@ -62,14 +62,14 @@ fn delta(wire: v1::ReplicaDelta) -> Result<Option<ReplicaChange>, WireError> {
 }
 
 fn bucket(number: u32, field: &'static str) -> Result<Bucket, WireError> {
-    Bucket::new(number).ok_or(wrong(field, "is no bucket"))
+    Bucket::new(number).ok_or(wrong(field, "is not a valid bucket"))
 }
 
 pub(crate) fn digests(wire: &v1::StorageDigests) -> Result<(StorageId, Vec<Digest>), WireError> {
     let storage = proto::storage_id(&wire.storage, "StorageDigests.storage")?;
     let (digests, rest) = wire.digests.as_chunks::<8>();
     if digests.len() != BUCKETS || !rest.is_empty() {
-        return Err(wrong("StorageDigests.digests", "are not one for each bucket"));
+        return Err(wrong("StorageDigests.digests", "does not have one digest for each bucket"));
     }
     Ok((storage, digests.iter().map(|bytes| Digest::new(u64::from_le_bytes(*bytes))).collect()))
 }
@@ -79,7 +79,7 @@ pub(crate) fn page(wire: v1::BucketPage) -> Result<((StorageId, Bucket), Page), 
     let storage = proto::storage_id(&wire.storage, "BucketPage.storage")?;
     let bucket = bucket(wire.bucket, "BucketPage.bucket")?;
     if wire.replicas.len() > MAX_PAGE {
-        return Err(wrong("BucketPage.replicas", "are too many"));
+        return Err(wrong("BucketPage.replicas", "has too many items"));
     }
     let end = |block: Option<v1::BlockId>, field| block.map(|block| proto::block_id(Some(block), field)).transpose();
     let (after, until) = (end(wire.after, "BucketPage.after")?, end(wire.until, "BucketPage.until")?);
@@ -91,12 +91,12 @@ pub(crate) fn page(wire: v1::BucketPage) -> Result<((StorageId, Bucket), Page), 
     };
     let in_order = stored.is_sorted_by(|one, next| one.block < next.block);
     if !in_order || !stored.iter().all(|stored| within(stored.block)) {
-        return Err(wrong("BucketPage.replicas", "are not in order, or not of the page"));
+        return Err(wrong("BucketPage.replicas", "is out of order, or outside the page"));
     }
     if let (Some(after), Some(until)) = (after, until)
         && until <= after
     {
-        return Err(wrong("BucketPage.until", "is not behind its beginning"));
+        return Err(wrong("BucketPage.until", "is not after the start of the page"));
     }
     Ok(((storage, bucket), Page { after, stored, until }))
 }

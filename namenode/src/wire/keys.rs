@@ -73,7 +73,7 @@ pub(super) fn kept(properties: &[u8], attributes: Vec<v1::Attribute>) -> Result<
 }
 
 pub(super) fn too_long() -> Refused {
-    let message = "what is to be kept with the object is longer than 64 KiB".to_owned();
+    let message = "the object metadata is larger than 64 KiB".to_owned();
     Refused { code: Code::TooLarge, message }
 }
 
@@ -118,7 +118,7 @@ pub(super) fn set_bucket_setting(wire: v1::SetBucketSetting) -> Result<Command, 
         Kind::Cors => BucketSetting::Cors,
     };
     if wire.value.as_ref().is_some_and(|value| value.len() > MAX_XATTR) {
-        let message = "what is to be kept with the bucket is longer than 64 KiB".to_owned();
+        let message = "the bucket setting is larger than 64 KiB".to_owned();
         return Err(Refused { code: Code::TooLarge, message });
     }
     Ok(Command::SetBucketSetting(SetBucketSetting {
@@ -167,7 +167,7 @@ pub(super) fn condition(wire: v1::Condition) -> Result<Condition, WireError> {
             let etags = etags.into_iter().map(|etag| label(etag, "Condition.matches"));
             Ok(Condition::Matches { etags: etags.collect::<Result<_, _>>()? })
         }
-        Kind::Matches(_) => Err(wrong("Condition.matches", "names too many")),
+        Kind::Matches(_) => Err(wrong("Condition.matches", "has too many items")),
     }
 }
 

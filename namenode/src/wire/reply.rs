@@ -44,7 +44,7 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         Ok(Reply::Step { .. }) => done(),
         // The leader's own commands answer these, and what operators ask for; no client does.
         Ok(Reply::Node { .. } | Reply::Job { .. }) => {
-            Answer::Error(proto::error(Code::Incompatible, "an answer that is not a client's"))
+            Answer::Error(proto::error(Code::Incompatible, "the reply is not meant for a client"))
         }
         Ok(Reply::Object { attributes: row, etag }) => super::keys::object(&row, etag),
         Ok(Reply::Upload { id, initiated }) => super::uploads::begun(id, initiated),

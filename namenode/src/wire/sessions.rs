@@ -31,13 +31,13 @@ pub(crate) fn lock_request(wire: Option<v1::LockWish>) -> Result<LockRequest, Wi
     let family = match v1::LockFamily::try_from(wire.family) {
         Ok(v1::LockFamily::Ranges) => LockFamily::Ranges,
         Ok(v1::LockFamily::Whole) => LockFamily::Whole,
-        Err(_) => return Err(wrong("LockWish.family", "is not known")),
+        Err(_) => return Err(wrong("LockWish.family", "is unknown")),
     };
     let kind = match v1::LockKind::try_from(wire.kind) {
         Ok(v1::LockKind::None) => None,
         Ok(v1::LockKind::Read) => Some(LockKind::Read),
         Ok(v1::LockKind::Write) => Some(LockKind::Write),
-        Err(_) => return Err(wrong("LockWish.kind", "is not known")),
+        Err(_) => return Err(wrong("LockWish.kind", "is unknown")),
     };
     let range = match family {
         LockFamily::Ranges => LockRange { first: wire.first, last: wire.last },
@@ -73,7 +73,7 @@ pub(super) fn open(open: v1::OpenHandle, settings: &Settings) -> Result<Command,
 
 pub(super) fn close(close: v1::CloseHandles) -> Result<Command, WireError> {
     if close.closed.len() > CLOSED {
-        return Err(wrong("CloseHandles.closed", "names more than 1000 files"));
+        return Err(wrong("CloseHandles.closed", "has more than 1000 files"));
     }
     let closed = |wire: v1::ClosedHandles| {
         let inode = inode(wire.inode, "ClosedHandles.inode")?;
@@ -86,7 +86,7 @@ pub(super) fn close(close: v1::CloseHandles) -> Result<Command, WireError> {
 
 pub(super) fn note_reads(note: v1::NoteReads) -> Result<Command, WireError> {
     if note.reads.len() > NOTED {
-        return Err(wrong("NoteReads.reads", "names more than 1000 reads"));
+        return Err(wrong("NoteReads.reads", "has more than 1000 reads"));
     }
     let read = |wire: v1::NotedRead| {
         let inode = inode(wire.inode, "NotedRead.inode")?;

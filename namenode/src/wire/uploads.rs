@@ -54,7 +54,7 @@ pub(super) fn put_part(wire: v1::PutPart, settings: &Settings) -> Result<Command
 
 pub(super) fn complete(wire: v1::CompleteUpload, settings: &Settings) -> Result<Command, Refused> {
     if wire.parts.len() > MAX_PARTS {
-        return Err(wrong("CompleteUpload.parts", "names more than 10000").into());
+        return Err(wrong("CompleteUpload.parts", "has more than 10000 items").into());
     }
     if wire.part_list.len() > MAX_PART_LIST {
         return Err(too_long());

@@ -16,7 +16,7 @@ pub(super) fn change(wire: v1::ChangeUser) -> Result<Command, WireError> {
         Order::Change(v1::change_user::Change { uid, gid, groups, disabled }) => {
             let groups = groups.map(|wire| wire.groups);
             if groups.as_ref().is_some_and(|groups| groups.len() > MAX_GROUPS) {
-                return Err(wrong("ChangeUser.groups", "are more than 1024"));
+                return Err(wrong("ChangeUser.groups", "has more than 1024 items"));
             }
             UserOrder::Change { uid, gid, groups, disabled }
         }

@@ -112,7 +112,7 @@ impl Balance {
         let running = match &mut self.running {
             Some(running) if running.job == job => running,
             other => {
-                info!(%job, "a balance begins");
+                info!(%job, "balance started");
                 other.insert(Running::new(job, row, threshold_permille, bandwidth))
             }
         };
@@ -159,7 +159,7 @@ impl Balance {
                     running.counts.made_of_plan += 1;
                 }
                 Some(Err(error)) => {
-                    debug!(block = %made.block, %error, "a move is refused");
+                    debug!(block = %made.block, %error, "replica move refused");
                     running.counts.failed_of_plan += 1;
                 }
                 None => running.counts.failed_of_plan += 1,
@@ -296,7 +296,7 @@ impl Running {
             });
             return;
         }
-        info!(job = %self.job, moves = moves.len(), bytes, "a balance is planned");
+        info!(job = %self.job, moves = moves.len(), bytes, "balance planned");
         self.counts.total = self.counts.done + *bytes;
         self.counts.made_of_plan = 0;
         self.counts.failed_of_plan = 0;
@@ -312,7 +312,7 @@ impl Running {
         self.pace.yielding = ctx.datanodes.yielding();
         let facts = ctx.datanodes.repair_facts();
         if balance::participants(&facts) != self.participants && !moves.is_empty() {
-            info!(job = %self.job, "other volumes take part than were planned for; the rest is planned anew");
+            info!(job = %self.job, "set of volumes changed; replanning the balance");
             moves.clear();
         }
         let now = Instant::now();
@@ -331,7 +331,7 @@ impl Running {
             let row =
                 row.filter(|row| balance::is_sound(&step, row, &facts) && !ctx.status.orders.is_copying(step.block));
             let Some(row) = row else {
-                debug!(block = %step.block, "a move makes no sense any more");
+                debug!(block = %step.block, "replica move is obsolete");
                 self.counts.failed_of_plan += 1;
                 continue;
             };
@@ -350,7 +350,7 @@ impl Running {
             let in_vain = self.counts.made_of_plan == 0 && self.counts.failed_of_plan > 0;
             self.counts.fruitless = if in_vain { self.counts.fruitless + 1 } else { 0 };
             if self.counts.fruitless >= FRUITLESS {
-                warn!(job = %self.job, failed = self.counts.failed_of_plan, "no move of a balance can be made");
+                warn!(job = %self.job, failed = self.counts.failed_of_plan, "all planned moves of the balance failed");
                 let result = format!(
                     "no move can be made: all {} of the last plan failed; the logs of the datanodes say why",
                     self.counts.failed_of_plan
@@ -379,7 +379,7 @@ fn begin_move(ctx: &Context, bandwidth: ByteSize, step: &Move, sources: &[BlockL
         // Made when it is handed out: tokens do not last as long as orders may wait.
         token: None,
     };
-    debug!(block = %step.block, from = %step.source.node, to = %step.target.node, "a move begins");
+    debug!(block = %step.block, from = %step.source.node, to = %step.target.node, "replica move started");
     let urgency = Urgency { tidying: true, live: usize::MAX, racks: usize::MAX };
     ctx.status.orders.copy(step.block, step.target, urgency, 1, task);
 }

@@ -144,7 +144,7 @@ impl Compaction {
         if page.len() < PAGE {
             self.waiting.extend(pass.planner.end());
             let took = pass.started.elapsed();
-            debug!(?took, "a look for short extents has ended");
+            debug!(?took, "scan for short extents finished");
             self.due = Instant::now() + ctx.settings.compaction.compaction_interval.max(took.saturating_mul(SHARE));
             self.pass = None;
         }
@@ -164,7 +164,7 @@ impl Compaction {
         };
         let Some(run) = run.that_fits(file.block_size) else { return Ok(()) };
         let Some(pieces) = pieces(ctx, &state, &run, &ctx.datanodes.repair_facts())? else {
-            debug!(inode = %run.inode, "some of its bytes cannot be read now");
+            debug!(inode = %run.inode, "compaction skipped: some bytes are unreadable");
             return Ok(());
         };
         drop(state);
@@ -176,14 +176,14 @@ impl Compaction {
         let targets = match ctx.datanodes.targets(&wish) {
             Ok(targets) => targets,
             Err(reason) => {
-                debug!(%reason, "nothing is joined now");
+                debug!(%reason, "compaction postponed: no targets");
                 return Ok(());
             }
         };
         let Some((block, generation)) = allocate(ctx, &mut self.session, replicas, &targets) else {
             return Ok(());
         };
-        info!(inode = %run.inode, pieces = run.pieces.len(), bytes = %run.bytes(), %block, "short extents are joined");
+        info!(inode = %run.inode, pieces = run.pieces.len(), bytes = %run.bytes(), %block, "compacting short extents");
         let rate = ctx.settings.compaction.compaction_rate.get();
         for target in &targets {
             let task = v1::GatherReplica {
@@ -226,7 +226,7 @@ impl Compaction {
             match finish_join(ctx, &mut self.session, block, gathering) {
                 Ok(()) => ctx.status.counters.done(BackgroundTask::Compaction, 1),
                 Err(reason) => {
-                    debug!(%block, %inode, reason, "extents are not joined");
+                    debug!(%block, %inode, reason, "compaction failed");
                     ctx.status.counters.failed(BackgroundTask::Compaction);
                     propose_own(ctx, &mut self.session, Command::ReleaseBlocks(ReleaseBlocks { blocks: vec![block] }));
                 }
@@ -280,7 +280,7 @@ fn allocate(
         match ctx.propose(vec![Command::OpenSession(OpenSession { client, owner: None })]).pop() {
             Some(Ok(Reply::Session { session })) => *own = Some(LeaderSession { session, sequence: 0 }),
             other => {
-                debug!(?other, "no session is opened");
+                debug!(?other, "cannot open a session for compaction");
                 return None;
             }
         }
@@ -288,7 +288,7 @@ fn allocate(
     match propose_own(ctx, own, Command::AllocateBlocks(AllocateBlocks { wanted, targets: vec![targets.to_vec()] }))? {
         Ok(Reply::Blocks { blocks }) => blocks.first().map(|new| (new.block, new.generation)),
         other => {
-            debug!(?other, "no block is allocated");
+            debug!(?other, "cannot allocate a block for compaction");
             None
         }
     }
@@ -321,18 +321,18 @@ fn finish_join(
     let (made, failed) = sort(replicas);
     for (storage, reason) in &failed {
         ctx.metrics.task_failed("gather");
-        warn!(%block, %storage, reason, "a replica was not gathered");
+        warn!(%block, %storage, reason, "compaction of a replica failed");
     }
     let mut sums: Vec<u32> = made.iter().map(|(_, sum)| *sum).collect();
     sums.sort_unstable();
     sums.dedup();
     // Invariant 2.
     if sums.len() > 1 {
-        error!(%block, inode = %run.inode, ?made, "replicas that were gathered from the same bytes differ");
-        return Err("replicas of the same bytes differ".to_owned());
+        error!(%block, inode = %run.inode, ?made, "compacted replicas of the same data differ");
+        return Err("replicas of the same data differ".to_owned());
     }
     if made.len() < usize::from(least) {
-        return Err(format!("{} replicas were made, and {least} are needed", made.len()));
+        return Err(format!("{} replicas were written, but {least} are needed", made.len()));
     }
     let replicas = made.into_iter().map(|(storage, _)| storage).collect();
     let join = Command::JoinExtents(JoinExtents {
@@ -345,7 +345,7 @@ fn finish_join(
     match propose_own(ctx, own, join) {
         Some(Ok(_)) => Ok(()),
         Some(Err(refused)) => Err(refused.to_string()),
-        None => Err("there was no answer".to_owned()),
+        None => Err("no reply".to_owned()),
     }
 }
 
@@ -358,7 +358,7 @@ fn sort(replicas: BTreeMap<StorageId, Option<Result<u32, String>>>) -> GatherRes
         match result {
             Some(Ok(sum)) => made.push((storage, sum)),
             Some(Err(reason)) => failed.push((storage, reason)),
-            None => failed.push((storage, "its datanode gave no answer in time".to_owned())),
+            None => failed.push((storage, "its datanode did not reply in time".to_owned())),
         }
     }
     (made, failed)

@@ -121,11 +121,14 @@ impl Task for Inventory {
             self.listed(ctx, place, &page, &facts, &mut found)?;
         }
         for (storage, (first, replicas)) in found.strangers {
-            warn!(%storage, replicas, %first, "replicas of inodes that were never handed out are left: is the disk of another state?");
+            warn!(
+                %storage, replicas, %first,
+                "keeping replicas of inodes that were never allocated; does the disk belong to another state?"
+            );
         }
         for commands in found.adoptions.chunks(DROPPED) {
             for error in ctx.propose(commands.to_vec()).into_iter().filter_map(Result::err) {
-                debug!(%error, "a replica that was found cannot be listed");
+                debug!(%error, "cannot add a discovered replica");
             }
         }
         self.unfinished |= found.deferred;
@@ -179,7 +182,7 @@ impl Inventory {
                 listing.open.retain(|place, open| {
                     let waits = open.since.elapsed() < PATIENCE;
                     if !waits {
-                        warn!(storage = %place.0, bucket = place.1.number(), "a datanode does not list what it was asked for");
+                        warn!(storage = %place.0, bucket = place.1.number(), "inventory request unanswered");
                         ctx.status.inventories.ask_no_more(place);
                     }
                     waits
@@ -311,7 +314,7 @@ fn decide(
         // The bucket is not settled: it is listed again at the next comparison.
         (Verdict::Wait, ..) => return Ok(true),
         (Verdict::Check { generation, length }, ..) => {
-            info!(%block, storage = %location.storage, "a replica is not as it should be; its datanode is to look at it");
+            info!(%block, storage = %location.storage, "replica differs from its metadata; verification ordered");
             ctx.status.orders.check(location, block, generation, length);
         }
         // After a restore, the operator judges the loss in safe mode. Readers verify the replica, and so does repair before it relies on it.
@@ -320,11 +323,11 @@ fn decide(
         }
         (Verdict::Adopt, Some(_), _) if !ctx.may_copy() => found.deferred = true,
         (Verdict::Adopt, Some(row), _) => {
-            info!(%block, storage = %location.storage, "a replica that is not listed is wanted");
+            info!(%block, storage = %location.storage, "adopting an orphan replica");
             adopt(ctx, block, row, location, facts);
         }
         (Verdict::Drop, _, Difference::Unexpected(Stored { generation, .. }) | Difference::Left { generation, .. }) => {
-            debug!(%block, %generation, storage = %location.storage, "nothing needs this replica");
+            debug!(%block, %generation, storage = %location.storage, "replica is not needed");
             let (_, replicas) = found.drops.entry(location.storage).or_insert_with(|| (location, Vec::new()));
             replicas.push(OrphanReplica { block, generation: *generation });
         }
@@ -338,12 +341,12 @@ fn decide(
 fn drop_orphans(ctx: &Context, drops: BTreeMap<StorageId, (BlockLocation, Vec<OrphanReplica>)>) {
     let grace_nanos = ctx.delete_grace();
     for (location, replicas) in drops.into_values() {
-        info!(storage = %location.storage, replicas = replicas.len(), "nothing needs these replicas");
+        info!(storage = %location.storage, replicas = replicas.len(), "replicas are not needed");
         for replicas in replicas.chunks(DROPPED) {
             let command = Command::DropUnlisted(DropUnlisted { location, replicas: replicas.to_vec(), grace_nanos });
             for outcome in ctx.propose(vec![command]) {
                 if let Err(error) = outcome {
-                    debug!(%error, "replicas that nothing needs cannot be dropped");
+                    debug!(%error, "cannot drop unneeded replicas");
                 }
             }
         }

@@ -75,7 +75,7 @@ impl Jobs {
             match self.look_at(ctx, *id, row) {
                 JobOutcome::Runs(progress) => orders.extend(self.report(ctx, *id, row, progress)),
                 JobOutcome::Ended { failed, result, progress: JobProgress { done, total, .. } } => {
-                    info!(job = %id, kind = row.plan.kind(), failed, result, "a job has ended");
+                    info!(job = %id, kind = row.plan.kind(), failed, result, "job ended");
                     orders.push(JobOrder::End { job: *id, failed, result, done, total });
                 }
             }
@@ -83,7 +83,7 @@ impl Jobs {
         let orders = orders.into_iter().map(|order| Command::Job(Job { order })).collect();
         for outcome in ctx.propose(orders) {
             if let Err(error) = outcome {
-                debug!(%error, "the progress of a job is not stored");
+                debug!(%error, "cannot store job progress");
             }
         }
         Ok(())

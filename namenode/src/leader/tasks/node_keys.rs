@@ -37,8 +37,8 @@ fn adopt(ctx: &Context) -> Result<bool, ViewError> {
         return Ok(true);
     }
     match ctx.propose(vec![AdoptNodeKeys { nodes }.into()]).pop() {
-        Some(Ok(_)) => info!("the keys in node_keys are registered"),
-        Some(Err(error)) => warn!(%error, "the keys in node_keys are refused"),
+        Some(Ok(_)) => info!("keys in node_keys registered"),
+        Some(Err(error)) => warn!(%error, "keys in node_keys refused"),
         None => return Ok(false),
     }
     Ok(true)

@@ -117,7 +117,7 @@ impl Recovery {
         for (file, outcome) in new.into_iter().zip(ctx.propose(begin)) {
             match outcome {
                 Ok(Reply::Generation { generation }) => self.begin_attempt(ctx, file, generation),
-                other => debug!(block = %file.block, ?other, "a recovery does not begin"),
+                other => debug!(block = %file.block, ?other, "cannot start recovery"),
             }
         }
         Ok(())
@@ -156,7 +156,7 @@ impl Recovery {
 
     fn begin_attempt(&mut self, ctx: &Context, file: UnclosedFile, generation: GenStamp) {
         let UnclosedFile { block, row, block_size, kept_inline } = file;
-        info!(%block, %generation, visible = %row.length, "the recovery of a block begins");
+        info!(%block, %generation, visible = %row.length, "block recovery started");
         let only_visible = self.only_visible.contains(&block);
         for location in &row.replicas {
             let offer = v1::OfferReplica {
@@ -207,12 +207,12 @@ impl Recovery {
         for (BlockDone { block, length, replicas, .. }, outcome) in commits.iter().zip(ctx.propose(commands)) {
             match outcome {
                 Ok(_) => {
-                    info!(%block, %length, replicas = replicas.len(), "a block is recovered");
+                    info!(%block, %length, replicas = replicas.len(), "block recovered");
                     ctx.status.counters.done(BackgroundTask::Recovery, 1);
                 }
                 Err(error) => {
                     ctx.status.counters.failed(BackgroundTask::Recovery);
-                    warn!(%block, %length, %error, "the recovery of a block is refused");
+                    warn!(%block, %length, %error, "block recovery refused");
                     if matches!(error, Error::QuotaExceeded { .. }) {
                         self.only_visible.insert(*block);
                     }
@@ -249,7 +249,7 @@ impl Attempt {
                 None => {
                     warn!(
                         %block, visible = %self.bounds.visible, ?offers,
-                        "no datanode that answers has what readers were shown; the file waits for the others"
+                        "no responding datanode has all bytes visible to readers; recovery is waiting for the others"
                     );
                     self.fail();
                     Advance::Wait
@@ -290,14 +290,14 @@ impl Attempt {
         }
         match (outcome, &mut self.step) {
             (Ok(StepOutcome::Offered(Offered { length, intact })), Step::Offering(offers)) => {
-                debug!(%block, %storage, %length, intact, "a replica is offered");
+                debug!(%block, %storage, %length, intact, "replica offered for recovery");
                 offers.push(Offer { storage, length, intact });
             }
             (Ok(StepOutcome::Ended(length)), Step::Ending(ending, ended)) if length == ending.length => {
                 ended.push(storage)
             }
             (Err(error), Step::Offering(_) | Step::Ending(..)) => {
-                info!(%block, %storage, error, "a replica is of no use to a recovery");
+                info!(%block, %storage, error, "replica unusable for recovery");
             }
             (Ok(StepOutcome::Offered(_) | StepOutcome::Ended(_)), _) | (Err(_), Step::Failed) => return false,
         }

@@ -131,7 +131,7 @@ impl Repair {
         let twice = clear.intersection(&self.clear).copied().collect();
         self.clear = clear;
         let took = started.elapsed();
-        debug!(?blocks, ?took, "a scan has ended");
+        debug!(?blocks, ?took, "block scan finished");
         ctx.status.redundancy.set(blocks, nodes, ctx.status.orders.copies(), (leaving, volumes));
         self.due = Instant::now() + ctx.settings.repair.scan_interval.max(took.saturating_mul(SHARE));
         twice
@@ -155,7 +155,7 @@ fn remove(ctx: &Context, removals: &[Command]) {
         for outcome in ctx.propose(removals.to_vec()) {
             match outcome {
                 Ok(_) => ctx.status.counters.done(BackgroundTask::Repair, 1),
-                Err(error) => debug!(%error, "a removal is refused"),
+                Err(error) => debug!(%error, "replica removal refused"),
             }
         }
     }
@@ -165,12 +165,12 @@ fn remove(ctx: &Context, removals: &[Command]) {
 fn end_maintenance(ctx: &Context) -> BTreeSet<NodeId> {
     let (leaving, over) = ctx.datanodes.services();
     let end = |(node, service)| {
-        info!(%node, "the maintenance of a datanode is over");
+        info!(%node, "datanode maintenance ended");
         Command::SetService(SetService { node, service: Service::InService, only_if: Some(service), by: None })
     };
     for outcome in ctx.propose(over.into_iter().map(end).collect()) {
         if let Err(error) = outcome {
-            debug!(%error, "a maintenance does not end");
+            debug!(%error, "cannot end datanode maintenance");
         }
     }
     leaving
@@ -179,13 +179,13 @@ fn end_maintenance(ctx: &Context) -> BTreeSet<NodeId> {
 /// Records that datanodes are drained.
 fn release(ctx: &Context, nodes: Vec<NodeId>) {
     let leave = |node| {
-        info!(%node, "nothing needs a datanode that is to leave any more");
+        info!(%node, "datanode drained");
         let only_if = Some(Service::Decommissioning);
         Command::SetService(SetService { node, service: Service::Decommissioned, only_if, by: None })
     };
     for outcome in ctx.propose(nodes.into_iter().map(leave).collect()) {
         if let Err(error) = outcome {
-            debug!(%error, "a datanode does not leave");
+            debug!(%error, "cannot mark the datanode as decommissioned");
         }
     }
 }
@@ -215,7 +215,7 @@ fn plan(
             None
         }
         RepairStep::RemoveExcess { replica } | RepairStep::DropBad { replica } => {
-            info!(%block, storage = %replica.storage, "a replica is not needed any more");
+            info!(%block, storage = %replica.storage, "replica is no longer needed");
             Some(Command::RemoveReplica(RemoveReplica { block, generation: row.generation, storage: replica.storage }))
         }
     }
@@ -242,7 +242,7 @@ pub(super) fn order_copy(
         sources: ctx.datanodes.locations(sources),
         ..Default::default()
     };
-    info!(%block, node = %target.node, live = urgency.live, wanted = row.wanted, "a copy is planned");
+    info!(%block, node = %target.node, live = urgency.live, wanted = row.wanted, "replica copy planned");
     let is_lively = |source: &&BlockLocation| {
         facts.members.get(&source.storage).is_some_and(|member| member.liveness == Liveness::Alive)
     };

@@ -34,7 +34,7 @@ impl Task for ReplicaReports {
     fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
         let mut reported = Reported::default();
         for replica in std::mem::take(&mut events.bad) {
-            warn!(block = %replica.block, storage = %replica.storage, "a replica is damaged");
+            warn!(block = %replica.block, storage = %replica.storage, "replica is damaged");
             reported.bad(replica);
         }
         for (node, outcome) in std::mem::take(&mut events.outcomes) {
@@ -57,7 +57,7 @@ impl Reported {
         let orders = &ctx.status.orders;
         if !orders.is_assigned(node, &outcome) {
             // Also of an order that an earlier leader gave: the comparison of disks finds what was done.
-            debug!(%node, ?outcome, "the result of an order that the datanode does not have is ignored");
+            debug!(%node, ?outcome, "ignoring the result of an unknown order");
             return;
         }
         match outcome {
@@ -68,14 +68,14 @@ impl Reported {
             TaskOutcome::Deleted { replica, error: Some(error), .. } => {
                 // It is ordered again when its time has passed.
                 ctx.metrics.task_failed("delete");
-                warn!(%node, block = %replica.block, error, "a replica was not deleted");
+                warn!(%node, block = %replica.block, error, "replica deletion failed");
             }
             TaskOutcome::Checked { replica, error } => {
                 let Replica { storage, block, generation } = replica;
                 orders.checked(storage, block, generation, error);
                 if let Some(code) = error.filter(|code| matches!(code.kind(), ErrorKind::Corrupt | ErrorKind::NotFound))
                 {
-                    warn!(%node, %block, %storage, %code, "a replica is lost");
+                    warn!(%node, %block, %storage, %code, "replica is lost");
                     self.bad(replica);
                 }
             }
@@ -98,23 +98,23 @@ impl Reported {
                 let Replica { storage, block, generation } = replica;
                 orders.copied(block);
                 for source in bad_sources {
-                    warn!(%block, storage = %source, "a copy could not use its source");
+                    warn!(%block, storage = %source, "replica copy could not use its source");
                     events.doubted.push(Replica { storage: source, block, generation });
                 }
                 let location = BlockLocation { node, storage };
                 match (error, instead_of) {
                     (None, Some(source)) => {
-                        debug!(%node, %block, "a replica was copied in place of another");
+                        debug!(%node, %block, "replica copied to replace another");
                         events.moved.push(MovedReplica { block, generation, source, target: location });
                     }
                     (None, None) => {
-                        info!(%node, %block, "a replica was copied");
+                        info!(%node, %block, "replica copied");
                         ctx.status.counters.done(BackgroundTask::Repair, 1);
                         self.commands.push(Command::AddReplica(AddReplica { block, generation, location }));
                     }
                     (Some(error), _) => {
                         ctx.metrics.task_failed("copy");
-                        warn!(%node, %block, error, "a copy failed; it is planned again");
+                        warn!(%node, %block, error, "replica copy failed; will retry");
                         ctx.status.counters.failed(BackgroundTask::Repair);
                     }
                 }
@@ -134,7 +134,7 @@ impl Reported {
                     ctx.status.counters.done(BackgroundTask::Deletion, replicas.len());
                 }
                 (_, Ok(_)) => {}
-                (_, Err(error)) => debug!(%error, "what a datanode reported is refused"),
+                (_, Err(error)) => debug!(%error, "datanode report refused"),
             }
         }
     }
@@ -146,7 +146,7 @@ fn check_doubted(ctx: &Context, replica: &Replica) -> Result<(), ViewError> {
     let Some(row) = query::block(&ctx.store.state().snapshot(), block)? else { return Ok(()) };
     let location = row.replicas.iter().find(|location| location.storage == storage);
     if let Some(location) = location.filter(|_| row.state == BlockState::Committed && row.generation == generation) {
-        info!(%block, %storage, "a replica could not be used; its datanode is to read it");
+        info!(%block, %storage, "replica unusable; verification ordered");
         ctx.status.orders.check(*location, block, generation, row.length);
     }
     Ok(())

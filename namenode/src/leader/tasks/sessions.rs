@@ -58,12 +58,12 @@ fn expire(ctx: &Context) -> Result<(), ViewError> {
     end_leases(ctx, leases);
     silent.truncate(AT_ONCE);
     let expire = |session| {
-        info!(%session, "a silent session ends");
+        info!(%session, "session expired");
         Command::ExpireSession(ExpireSession { session, limit: LEASES })
     };
     for outcome in ctx.propose(silent.into_iter().map(expire).collect()) {
         if let Err(error) = outcome {
-            debug!(%error, "a session does not end");
+            debug!(%error, "cannot expire a session");
         }
     }
     Ok(())
@@ -82,8 +82,8 @@ fn end_leases(ctx: &Context, mut leases: Vec<(SessionId, InodeId)>) {
     };
     for outcome in ctx.propose(leases.into_iter().map(end).collect()) {
         match outcome {
-            Ok(_) => info!("the hard limit of a lease has passed"),
-            Err(error) => debug!(%error, "a lease does not end"),
+            Ok(_) => info!("lease hard limit expired"),
+            Err(error) => debug!(%error, "cannot expire a lease"),
         }
     }
 }

@@ -33,13 +33,13 @@ impl Task for TokenKeys {
 fn renew(ctx: &Context, tokens::Due { after, unused_since }: tokens::Due) {
     let mut secret = [0; 32];
     if let Err(error) = getrandom::fill(&mut secret) {
-        return error!(%error, "no key of block tokens can be made: the system gives no random bytes");
+        return error!(%error, "cannot generate a block token key: no source of randomness");
     }
     let secret = Secret::from_bytes(secret);
     for outcome in ctx.propose(vec![Command::AddTokenKey(AddTokenKey { secret, after, unused_since })]) {
         match outcome {
-            Ok(_) => info!(after, "a key of block tokens is added"),
-            Err(error) => debug!(%error, "no key of block tokens is added"),
+            Ok(_) => info!(after, "block token key added"),
+            Err(error) => debug!(%error, "cannot add a block token key"),
         }
     }
 }

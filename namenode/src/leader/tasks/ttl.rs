@@ -65,7 +65,7 @@ impl Task for Ttl {
         if step.over {
             let took = running.started.elapsed();
             if running.removed > 0 {
-                info!(count = running.removed, ?took, "what was older than its directory allows is removed");
+                info!(count = running.removed, ?took, "expired entries removed");
             }
             self.due = Instant::now() + ctx.settings.removal.ttl_interval.max(took.saturating_mul(SHARE)).max(SHORTEST);
             self.running = None;
@@ -82,7 +82,7 @@ fn remove(ctx: &Context, command: RemoveAged) -> Option<RemoveAged> {
             Some(command)
         }
         error => {
-            debug!(%error, "what is too old is not removed");
+            debug!(%error, "cannot remove expired entries");
             None
         }
     }

@@ -54,7 +54,7 @@ impl Task for Uploads {
         drop(state);
         for some in found.chunks(AT_ONCE) {
             let end = |upload: &AbandonedUpload| {
-                info!(upload = %upload.id, "an abandoned upload ends");
+                info!(upload = %upload.id, "aborting an abandoned upload");
                 let AbandonedUpload { directory, key, id } = upload.clone();
                 Command::ExpireUpload(ExpireUpload { directory, key, id })
             };
@@ -62,7 +62,7 @@ impl Task for Uploads {
                 match outcome {
                     Ok(_) => ctx.status.counters.done(BackgroundTask::Uploads, 1),
                     Err(error) => {
-                        debug!(%error, "an upload does not end");
+                        debug!(%error, "cannot abort an abandoned upload");
                         ctx.status.counters.failed(BackgroundTask::Uploads);
                     }
                 }

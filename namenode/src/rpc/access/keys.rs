@@ -33,7 +33,7 @@ impl AccessControl {
             Ok(Identity::Revoked) => Err(tls::Refusal::Revoked),
             Ok(Identity::Unknown) => Err(tls::Refusal::Unknown),
             Err(error) => {
-                warn!(%key, %error, "a key cannot be looked up");
+                warn!(%key, %error, "cannot look up a key");
                 Err(tls::Refusal::Unknown)
             }
         }
@@ -58,7 +58,7 @@ impl AccessControl {
                 Ok(Requester::User(Arc::new(AuthenticatedUser { principal, name, key })))
             }
             Identity::Invitation { name } => Ok(Requester::Invited { name: name.into(), invitation: public }),
-            Identity::Expired => over("the invitation has expired; make another with ashlar admin invite"),
+            Identity::Expired => over("the invitation has expired; create another with ashlar admin invite"),
             Identity::Revoked => over("the key of this client has been revoked; an administrator can create another"),
             Identity::Unknown => over("the cluster does not know the key of this client"),
         }

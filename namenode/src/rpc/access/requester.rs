@@ -113,7 +113,7 @@ impl Requester {
             Self::Trusted(_) | Self::User(_) => unreachable!("these are users"),
             Self::Unidentified(reason) => return reason.to_string(),
             Self::Datanode { name, .. } => (format!("the key of the datanode {name}"), "is not for clients"),
-            Self::Invited { name, .. } => (format!("an invitation for the node {name}"), "only registers its key"),
+            Self::Invited { name, .. } => (format!("an invitation for the node {name}"), "can only register its key"),
         };
         format!("this is {key}, which {way_out}; use the configuration file of a user")
     }
@@ -168,7 +168,10 @@ impl Requester {
     pub(in crate::rpc) fn check_command(&self, command: &Command) -> Result<(), Refused> {
         match self {
             Self::User(user) if user.key.as_ref().is_some_and(|key| !key.may_send(command)) => {
-                let text = format!("{user} acts for others, and so changes no users and keys; {}", user.way_out());
+                let text = format!(
+                    "{user} acts for other users and therefore may not change users or keys; {}",
+                    user.way_out()
+                );
                 Err(Self::not_permitted(text))
             }
             _ => Ok(()),

@@ -24,11 +24,11 @@ const OVERFLOW_UID: u32 = 65_534;
 pub(super) enum OwnerError {
     #[error("the client closed the connection")]
     Closed,
-    #[error("the kernel does not list its socket; is it in a container with a network of its own?")]
+    #[error("the kernel does not list its socket; is it in a container with its own network namespace?")]
     Unlisted,
-    #[error("it is in a container with users of its own")]
+    #[error("it is in a container with its own user namespace")]
     OtherUserNamespace,
-    #[error("sockets cannot be read: {0}")]
+    #[error("cannot read the socket table: {0}")]
     Io(#[from] io::Error),
 }
 

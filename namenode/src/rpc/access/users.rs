@@ -54,7 +54,7 @@ impl AuthenticatedUser {
     /// What a user can do who may not do something.
     pub(super) fn way_out(&self) -> String {
         match self.key {
-            Some(_) => "use the configuration file of a user who may".to_owned(),
+            Some(_) => "use the configuration file of an authorized user".to_owned(),
             None => {
                 let name = self.name.clone().unwrap_or_else(|| self.principal.uid.to_string());
                 format!("run it as root, or add \"{name}\" to trusted_users in [namenode] of every namenode")
@@ -105,7 +105,7 @@ pub(super) fn uid_of(user: &str) -> Result<u32, String> {
     match User::from_name(user) {
         Ok(Some(user)) => Ok(user.uid.as_raw()),
         Ok(None) => Err(format!("this machine has no user {user:?}")),
-        Err(error) => Err(format!("the user {user:?} cannot be looked up: {error}")),
+        Err(error) => Err(format!("cannot look up the user {user:?}: {error}")),
     }
 }
 

@@ -16,7 +16,7 @@ impl Client {
         if !self.service.leader.recalls.is_contended(directory, session, Instant::now()) {
             return Ok(());
         }
-        let message = format!("other clients use {directory}; commit each change by itself");
+        let message = format!("other clients use {directory}; commit each change separately");
         Err(Refused { code: Code::LeaseHeld, message })
     }
 
@@ -43,7 +43,7 @@ impl Client {
             self.service.leader.recalls.recall(&delegations, Instant::now());
             busy
         } else {
-            proto::error(Code::NotLeader, "only the leader can recall a delegation; ask another namenode")
+            proto::error(Code::NotLeader, "only the leader can recall a delegation; try another namenode")
         };
         let applied = self.service.state.progress.applied.get();
         v1::Reply { tag, applied, result: Some(v1::reply::Result::Error(error)) }

@@ -71,11 +71,11 @@ impl Client {
                 self.service.metrics.refuse(refusal, tags.len());
                 let (code, message) = match refusal {
                     Refusal::NotLeader if self.reads_only => {
-                        (Code::NotLeader, "this namenode cannot tell how old its state is; ask another")
+                        (Code::NotLeader, "this namenode cannot determine how stale its state is; try another namenode")
                     }
                     Refusal::NotLeader => return Err(End::NotLeader),
-                    Refusal::Busy => (Code::Busy, "too much is under way; send it again in a moment"),
-                    Refusal::Unknown => (Code::Unknown, "the leader changed; send it again with the same number"),
+                    Refusal::Busy => (Code::Busy, "too many requests in progress; retry in a moment"),
+                    Refusal::Unknown => (Code::Unknown, "the leader changed; retry with the same sequence number"),
                     Refusal::NotFinalized => (Code::NotSupported, NOT_FINALIZED),
                 };
                 let applied = self.service.state.progress.applied.get();
@@ -172,7 +172,7 @@ impl Client {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(End::Gone),
             Err(_) => {
-                warn!(session = ?self.identity.session, "a client does not read its replies, and is left");
+                warn!(session = ?self.identity.session, "disconnecting a client that does not read its replies");
                 Err(End::Gone)
             }
         }

@@ -121,7 +121,7 @@ impl Client {
             Err(QueryError::Refused(_)) => Ok(None),
             Err(QueryError::View(error)) => {
                 // What cannot be read stops the process elsewhere.
-                warn!(%error, "what a directory says cannot be read");
+                warn!(%error, "cannot read a directory policy");
                 Ok(None)
             }
         }
@@ -137,7 +137,10 @@ impl Client {
         let named = wire::principal(named)?;
         let may_name = self.identity.principal.as_ref().is_some_and(|own| own.uid == 0 || own.uid == named.uid);
         if !may_name && self.identity.requester.acts_for().is_empty() {
-            return Err(refused(Code::NotPermitted, "only a stream of uid 0 may ask on behalf of others"));
+            return Err(refused(
+                Code::NotPermitted,
+                "only a stream of uid 0 may send requests on behalf of other users",
+            ));
         }
         self.identity.requester.acting_for(named).map(Arc::new).map(Some)
     }
@@ -151,7 +154,7 @@ impl Client {
         sorted: &mut RequestBatch,
     ) -> Result<(), Refused> {
         if self.reads_only && !matches!(&request, ClientRequest::Query(query) if !query.is_for_leader()) {
-            let message = "only queries are answered on a stream for reads; ask the leader on another";
+            let message = "a read-only stream accepts only queries; send updates to the leader on another stream";
             return Err(refused(Code::NotSupported, message));
         }
         let time = wall_clock();
@@ -165,7 +168,7 @@ impl Client {
                 if let Query::Watch(watch) = &query
                     && !self.service.clients.watches.watch(self.number, watch.inode)
                 {
-                    let message = format!("{WATCHES} inodes are watched already; unwatch some");
+                    let message = format!("{WATCHES} inodes are already watched; unwatch some");
                     return Err(refused(Code::NoSpace, message));
                 }
                 sorted.reads.push((tag, query, principal));
@@ -176,7 +179,7 @@ impl Client {
                 sorted.answered.push(v1::Reply { tag, applied, result: Some(wire::done()) });
             }
             ClientRequest::WaitForLock { .. } if sequence != 0 => {
-                return Err(refused(Code::InvalidArgument, "a lock that is waited for has no sequence number"));
+                return Err(refused(Code::InvalidArgument, "a blocking lock request must not have a sequence number"));
             }
             ClientRequest::WaitForLock { inode, wish, kind } => {
                 self.wait_for_lock(tag, inode, wish, kind, self.needed(principal.as_ref())?.clone())?;
@@ -211,7 +214,7 @@ impl Client {
                 let session = self.needed_session()?;
                 let principal = Some(Principal::clone(self.needed(principal.as_ref())?));
                 if sequence == 0 {
-                    return Err(refused(Code::InvalidArgument, "an update without a sequence number"));
+                    return Err(refused(Code::InvalidArgument, "an update needs a sequence number"));
                 }
                 // Here and not with the proposal, which the other operations of the batch are in, too.
                 if command.since() > self.service.state.progress.level.get() {
@@ -285,8 +288,7 @@ impl Client {
     }
 
     fn no_principal(&self) -> Refused {
-        let missing =
-            || refused(Code::InvalidArgument, "the hello named no principal; say on whose behalf this is asked");
+        let missing = || refused(Code::InvalidArgument, "the hello specified no principal; specify one in the request");
         self.identity.refused.clone().unwrap_or_else(missing)
     }
 
@@ -310,7 +312,7 @@ impl Client {
             // Refused with the command.
             Err(QueryError::Refused(_)) => return None,
             Err(QueryError::View(error)) => {
-                warn!(%error, "the holder of a lease cannot be read");
+                warn!(%error, "cannot read the holder of a lease");
                 return None;
             }
         };
@@ -347,7 +349,7 @@ impl Client {
                     // Refused without targets too, and by the one who decides.
                     Err(QueryError::Refused(_)) => return Ok(()),
                     Err(QueryError::View(error)) => {
-                        warn!(%inode, %error, "the layout of a file cannot be read");
+                        warn!(%inode, %error, "cannot read the layout of a file");
                         return Ok(());
                     }
                 }

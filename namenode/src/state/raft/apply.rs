@@ -169,7 +169,7 @@ impl Applier {
         let text = |error: &dyn std::fmt::Display| error.to_string();
         let applied = self.store.applied().map_err(|error| text(&error))?;
         if applied.as_ref() != Some(&manifest.applied()) {
-            return Err(format!("the installed state is at {applied:?}, and not at {:?}", manifest.at()));
+            return Err(format!("the installed state is at {applied:?}, expected {:?}", manifest.at()));
         }
         self.state = manifest.applied();
         self.flush.unflushed = 0;
@@ -186,7 +186,7 @@ impl Applier {
         self.observer.keys_changed(keys);
         self.observer.regrouped(&self.state.group);
         self.metrics.installed_snapshots.inc();
-        info!(index = self.state.index, "a snapshot is installed");
+        info!(index = self.state.index, "snapshot installed");
         Ok(())
     }
 
@@ -240,7 +240,7 @@ impl Flusher {
         }
         match self.store.flush().and_then(|()| self.store.persisted()) {
             Ok(index) => {
-                debug!(index, "the state is on disk");
+                debug!(index, "state flushed to disk");
                 self.progress.persisted.raise(index);
             }
             Err(error) => self.failures.abort("flush thread", error),

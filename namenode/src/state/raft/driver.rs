@@ -163,7 +163,7 @@ impl Driver {
     fn step(&mut self, now: Duration, bytes: &[u8]) {
         match Message::parse_from_bytes(bytes) {
             Ok(message) => self.core.step(now, message),
-            Err(error) => warn!(%error, "a raft message that cannot be read"),
+            Err(error) => warn!(%error, "cannot decode a raft message"),
         }
     }
 

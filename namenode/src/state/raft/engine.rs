@@ -119,9 +119,9 @@ impl LogStore for EngineLog {
 
     fn append(&self, append: &Append) -> Result<u64, LogError> {
         let mut batch = LogBatch::with_capacity(2);
-        batch.add_entries::<Entries>(GROUP, &append.entries).map_err(failed("take the entries"))?;
+        batch.add_entries::<Entries>(GROUP, &append.entries).map_err(failed("store the entries"))?;
         if let Some(hard_state) = &append.hard_state {
-            batch.put_message(GROUP, HARD_STATE.to_vec(), hard_state).map_err(failed("take the vote"))?;
+            batch.put_message(GROUP, HARD_STATE.to_vec(), hard_state).map_err(failed("store the vote"))?;
         }
         let bytes = self.engine.write(&mut batch, true).map_err(failed("write"))?;
         self.watermark().raise(&append.entries, append.hard_state.as_ref())?;
@@ -131,7 +131,7 @@ impl LogStore for EngineLog {
     fn truncate(&self, index: u64, term: u64) -> Result<(), LogError> {
         let mut batch = LogBatch::with_capacity(2);
         let mark = [index.to_be_bytes(), term.to_be_bytes()].concat();
-        batch.put(GROUP, TRUNCATED.to_vec(), mark).map_err(failed("take the truncation mark"))?;
+        batch.put(GROUP, TRUNCATED.to_vec(), mark).map_err(failed("store the truncation mark"))?;
         batch.add_command(GROUP, Command::Compact { index: index + 1 });
         self.engine.write(&mut batch, true).map_err(failed("write"))?;
         self.engine.purge_expired_files().map_err(failed("purge"))?;
@@ -145,7 +145,7 @@ impl LogStore for EngineLog {
             // The tail after `index` may be of another leader. Appending is what cuts it off; the entry itself goes at
             // once.
             let entry = Entry { index, term, ..Entry::default() };
-            batch.add_entries::<Entries>(GROUP, &[entry]).map_err(failed("begin anew"))?;
+            batch.add_entries::<Entries>(GROUP, &[entry]).map_err(failed("be reset"))?;
         }
         let mut hard_state: HardState =
             self.engine.get_message(GROUP, HARD_STATE).map_err(failed("read"))?.unwrap_or_default();
@@ -154,11 +154,11 @@ impl LogStore for EngineLog {
             (hard_state.term, hard_state.vote) = (term, 0);
         }
         hard_state.commit = hard_state.commit.max(index);
-        batch.put_message(GROUP, HARD_STATE.to_vec(), &hard_state).map_err(failed("take the vote"))?;
+        batch.put_message(GROUP, HARD_STATE.to_vec(), &hard_state).map_err(failed("store the vote"))?;
         let mark = [index.to_be_bytes(), term.to_be_bytes()].concat();
-        batch.put(GROUP, TRUNCATED.to_vec(), mark).map_err(failed("take the truncation mark"))?;
+        batch.put(GROUP, TRUNCATED.to_vec(), mark).map_err(failed("store the truncation mark"))?;
         batch.add_command(GROUP, Command::Compact { index: index + 1 });
-        self.engine.write(&mut batch, true).map_err(failed("begin anew"))?;
+        self.engine.write(&mut batch, true).map_err(failed("be reset"))?;
         self.engine.purge_expired_files().map_err(failed("purge"))?;
         self.watermark().reset(index, term, &hard_state)
     }

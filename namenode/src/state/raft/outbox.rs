@@ -93,7 +93,7 @@ impl Outbox {
             let bytes = match message.write_to_bytes() {
                 Ok(bytes) => bytes,
                 Err(error) => {
-                    error!(%error, "a raft message cannot be encoded");
+                    error!(%error, "cannot encode a raft message");
                     continue;
                 }
             };

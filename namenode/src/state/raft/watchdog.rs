@@ -118,9 +118,9 @@ impl Watchdog {
         }
         let dir = self.dir.display();
         if stalled {
-            warn!(%dir, ?age, "the disk has stalled; this member does not lead until it writes again");
+            warn!(%dir, ?age, "disk stalled; this member will not be leader until writes resume");
         } else {
-            info!(%dir, "the disk writes again");
+            info!(%dir, "disk writes resumed");
         }
     }
 }

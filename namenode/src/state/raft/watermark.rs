@@ -98,7 +98,7 @@ impl WatermarkFile {
             return Ok(());
         }
         let reason = format!("{} was deleted, moved or unmounted while it was in use", self.path.display());
-        Err(LogError::Engine { action: "be kept", reason })
+        Err(LogError::Engine { action: "be persisted", reason })
     }
 
     pub(super) fn mark(&self) -> Watermark {

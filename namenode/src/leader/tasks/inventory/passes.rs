@@ -83,7 +83,7 @@ impl Summing {
             }
         }
         let (storages, took) = (self.sums.len(), self.started.elapsed());
-        debug!(storages, differing, ?took, "the digests of storages were compared");
+        debug!(storages, differing, ?took, "storage digests compared");
     }
 }
 

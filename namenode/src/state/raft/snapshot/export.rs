@@ -44,7 +44,7 @@ impl Export {
 impl Drop for Export {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.dir) {
-            warn!(dir = %self.dir.display(), %error, "a snapshot is not removed");
+            warn!(dir = %self.dir.display(), %error, "cannot remove a snapshot");
         }
     }
 }
@@ -189,10 +189,10 @@ impl Exporter {
             match &made {
                 Ok(export) => {
                     let (index, bytes) = (export.manifest.index, export.manifest.bytes());
-                    info!(index, bytes, took = ?started.elapsed(), "a snapshot is ready");
+                    info!(index, bytes, took = ?started.elapsed(), "snapshot ready");
                 }
                 // A full disk, say. The protocol asks again.
-                Err(error) => warn!(%error, "no snapshot can be made"),
+                Err(error) => warn!(%error, "cannot create a snapshot"),
             }
             self.exports.made(made.ok());
         }
@@ -223,7 +223,7 @@ fn list(dir: &Path) -> io::Result<Vec<ManifestFile>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        let name = entry.file_name().into_string().map_err(|_| io::Error::other("a name that is not UTF-8"))?;
+        let name = entry.file_name().into_string().map_err(|_| io::Error::other("a file name is not UTF-8"))?;
         // The library's own log, and its lock, are no part of the state.
         if name == "LOCK" || name.starts_with("LOG") || !entry.file_type()?.is_file() {
             continue;

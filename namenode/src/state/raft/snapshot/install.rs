@@ -30,7 +30,7 @@ pub enum InstallError {
     Io { path: PathBuf, source: io::Error },
     #[error("{path} cannot be read: {reason}")]
     Marker { path: PathBuf, reason: String },
-    #[error("neither state nor state-incoming is in {home}, and an installation is under way")]
+    #[error("neither state nor state-incoming is in {home}, but an installation is in progress")]
     Lost { home: PathBuf },
     #[error(transparent)]
     Log(#[from] LogError),
@@ -149,7 +149,7 @@ pub(crate) fn finish<L: LogStore>(
 ) -> Result<(), InstallError> {
     match home.marked()? {
         Some(manifest) => {
-            tracing::info!(index = manifest.index, "the installation of a snapshot is finished");
+            tracing::info!(index = manifest.index, "snapshot installation finished");
             forward(home, &manifest, &open(&home.log())?)
         }
         None => Ok(()),

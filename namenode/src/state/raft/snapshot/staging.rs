@@ -15,11 +15,11 @@ pub(super) const NAME: &str = "state-incoming";
 pub(crate) enum StagingError {
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
-    #[error("{name} is not what the manifest tells: {length} bytes, checksum {crc:08x}")]
+    #[error("{name} does not match the manifest: {length} bytes, checksum {crc:08x}")]
     Corrupt { name: String, length: u64, crc: u32 },
-    #[error("the state in it: {0}")]
+    #[error("its state: {0}")]
     Store(#[from] StoreError),
-    #[error("the state in it is at {found:?}, and the manifest tells {told:?}")]
+    #[error("its state is at {found:?}, but the manifest specifies {told:?}")]
     Index { found: (u64, u64), told: (u64, u64) },
 }
 
