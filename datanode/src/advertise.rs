@@ -20,7 +20,7 @@ pub(crate) async fn follow(node: Arc<Node>, stop: CancellationToken) {
             let old = node.address();
             match name.resolve_own_again(old).await {
                 Ok(new) if new != old => {
-                    info!(%name, %old, %new, "the advertised address has changed");
+                    info!(%name, %old, %new, "advertised address changed");
                     node.set_address(new);
                 }
                 Ok(_) => {}

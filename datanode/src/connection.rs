@@ -40,11 +40,11 @@ pub(crate) enum ConnectionError {
     Accept(#[from] AcceptError),
     #[error("the peer closed the connection")]
     Closed,
-    #[error("{what} took too long")]
+    #[error("{what} timed out")]
     TimedOut { what: &'static str },
     #[error("the peer sent {what}")]
     Unexpected { what: &'static str },
-    #[error("data is not the start of an operation")]
+    #[error("received data without a request")]
     DataWithoutRequest,
     #[error("refused: {0}")]
     Refused(Failed),
@@ -119,7 +119,7 @@ impl Connection {
             match connection.reader.next().await? {
                 Some(Frame::Control(Control::HelloAck(ack))) if ack.version == VERSION => Ok(connection),
                 Some(Frame::Control(Control::Failed(failed))) => Err(ConnectionError::Refused(failed)),
-                Some(_) => Err(ConnectionError::Unexpected { what: "no answer to the hello" }),
+                Some(_) => Err(ConnectionError::Unexpected { what: "no reply to the hello" }),
                 None => Err(ConnectionError::Closed),
             }
         };

@@ -21,7 +21,7 @@ impl Copy {
     pub(crate) fn read(task: &v1::CopyReplica) -> Result<Self, WireError> {
         let length = ByteSize::new(task.length);
         if length > transfer::message::MAX_BLOCK {
-            return Err(WireError { field: "CopyReplica.length", problem: "is longer than any block" });
+            return Err(WireError { field: "CopyReplica.length", problem: "exceeds the maximum block size" });
         }
         let block = proto::block_id(task.block, "CopyReplica.block")?;
         let generation = GenStamp::new(task.generation);

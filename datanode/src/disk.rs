@@ -18,7 +18,7 @@ type Job = Box<dyn FnOnce() + Send>;
 
 /// The disk's threads are gone, or the job panicked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the threads of the disk have stopped")]
+#[error("the disk threads have stopped")]
 pub(crate) struct DiskGone;
 
 #[derive(Debug)]
@@ -178,7 +178,7 @@ impl Queue {
             drop(jobs);
             drop(waits);
             if catch_unwind(AssertUnwindSafe(job)).is_err() {
-                tracing::error!("a job of a disk thread panicked; its caller was told that it failed");
+                tracing::error!("disk thread job panicked; an error was returned to its caller");
             }
             drop(room);
         }

@@ -32,7 +32,7 @@ pub(crate) struct Gathered {
 impl Gather {
     pub(crate) fn read(task: &v1::GatherReplica) -> Result<Self, WireError> {
         if task.pieces.is_empty() || task.pieces.len() > MAX_PARTS {
-            return Err(WireError { field: "GatherReplica.pieces", problem: "are none, or too many" });
+            return Err(WireError { field: "GatherReplica.pieces", problem: "is empty or has too many items" });
         }
         let parts = task.pieces.iter().map(part).collect::<Result<Vec<_>, _>>()?;
         let length = parts.iter().try_fold(0_u64, |sum, part| sum.checked_add(part.length.get()));
@@ -41,8 +41,10 @@ impl Gather {
             storage: proto::storage_id(&task.storage, "GatherReplica.storage")?,
             block: proto::block_id(task.block, "GatherReplica.block")?,
             generation: GenStamp::new(task.generation),
-            length: length
-                .ok_or(WireError { field: "GatherReplica.pieces", problem: "are longer together than any block" })?,
+            length: length.ok_or(WireError {
+                field: "GatherReplica.pieces",
+                problem: "exceeds the maximum block size in total",
+            })?,
             parts,
             rate: task.rate,
         })
@@ -52,7 +54,10 @@ impl Gather {
 fn part(piece: &v1::GatherPiece) -> Result<Part, WireError> {
     let end = piece.offset.checked_add(piece.length);
     if piece.length == 0 || end.is_none_or(|end| end > transfer::message::MAX_BLOCK.get()) {
-        return Err(WireError { field: "GatherPiece.length", problem: "is nothing, or past the end of any block" });
+        return Err(WireError {
+            field: "GatherPiece.length",
+            problem: "is zero, or the piece ends beyond the maximum block size",
+        });
     }
     Ok(Part {
         block: proto::block_id(piece.block, "GatherPiece.block")?,
@@ -76,7 +81,7 @@ pub(crate) async fn run(node: &Node, gather: &Gather) -> Gathered {
         Ok(Begun::AlreadyThere) => {
             return nothing_bad(Err((
                 Code::Exists,
-                "it was made before, and what it holds is not known now".to_owned(),
+                "the replica already exists, and its content is unknown".to_owned(),
             )));
         }
         Err(error) => return nothing_bad(Err(error)),

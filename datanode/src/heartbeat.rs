@@ -69,7 +69,7 @@ pub(crate) async fn report_to_all(node: Arc<Node>, namenodes: Arc<Namenodes>, ta
         reported.retain(|address, reporter| {
             let stays = contacts.contains(address);
             if !stays {
-                info!(namenode = %address, "is no longer a member");
+                info!(namenode = %address, "namenode is no longer a member");
                 reporter.cancel();
             }
             stays
@@ -222,7 +222,7 @@ impl Reporter {
         let Some(reply) = self.arrived(answered) else { return };
         if let Some(error) = &reply.error {
             self.node.metrics.heartbeat(Some(error.typed_code()));
-            warn!(namenode = %self.namenode, code = %error.typed_code(), reason = error.message, "a heartbeat is refused");
+            warn!(namenode = %self.namenode, code = %error.typed_code(), reason = error.message, "heartbeat refused");
             self.node.note_refusal(&error.message);
             return;
         }
@@ -280,7 +280,7 @@ impl Reporter {
         if scrub.cancel {
             return self.node.volumes.values().for_each(|volume| volume.cancel_scrub(scrub.pass));
         }
-        info!(pass = scrub.pass, "everything is to be checked");
+        info!(pass = scrub.pass, "full scrub requested");
         self.node.volumes.values().for_each(|volume| volume.scrub_now(scrub.pass));
         let task = Some(v1::Task { kind: Some(v1::task::Kind::Scrub(scrub)) });
         self.node.add_result(v1::TaskResult {
@@ -317,7 +317,7 @@ impl Reporter {
                 self.hear_follower(&reply.namenodes);
                 // While another process has this identity, it is refused as long as that one runs.
                 if refused.typed_code() == Code::Busy && self.refused.as_ref() != Some(&refused.message) {
-                    warn!(namenode = %self.namenode, reason = refused.message, "this node is not accepted yet");
+                    warn!(namenode = %self.namenode, reason = refused.message, "registration not accepted yet");
                     self.node.note_refusal(&refused.message);
                     self.refused = Some(refused.message);
                 } else {
@@ -325,13 +325,16 @@ impl Reporter {
                 }
             }
             Some(v1::register_reply::Result::Error(refused)) if self.refused.as_ref() != Some(&refused.message) => {
-                error!(namenode = %self.namenode, code = %refused.typed_code(), reason = refused.message, "this node is refused");
+                error!(
+                    namenode = %self.namenode, code = %refused.typed_code(), reason = refused.message,
+                    "registration refused"
+                );
                 self.node.note_refusal(&refused.message);
                 self.refused = Some(refused.message);
             }
             Some(v1::register_reply::Result::Error(_)) => {}
             Some(v1::register_reply::Result::Node(_)) | None => {
-                warn!(namenode = %self.namenode, "an answer to a registration makes no sense");
+                warn!(namenode = %self.namenode, "invalid registration reply");
             }
         }
     }
@@ -345,7 +348,7 @@ impl Reporter {
             let on = Arc::clone(volume);
             let noted = volume.disk.run(move || note_node(&on, id)).await;
             if let Ok(Err(error)) = noted {
-                volume.fail(&format!("noting the node id: {error}"));
+                volume.fail(&format!("recording the node id: {error}"));
             }
         }
         self.node.set_id(id);
@@ -358,9 +361,9 @@ impl Reporter {
             self.node.metrics.heartbeat(Some(Code::Io));
         }
         match (&answered, self.reachable) {
-            (Err(status), true) => info!(namenode = %self.namenode, reason = %status, "the namenode cannot be reached"),
-            (Err(status), false) => debug!(namenode = %self.namenode, reason = %status, "still cannot be reached"),
-            (Ok(_), false) => info!(namenode = %self.namenode, "the namenode can be reached again"),
+            (Err(status), true) => info!(namenode = %self.namenode, reason = %status, "namenode unreachable"),
+            (Err(status), false) => debug!(namenode = %self.namenode, reason = %status, "namenode still unreachable"),
+            (Ok(_), false) => info!(namenode = %self.namenode, "namenode reachable again"),
             (Ok(_), true) => {}
         }
         self.reachable = now;

@@ -44,18 +44,19 @@ pub enum IdentityError {
     Format { path: PathBuf, found: u32 },
     #[error("{} cannot be read: {reason}", .path.display())]
     Unreadable { path: PathBuf, reason: String },
-    #[error("{} is a volume already, of cluster {cluster}", .path.display())]
+    #[error("{} is already a volume of cluster {cluster}", .path.display())]
     Formatted { path: PathBuf, cluster: ClusterId },
     #[error("{} is in use by another process", .path.display())]
     InUse { path: PathBuf },
-    #[error("{} is a volume of this datanode ({node}) already", .path.display())]
+    #[error("{} is already a volume of this datanode ({node})", .path.display())]
     OwnVolume { path: PathBuf, node: NodeId },
     #[error(
-        "{0} belongs to {found}, and another volume of this configuration to {expected}; if the disk was moved here, run `ashlar datanode -c FILE adopt {0}`",
+        "{0} belongs to {found}, but another volume of this configuration belongs to {expected}; \
+         if the disk was moved here, run `ashlar datanode -c FILE adopt {0}`",
         .path.display()
     )]
     OtherNode { path: PathBuf, found: NodeId, expected: NodeId },
-    #[error("{} is given twice, or is a copy of another volume: both have storage id {storage}", .path.display())]
+    #[error("{} is listed twice, or is a copy of another volume: both have storage id {storage}", .path.display())]
     Twice { path: PathBuf, storage: StorageId },
     #[error("{}: {reason}", .path.display())]
     Io { path: PathBuf, reason: io::Error },

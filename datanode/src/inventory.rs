@@ -43,9 +43,9 @@ pub(crate) async fn walk(node: Arc<Node>, volume: Arc<Volume>, stop: Cancellatio
             match count(&node, &volume, bucket).await {
                 Ok(counted) => unsettled += usize::from(counted.unsettled),
                 Err(error) if volume.has_failed() => {
-                    return debug!(storage = %volume.storage, %error, "a failed volume is not walked over");
+                    return debug!(storage = %volume.storage, %error, "skipping the inventory of a failed volume");
                 }
-                Err(error) => warn!(storage = %volume.storage, %error, "a part of the volume cannot be listed"),
+                Err(error) => warn!(storage = %volume.storage, %error, "cannot list a part of the volume"),
             }
             if remembered.elapsed() >= REMEMBER {
                 remember(&volume).await;
@@ -56,9 +56,9 @@ pub(crate) async fn walk(node: Arc<Node>, volume: Arc<Volume>, stop: Cancellatio
             first = false;
             remember(&volume).await;
             let usage = volume.usage();
-            info!(storage = %volume.storage, replicas = usage.replicas, took = ?begun.elapsed(), "the volume is counted");
+            info!(storage = %volume.storage, replicas = usage.replicas, took = ?begun.elapsed(), "inventory finished");
         } else if first {
-            debug!(storage = %volume.storage, unsettled, "some of the volume is still to be counted");
+            debug!(storage = %volume.storage, unsettled, "volume inventory incomplete");
             pace.reset();
             pace.tick().await;
         }
@@ -73,11 +73,11 @@ pub(crate) async fn count(node: &Node, volume: &Arc<Volume>, bucket: Bucket) -> 
         node.wake();
     }
     for (block, generation, reason) in &counted.bad {
-        warn!(%block, %generation, storage = %volume.storage, reason, "a file is not the replica that its name says");
+        warn!(%block, %generation, storage = %volume.storage, reason, "replica file does not match its name");
         node.add_bad(volume.storage, *block, *generation);
     }
     if counted.strayed {
-        warn!(storage = %volume.storage, bucket = bucket.number(), "replicas came or went, and nobody here did it");
+        warn!(storage = %volume.storage, bucket = bucket.number(), "replicas added or removed externally");
         node.wake();
     }
     Ok(counted)
@@ -86,7 +86,7 @@ pub(crate) async fn count(node: &Node, volume: &Arc<Volume>, bucket: Bucket) -> 
 async fn remember(volume: &Arc<Volume>) {
     let on = Arc::clone(volume);
     if let Ok(Err(error)) = volume.disk.run(move || on.remember_usage()).await {
-        warn!(storage = %volume.storage, %error, "what the volume holds cannot be noted");
+        warn!(storage = %volume.storage, %error, "cannot record volume usage");
     }
 }
 
@@ -160,7 +160,7 @@ pub(crate) fn digests(node: &Node, wanted: &[StorageId]) -> Vec<v1::StorageDiges
 pub(crate) fn read_pages(node: &Arc<Node>, wanted: &[v1::PageRequest]) {
     for request in wanted {
         let Some((key, volume)) = page_key(node, request) else {
-            debug!(?request, "a request for a page makes no sense here");
+            debug!(?request, "invalid inventory page request");
             continue;
         };
         if !node.begin_page(key) {
@@ -171,7 +171,7 @@ pub(crate) fn read_pages(node: &Arc<Node>, wanted: &[v1::PageRequest]) {
             let on = Arc::clone(&volume);
             let read = on_disk(&volume, move || page(&on, key)).await;
             if let Err(error) = &read {
-                warn!(storage = %volume.storage, %error, "a part of the volume cannot be listed");
+                warn!(storage = %volume.storage, %error, "cannot list a part of the volume");
             }
             node.end_page(&key, read.ok());
         });
@@ -207,7 +207,9 @@ fn page(volume: &Volume, (storage, bucket, after): PageKey) -> Result<v1::Bucket
                 length: stored.length.get(),
             }),
             Ok(None) => {}
-            Err(error) if error.is_damage() => debug!(%block, %generation, %error, "not listed"),
+            Err(error) if error.is_damage() => {
+                debug!(%block, %generation, %error, "damaged replica omitted from the inventory")
+            }
             Err(error) => return Err(error),
         }
     }

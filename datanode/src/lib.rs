@@ -69,7 +69,7 @@ pub(crate) const VERSION: &str = concat!("ashlar-", env!("CARGO_PKG_VERSION"));
 /// Why a datanode did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("the configuration is wrong: {0}")]
+    #[error("invalid configuration: {0}")]
     Config(String),
     #[error(transparent)]
     Volume(#[from] IdentityError),
@@ -140,7 +140,7 @@ impl Datanode {
         }
         let (failed, failure) = watch::channel(None);
         tasks.spawn(watch_volumes(Arc::clone(&node), volume_failed, failed, stop.clone()));
-        info!(%address, volumes = node.volumes.len(), "the datanode serves");
+        info!(%address, volumes = node.volumes.len(), "datanode started");
         Ok(Self { node, stop, tasks, failure })
     }
 

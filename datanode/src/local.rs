@@ -44,7 +44,7 @@ impl LocalListener {
         match Self::at(&path).await {
             Ok(listener) => Ok(Some(listener)),
             Err(error) => {
-                warn!(path = %path.display(), %error, "readers on this machine read over the network: no socket for them");
+                warn!(path = %path.display(), %error, "cannot create the local socket; readers will use the network");
                 Ok(None)
             }
         }
@@ -75,7 +75,7 @@ async fn bind(path: &Path) -> io::Result<UnixListener> {
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
     let short = Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string()).join(name);
     match UnixStream::connect(&short).await {
-        Ok(_) => return Err(io::Error::new(io::ErrorKind::AddrInUse, "another process listens there")),
+        Ok(_) => return Err(io::Error::new(io::ErrorKind::AddrInUse, "another process is listening on it")),
         // Of a process that has ended.
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(&short)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}

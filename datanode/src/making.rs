@@ -99,7 +99,7 @@ impl Making {
         }
         let Self { block, generation, length, written, checksum, .. } = self;
         if written != length.get() {
-            return Err((Code::Corrupt, format!("{block} came out {written} bytes long, not {length}")));
+            return Err((Code::Corrupt, format!("{block} has {written} bytes, expected {length}")));
         }
         on_disk(&self.volume, move |volume| {
             let end = Packet { flags: Flags::FINISH, ..packet(block, written, Bytes::new()) };

@@ -88,7 +88,7 @@ impl Namenodes {
 pub(crate) fn recorded<'a>(volumes: impl Iterator<Item = &'a Arc<Volume>>) -> BTreeSet<NodeAddress> {
     let read = |volume: &Arc<Volume>| {
         identity::read_namenodes(&volume.root).unwrap_or_else(|error| {
-            warn!(storage = %volume.storage, %error, "the recorded list of namenodes is not used");
+            warn!(storage = %volume.storage, %error, "ignoring the recorded list of namenodes");
             BTreeSet::new()
         })
     };
@@ -102,7 +102,7 @@ pub(crate) async fn record(volumes: impl Iterator<Item = &Arc<Volume>>, members:
         let written = volume.disk.run(move || identity::record_namenodes(&on.root, members)).await;
         if let Ok(Err(error)) = written {
             // A full disk still serves its replicas; one that is broken is found by the next look at it.
-            warn!(storage = %volume.storage, %error, "the list of namenodes is not recorded");
+            warn!(storage = %volume.storage, %error, "cannot record the list of namenodes");
         }
     }
 }

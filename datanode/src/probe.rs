@@ -65,7 +65,7 @@ fn complaints(
     let mut reasons = Vec::new();
     let serves = volumes.iter().any(|(_, report)| !report.failed);
     if !serves {
-        reasons.push("no volume works".to_owned());
+        reasons.push("no working volume".to_owned());
     }
     let cause = call_error.map_or_else(String::new, |error| format!(": {error}"));
     if let Some(refusal) = refusal {
@@ -123,6 +123,6 @@ mod tests {
         assert_eq!(refused, (true, vec!["the leader refuses this datanode: a copy".to_owned()]));
         let (serves, reasons) = complaints(false, (moment, None), None, &[report(500, true)]);
         assert!(!serves);
-        assert_eq!(reasons[..2], ["no volume works", "no leader has registered this datanode yet"]);
+        assert_eq!(reasons[..2], ["no working volume", "no leader has registered this datanode yet"]);
     }
 }

@@ -85,7 +85,7 @@ impl From<ReadError> for PullError {
 pub(crate) async fn pull(node: &Node, part: &Part, rate: u64, making: &mut Making) -> Pulled {
     let mut bad_sources = Vec::new();
     let mut pulled = 0;
-    let mut last = (Code::NoSuchBlock, format!("no source of {} is named", part.block));
+    let mut last = (Code::NoSuchBlock, format!("no source is specified for {}", part.block));
     for source in &part.sources {
         match pull_from(node, part, *source, rate, &mut pulled, making).await {
             Ok(()) => return Pulled { result: Ok(()), bad_sources },
@@ -95,7 +95,7 @@ pub(crate) async fn pull(node: &Node, part: &Part, rate: u64, making: &mut Makin
             }
             Err(PullError::Source { is_bad, code, reason }) => {
                 let storage = source.storage;
-                tracing::info!(block = %part.block, source = %storage, reason, "a source failed");
+                tracing::info!(block = %part.block, source = %storage, reason, "copy source failed");
                 if is_bad {
                     bad_sources.push(storage);
                 }

@@ -53,7 +53,7 @@ pub(crate) async fn run(node: Arc<Node>, volume: Arc<Volume>, stop: Cancellation
                 return remember(&volume).await;
             }
             Err(Ended::Failed(reason)) => {
-                return debug!(storage = %scrubber.volume.storage, reason, "the volume is not scrubbed any more");
+                return debug!(storage = %scrubber.volume.storage, reason, "scrubbing of the volume stopped");
             }
         }
     }
@@ -79,7 +79,7 @@ impl Scrubber {
             Ok(names) => names,
             Err(error) => {
                 // Its turn stays: what was not checked does not count as checked.
-                warn!(storage = %self.volume.storage, %error, "a part of the volume cannot be listed");
+                warn!(storage = %self.volume.storage, %error, "cannot list a part of the volume");
                 return self.pace(self.bucket_price(), Duration::MAX).await;
             }
         };
@@ -100,12 +100,12 @@ impl Scrubber {
         if pass {
             match inventory::count(&self.node, &self.volume, bucket).await {
                 Ok(counted) => (0..counted.lost).for_each(|_| self.volume.scrub_found_bad()),
-                Err(error) => warn!(storage = %self.volume.storage, %error, "a part of the volume cannot be counted"),
+                Err(error) => warn!(storage = %self.volume.storage, %error, "cannot count a part of the volume"),
             }
         }
         self.volume.scrub_ended(bucket);
         if pass && !self.volume.scrub_is_asked() {
-            info!(storage = %self.volume.storage, "a pass over the volume has ended");
+            info!(storage = %self.volume.storage, "scrub pass finished");
             self.remember().await;
         } else if self.remembered.elapsed() >= REMEMBER {
             self.remember().await;
@@ -167,13 +167,13 @@ impl Scrubber {
         let looked = self.idle(Duration::ZERO, move |volume| volume.is_damaged(block, generation, offset)).await?;
         match looked {
             Ok(true) => {
-                warn!(%block, %generation, %storage, offset, %error, "the scrubber found a damaged replica");
+                warn!(%block, %generation, %storage, offset, %error, "scrubber found a damaged replica");
                 self.node.metrics.scrub_damaged.inc();
                 self.volume.scrub_found_bad();
                 self.node.add_bad(storage, block, generation);
             }
-            Ok(false) => debug!(%block, %generation, %error, "a replica changed while it was read"),
-            Err(second) => warn!(%block, %generation, %storage, %error, %second, "a replica cannot be checked"),
+            Ok(false) => debug!(%block, %generation, %error, "replica changed during verification"),
+            Err(second) => warn!(%block, %generation, %storage, %error, %second, "cannot verify a replica"),
         }
         Ok(())
     }
@@ -219,7 +219,7 @@ impl Scrubber {
         work: impl FnOnce(&Volume) -> T + Send + 'static,
     ) -> Result<T, Ended> {
         if self.volume.has_failed() {
-            return Err(Ended::Failed("it has failed".to_owned()));
+            return Err(Ended::Failed("the volume has failed".to_owned()));
         }
         let on = Arc::clone(&self.volume);
         let job = self.volume.disk.run_idle(patience.clamp(PATIENCE.0, PATIENCE.1), move || work(&on));
@@ -239,7 +239,7 @@ async fn remember(volume: &Arc<Volume>) {
     let on = Arc::clone(volume);
     match volume.disk.run(move || on.remember_scrub()).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => warn!(storage = %volume.storage, %error, "how far the volume was checked cannot be noted"),
-        Err(gone) => debug!(storage = %volume.storage, %gone, "how far the volume was checked is not noted"),
+        Ok(Err(error)) => warn!(storage = %volume.storage, %error, "cannot save scrub progress"),
+        Err(gone) => debug!(storage = %volume.storage, %gone, "scrub progress not saved"),
     }
 }

@@ -116,20 +116,21 @@ impl Config {
         let mut addresses = self.namenodes.iter().chain([listen]).chain(advertise);
         if let Some(address) = addresses.find(|address| self.credentials.is_none() && !address.is_loopback()) {
             return Err(format!(
-                "{address} is not a loopback address, and a cluster without keys is on one machine; ashlar init DIR \
-                 --add-keys gives it keys"
+                "{address} is not a loopback address, and a cluster without keys is limited to one machine; \
+                 add keys with ashlar init DIR --add-keys"
             ));
         }
         if let Some(address) = Some(advertise.as_ref().unwrap_or(listen)).filter(|address| address.is_unspecified()) {
             return Err(format!(
-                "nobody can connect to {address}; write the address of this machine to advertise in [datanode]"
+                "{address} is not an address that others can connect to; \
+                 set advertise in [datanode] to the address of this machine"
             ));
         }
         if self.namenodes.is_empty() {
-            return Err("no namenode is named".to_owned());
+            return Err("no namenode is configured".to_owned());
         }
         if volumes.is_empty() {
-            return Err("no volume is named: volumes = [\"/disk1\"]".to_owned());
+            return Err("no volume is configured; set volumes = [\"/disk1\"]".to_owned());
         }
         if !rack.starts_with('/') {
             return Err(format!("the rack {rack:?} does not begin with a slash"));
@@ -138,7 +139,7 @@ impl Config {
             [("heartbeat", heartbeat), ("inventory_interval", inventory_interval), ("scrub_interval", scrub_interval)];
         for (name, value) in times {
             if value.is_zero() {
-                return Err(format!("{name} is zero"));
+                return Err(format!("{name} must not be zero"));
             }
         }
         for (name, value) in [
@@ -147,7 +148,7 @@ impl Config {
             ("max_copies", max_copies),
         ] {
             if *value == 0 {
-                return Err(format!("{name} is zero"));
+                return Err(format!("{name} must not be zero"));
             }
         }
         Ok(())
@@ -182,7 +183,7 @@ mod tests {
     fn another_address_than_loopback_needs_keys() {
         assert_eq!(config("volumes = [\"/d\"]").check(), Ok(()));
         let refused = config("volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"").check().expect_err("refused");
-        assert!(refused.contains("without keys is on one machine"), "{refused}");
+        assert!(refused.contains("without keys is limited to one machine"), "{refused}");
         assert!(config("volumes = [\"/d\"]\nadvertise = \"10.0.0.1:9\"").check().is_err());
 
         let (cluster_key, key_pair) = (tls::KeyPair::generate().public(), tls::KeyPair::generate());

@@ -78,13 +78,13 @@ impl Tasks {
         // Without an answer: one that names no task would be refused by an older leader, with all else that the heartbeat says.
         // The leader plans it again, elsewhere too.
         if task.kind.is_none() {
-            warn!("a task of a later version is left undone; upgrade this datanode");
+            warn!("ignoring a task that requires a later version; upgrade this datanode");
             return false;
         }
         let key = match key(&task) {
             Ok(key) => key,
             Err(reason) => {
-                warn!(reason, "a task makes no sense");
+                warn!(reason, "invalid task");
                 return true;
             }
         };
@@ -116,8 +116,8 @@ fn key(task: &v1::Task) -> Result<Key, String> {
         Some(v1::task::Kind::Check(task)) => (&task.storage, task.block, task.generation),
         Some(v1::task::Kind::Offer(task)) => (&task.storage, task.block, task.generation),
         Some(v1::task::Kind::End(task)) => (&task.storage, task.block, task.generation),
-        Some(v1::task::Kind::Scrub(_)) => return Err("a scrub is not of one replica".to_owned()),
-        None => return Err("it is of an unknown kind".to_owned()),
+        Some(v1::task::Kind::Scrub(_)) => return Err("a scrub does not refer to a single replica".to_owned()),
+        None => return Err("unknown task kind".to_owned()),
     };
     let storage = proto::storage_id(storage, "Task.storage").map_err(|error| error.to_string())?;
     let block = proto::block_id(block, "Task.block").map_err(|error| error.to_string())?;
@@ -129,7 +129,7 @@ fn key(task: &v1::Task) -> Result<Key, String> {
         Some(v1::task::Kind::Check(_)) => Ok(Key::Check(storage, block, generation)),
         Some(v1::task::Kind::Offer(_)) => Ok(Key::Offer(storage, block, generation)),
         Some(v1::task::Kind::End(task)) => Ok(Key::End(storage, block, generation, ByteSize::new(task.length))),
-        Some(v1::task::Kind::Scrub(_)) | None => Err("it is of an unknown kind".to_owned()),
+        Some(v1::task::Kind::Scrub(_)) | None => Err("unknown task kind".to_owned()),
     }
 }
 
@@ -197,7 +197,7 @@ async fn delete(node: &Node, key: &Key) -> Result<(), v1::Error> {
     let on = Arc::clone(volume);
     match volume.disk.run(move || on.delete(block, generation)).await {
         Ok(Ok(())) => {
-            info!(%block, %generation, %storage, "deleted a replica");
+            info!(%block, %generation, %storage, "replica deleted");
             Ok(())
         }
         Ok(Err(error)) => Err(proto::error(error.code(), error)),
@@ -227,7 +227,7 @@ async fn check_task(node: &Node, queued: &Queued, check: &v1::CheckReplica) {
         }
     };
     if let Some(error) = &error {
-        warn!(%block, %generation, %storage, reason = error.message, "a replica was looked at, and is not what it should be");
+        warn!(%block, %generation, %storage, reason = error.message, "replica failed verification");
         // The usage of the volume still counts a replica that is gone.
         if let Some(volume) = node.volumes.get(&storage)
             && let Err(error) = crate::inventory::count(node, volume, Bucket::of(block)).await
@@ -250,10 +250,10 @@ async fn copy_task(node: &Node, queued: &Queued) {
             let done = copy::run(node, &copy).await;
             match &done.result {
                 Ok(()) => {
-                    info!(block = %copy.block, generation = %copy.generation, storage = %copy.storage, "copied a replica")
+                    info!(block = %copy.block, generation = %copy.generation, storage = %copy.storage, "replica copied")
                 }
                 Err((code, reason)) => {
-                    warn!(block = %copy.block, generation = %copy.generation, %code, reason, "a replica cannot be copied");
+                    warn!(block = %copy.block, generation = %copy.generation, %code, reason, "replica copy failed");
                 }
             }
             let error = done.result.err().map(|(code, reason)| proto::error(code, reason));
@@ -279,8 +279,8 @@ async fn gather_task(node: &Node, queued: &Queued, task: &v1::GatherReplica) {
             let Gathered { result, bad } = gather::run(node, &gather).await;
             let (block, storage) = (gather.block, gather.storage);
             match &result {
-                Ok(_) => info!(%block, %storage, parts = task.pieces.len(), "gathered a replica"),
-                Err((code, reason)) => warn!(%block, %storage, %code, reason, "a replica cannot be gathered"),
+                Ok(_) => info!(%block, %storage, parts = task.pieces.len(), "replica compacted"),
+                Err((code, reason)) => warn!(%block, %storage, %code, reason, "replica compaction failed"),
             }
             let checksum = *result.as_ref().unwrap_or(&0);
             (result.err().map(|(code, reason)| proto::error(code, reason)), v1::Gathered { checksum, bad })
@@ -310,8 +310,8 @@ async fn takeover_task(node: &Node, queued: Queued, known: &RunningTasks) {
         }
     };
     match &outcome {
-        Ok(offered) => info!(?key, ?offered, "a step of the recovery of a replica is done"),
-        Err((code, reason)) => warn!(?key, %code, reason, "a step of the recovery of a replica failed"),
+        Ok(offered) => info!(?key, ?offered, "replica recovery step finished"),
+        Err((code, reason)) => warn!(?key, %code, reason, "replica recovery step failed"),
     }
     let (offered, error) = match outcome {
         Ok(offered) => (offered, None),

@@ -39,7 +39,7 @@ impl Tokens {
             (Ok(own), _) if !own.is_empty() => DatanodeKeys::own(node, own),
             (Ok(_), Ok(shared)) if !shared.is_empty() => DatanodeKeys::shared(node, shared),
             (Ok(_), Ok(_)) => return,
-            (Err(error), _) | (_, Err(error)) => return warn!(%error, "the keys of block tokens cannot be read"),
+            (Err(error), _) | (_, Err(error)) => return warn!(%error, "cannot read the block token keys"),
         };
         let heard = ReceivedKeys { keys, now: Timestamp::from_nanos(reply.now), at: Instant::now() };
         *self.heard.write().unwrap_or_else(PoisonError::into_inner) = Some(heard);

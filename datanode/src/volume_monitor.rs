@@ -45,7 +45,7 @@ impl VolumeMonitor {
             Err(_) => match self.last_answers.get(&volume.storage) {
                 Some((at, report)) if at.elapsed() < FAILED_AFTER => Report { stalled: true, ..report.clone() },
                 _ => {
-                    volume.fail("it does not answer");
+                    volume.fail("it does not respond");
                     volume.report_failed()
                 }
             },

@@ -48,7 +48,7 @@ impl Volumes {
         let Some(node) = found.node else { return first.map_or(Ok(found), Err) };
         for volume in found.opened.values().filter(|volume| volume.node().is_none()) {
             if let Err(error) = identity::record_node(&volume.root, node) {
-                warn!(path = %volume.root.display(), %error, "the id of the datanode is not recorded");
+                warn!(path = %volume.root.display(), %error, "cannot record the datanode id");
             }
         }
         for UnavailableVolume { path, reason } in &found.unavailable {

@@ -37,7 +37,7 @@ pub(crate) struct Header {
 pub(crate) enum HeaderError {
     #[error("the file is not a replica: it does not begin with the magic bytes")]
     Magic,
-    #[error("the header does not match its own checksum")]
+    #[error("the header checksum does not match")]
     Checksum,
     #[error("the replica has format version {found}, and this program reads {VERSION}: run a later version")]
     Version { found: u32 },

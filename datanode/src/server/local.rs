@@ -48,14 +48,14 @@ pub(crate) async fn serve(node: Arc<Node>, local: LocalListener, stop: Cancellat
                     connections.spawn(async move {
                         match timeout(DEADLINE, exchange(&node, stream)).await {
                             Ok(Ok(())) => {}
-                            Ok(Err(error)) => debug!(%error, "a local connection ended"),
-                            Err(_) => debug!("a local connection took too long"),
+                            Ok(Err(error)) => debug!(%error, "local connection closed"),
+                            Err(_) => debug!("local connection timed out"),
                         }
                         drop(room);
                     });
                 }
                 Err(error) => {
-                    warn!(%error, "a local connection cannot be accepted");
+                    warn!(%error, "cannot accept a local connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
             },
@@ -68,15 +68,19 @@ pub(crate) async fn serve(node: Arc<Node>, local: LocalListener, stop: Cancellat
 async fn exchange(node: &Arc<Node>, mut stream: UnixStream) -> io::Result<()> {
     let mut received = BytesMut::new();
     let Some(Control::Hello(hello)) = next(&mut stream, &mut received).await? else {
-        return fail(&mut stream, Failed::new(NO_STORAGE, Code::InvalidArgument, "a hello comes first")).await;
+        return fail(&mut stream, Failed::new(NO_STORAGE, Code::InvalidArgument, "the first message must be a hello"))
+            .await;
     };
     if let Err(reason) = hello.check(node.cluster) {
         return fail(&mut stream, Failed::new(NO_STORAGE, Code::Incompatible, reason)).await;
     }
     stream.write_all(&Control::HelloAck(HelloAck { version: VERSION }).to_frame()).await?;
     let Some(Control::OpenLocal(request)) = next(&mut stream, &mut received).await? else {
-        return fail(&mut stream, Failed::new(NO_STORAGE, Code::InvalidArgument, "only files are asked for here"))
-            .await;
+        return fail(
+            &mut stream,
+            Failed::new(NO_STORAGE, Code::InvalidArgument, "this socket accepts only requests to open replica files"),
+        )
+        .await;
     };
     let opened = open(node, &request).await;
     node.metrics.opened_locally(opened.as_ref().err().map(|failed| failed.code));

@@ -64,14 +64,14 @@ pub(crate) async fn serve(
                     connections.spawn(async move {
                         node.metrics.connections.inc();
                         if let Err(error) = connection(&node, stream, peer, acceptor).await {
-                            debug!(%peer, %error, "a connection ended");
+                            debug!(%peer, %error, "connection closed");
                         }
                         node.metrics.connections.dec();
                         drop(room);
                     });
                 }
                 Err(error) => {
-                    warn!(%error, "a connection cannot be accepted");
+                    warn!(%error, "cannot accept a connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
             },
@@ -93,7 +93,7 @@ async fn connection(
     let is_exposed = matches!(accepted, Accepted::Plain(_)) && !peer.ip().to_canonical().is_loopback();
     let mut connection = Connection::new(accepted.into(), &node.buffers)?;
     if is_exposed {
-        let failed = Failed::new(NO_STORAGE, Code::Denied, "connections from other machines have to be encrypted");
+        let failed = Failed::new(NO_STORAGE, Code::Denied, "connections from other machines must be encrypted");
         return connection.writer.send(&Control::Failed(failed)).await;
     }
     match operations(node, &mut connection).await {
@@ -116,7 +116,7 @@ async fn operations(node: &Arc<Node>, connection: &mut Connection) -> Result<(),
     let first = timeout(HELLO_DEADLINE, connection.reader.next_request()).await;
     let hello = match first.map_err(|_| ConnectionError::TimedOut { what: "the hello" })?? {
         Some(Frame::Control(Control::Hello(hello))) => hello,
-        Some(_) => return Err(ConnectionError::Unexpected { what: "something else before its hello" }),
+        Some(_) => return Err(ConnectionError::Unexpected { what: "another frame before its hello" }),
         None => return Ok(()),
     };
     if let Err(reason) = hello.check(node.cluster) {
@@ -133,7 +133,7 @@ async fn operations(node: &Arc<Node>, connection: &mut Connection) -> Result<(),
             Some(Frame::Control(Control::Setup(setup))) => write::serve(node, connection, setup).await?,
             Some(Frame::Control(Control::Read(request))) => read::serve(node, connection, request).await?,
             Some(Frame::Control(_) | Frame::Packet(_) | Frame::Piece(_)) => {
-                let failed = Failed::new(NO_STORAGE, Code::InvalidArgument, "not the start of an operation");
+                let failed = Failed::new(NO_STORAGE, Code::InvalidArgument, "expected the start of an operation");
                 connection.writer.send(&Control::Failed(failed)).await?;
                 Next::Close
             }

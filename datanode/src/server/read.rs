@@ -102,7 +102,7 @@ pub(super) async fn serve(node: &Arc<Node>, client: &mut Connection, request: Re
 
 pub(super) fn report(node: &Node, request: &Read, error: &dyn fmt::Display) {
     let Read { block, generation, storage, .. } = request;
-    warn!(%block, %generation, %storage, %error, "a replica cannot be read");
+    warn!(%block, %generation, %storage, %error, "cannot read a replica");
     node.add_bad(*storage, *block, *generation);
 }
 

@@ -31,7 +31,7 @@ const ALL_WINDOWS: usize = 256;
 /// One packet on its way to the disk, one on its way in.
 const MIN_WINDOW: usize = 2;
 /// Why a hop is lost that owes an answer.
-const GONE: &str = "its machine does not answer";
+const GONE: &str = "its host does not respond";
 /// A disk that takes longer to begin a replica is not waited for.
 const BEGIN_DEADLINE: Duration = Duration::from_secs(30);
 
@@ -100,16 +100,16 @@ fn check(node: &Node, setup: &Setup) -> Result<Arc<Volume>, Failed> {
         return failed(error.code(), error.to_string());
     }
     if setup.downstream.len() >= MAX_CHAIN {
-        return failed(Code::InvalidArgument, format!("a chain has at most {MAX_CHAIN} hops"));
+        return failed(Code::InvalidArgument, format!("a pipeline can have at most {MAX_CHAIN} hops"));
     }
     if setup.max_length == ByteSize::ZERO || setup.max_length > MAX_BLOCK {
-        return failed(Code::TooLarge, format!("a block has up to {MAX_BLOCK}, not {}", setup.max_length));
+        return failed(Code::TooLarge, format!("the block size limit is {MAX_BLOCK}, not {}", setup.max_length));
     }
     // Otherwise the writer could have this node connect to any host.
     let is_local = |hop: &&Hop| node.address().ip().is_loopback() && hop.address.ip().is_loopback();
     for hop in setup.downstream.iter().filter(|hop| !is_local(hop)) {
         if let Err(error) = node.tokens.check_peer(hop) {
-            return failed(error.code(), format!("it does not connect to {}: {error}", hop.address));
+            return failed(error.code(), format!("not authorized to connect to {}: {error}", hop.address));
         }
     }
     match node.volumes.get(&setup.storage) {
@@ -121,7 +121,7 @@ fn check(node: &Node, setup: &Setup) -> Result<Arc<Volume>, Failed> {
 /// The write did not begin, and nothing of it is on the way: the connection is as before.
 async fn refuse(node: &Node, above: &mut Connection, failed: Failed) -> Result<Next, ConnectionError> {
     node.metrics.wrote(Some(failed.code));
-    info!(%failed, "a write is refused");
+    info!(%failed, "write refused");
     above.writer.send(&Control::Failed(failed)).await?;
     Ok(Next::Close)
 }
@@ -162,7 +162,7 @@ async fn connect_below(
         match set_up(&mut used, hop, &request, progress).await {
             Ok(()) => return Ok(Some((used, peer))),
             Err(SetupError::Failed(failed)) => return Err(failed),
-            Err(SetupError::Connection(error)) => debug!(address = %hop.address, %error, "an idle connection is dead"),
+            Err(SetupError::Connection(error)) => debug!(address = %hop.address, %error, "idle connection is dead"),
         }
     }
     let broken = |error: ConnectionError| Failed::new(hop.storage, error.code(), error);
@@ -193,14 +193,14 @@ async fn set_up(
             answer = timeout(STALLED_AFTER, below.reader.next()) => answer,
             () = machine.gone(Some(Instant::now())) => return Err(timed_out(GONE.to_owned())),
         };
-        let answer = answer.map_err(|_| timed_out(format!("no answer for {STALLED_AFTER:?}")))?;
+        let answer = answer.map_err(|_| timed_out(format!("no reply for {STALLED_AFTER:?}")))?;
         match answer.map_err(SetupError::Connection)? {
             Some(Frame::Control(Control::Alive(alive))) => progress.set_below(alive.store_times),
             Some(Frame::Control(Control::Ready)) => return Ok(()),
             Some(Frame::Control(Control::Failed(failed))) => return Err(SetupError::Failed(failed)),
             None => return Err(SetupError::Connection(ConnectionError::Closed)),
             Some(_) => {
-                let failed = Failed::new(hop.storage, Code::Incompatible, "no answer to the setup");
+                let failed = Failed::new(hop.storage, Code::Incompatible, "no reply to the pipeline setup");
                 return Err(SetupError::Failed(failed));
             }
         }
@@ -390,7 +390,7 @@ impl<'a> Chain<'a> {
                     Event::Input(Input::Packet(packet))
                 }
                 Ok(Some(Frame::Control(_) | Frame::Piece(_))) => {
-                    Event::Above(ConnectionError::Unexpected { what: "something else than a packet" })
+                    Event::Above(ConnectionError::Unexpected { what: "a frame that is not a packet" })
                 }
                 Ok(None) => Event::Above(ConnectionError::Closed),
                 // The connection is there still: whoever sent it hears of it, and may send it again.
@@ -414,7 +414,7 @@ impl<'a> Chain<'a> {
             Output::Reply(control) => {
                 if let Control::Failed(failed) = &control {
                     let Setup { block, generation, .. } = self.setup;
-                    info!(%block, %generation, %failed, "a chain is lost");
+                    info!(%block, %generation, %failed, "pipeline failed");
                 }
                 self.above.writer.send(&control).await?;
             }

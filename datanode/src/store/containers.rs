@@ -132,7 +132,7 @@ impl Containers {
         let damaged = |reason: &str| Err(StoreError::Damaged { reason: reason.to_owned() });
         match self.files.open(container).and_then(|file| file.read_exact_at(&mut record, offset.into())) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return damaged("its container is cut off"),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return damaged("its container is truncated"),
             read => read.map_err(during("reading a container"))?,
         }
         // A copy of a volume may have zeros for holes.
@@ -140,7 +140,7 @@ impl Containers {
             return Ok(None);
         }
         let (header, found) = container::decode_header(&record, container, offset)?;
-        if found == entry { Ok(Some((header, record))) } else { damaged("the record is that of another replica") }
+        if found == entry { Ok(Some((header, record))) } else { damaged("the record belongs to another replica") }
     }
 
     /// Has the next read of a record come from the disk. This is advice, whose failure changes nothing.
@@ -168,7 +168,7 @@ impl Containers {
 fn probe(files: &ContainerFiles) -> Option<bool> {
     let is_supported = files.prepare().ok()?;
     if !is_supported {
-        info!(directory = %files.directory.display(), "cannot make holes of 4 KiB; each replica gets a file of its own");
+        info!(directory = %files.directory.display(), "cannot punch holes of 4 KiB; using one file per replica");
     }
     Some(is_supported)
 }

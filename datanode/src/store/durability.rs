@@ -36,7 +36,7 @@ impl Volume {
         let directory = final_directory(&self.root, block);
         self.make_final_directory(&directory, block)?;
         fs::rename(writing_path(&self.root, block, generation), final_path(&self.root, block, generation))
-            .map_err(|error| self.write_failed("moving the replica to its place", error))?;
+            .map_err(|error| self.write_failed("moving the replica into place", error))?;
         if level != Level::Memory {
             self.sync_final_directory(block)?;
         }
@@ -60,7 +60,7 @@ impl Volume {
 
     /// See the caller: what comes next must not reach the disk before this.
     pub(super) fn sync_before_cut(&self, file: &File) -> Result<(), StoreError> {
-        self.sync(file, "syncing a replica before it is cut")
+        self.sync(file, "syncing a replica before truncation")
     }
 
     /// Makes what was written so far outlive a power cut. `named`: whether the file's name already does.
@@ -120,7 +120,7 @@ impl Volume {
             match fs::create_dir(made) {
                 Ok(()) => self.directories.made(block),
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-                Err(error) => return Err(self.write_failed("making a directory", error)),
+                Err(error) => return Err(self.write_failed("creating a directory", error)),
             }
         }
         Ok(())

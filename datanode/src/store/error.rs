@@ -7,13 +7,13 @@ use crate::replica::HeaderError;
 /// Why an operation on a volume failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StoreError {
-    #[error("{have} of the block is here")]
+    #[error("this volume has {have} of the block")]
     Stale { have: GenStamp },
-    #[error("the replica is not here: {reason}")]
+    #[error("replica not found: {reason}")]
     NoSuchReplica { reason: &'static str },
-    #[error("only {available} bytes of the replica are here, not {wanted}")]
+    #[error("the replica has only {available} bytes, but {wanted} are needed")]
     Short { available: u64, wanted: u64 },
-    #[error("the volume has {free} free, and {reserve} are kept in reserve")]
+    #[error("the volume has {free} free, and {reserve} are reserved")]
     NoSpace { free: ByteSize, reserve: ByteSize },
     #[error(transparent)]
     Header(#[from] HeaderError),

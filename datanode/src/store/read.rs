@@ -77,21 +77,21 @@ impl Volume {
                 }
                 return Err(match self.finals(block)?.into_iter().max() {
                     Some(have) if have > generation => StoreError::Stale { have },
-                    Some(_) => StoreError::NoSuchReplica { reason: "an older generation is" },
-                    None => StoreError::NoSuchReplica { reason: "no generation of it is" },
+                    Some(_) => StoreError::NoSuchReplica { reason: "only an older generation exists" },
+                    None => StoreError::NoSuchReplica { reason: "no generation of the block exists" },
                 });
             }
             Err(error) => return Err(during("opening a replica")(error)),
         };
         let header = self.read_header(&file, block)?;
         let State::Final { length } = header.state else {
-            return Err(StoreError::Damaged { reason: "the header says that it is being written".to_owned() });
+            return Err(StoreError::Damaged { reason: "the header marks it as being written".to_owned() });
         };
         if header.generation != generation {
-            return Err(StoreError::Damaged { reason: format!("the header is of {}", header.generation) });
+            return Err(StoreError::Damaged { reason: format!("the header belongs to {}", header.generation) });
         }
         let layout = Layout::new(header.max_length);
-        let size = file.metadata().map_err(during("asking for the size"))?.len();
+        let size = file.metadata().map_err(during("reading the file size"))?.len();
         if layout.length(size) < length.get() {
             let reason = format!("the file ends after {} of {length} bytes", layout.length(size));
             return Err(StoreError::Damaged { reason });

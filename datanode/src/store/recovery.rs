@@ -22,7 +22,7 @@ impl Volume {
         let file = File::options().read(true).write(true).open(&path).map_err(during("opening a replica"))?;
         let header = self.read_header(&file, block)?;
         if header.generation < named {
-            return Err(StoreError::Damaged { reason: format!("the header is of {}", header.generation) });
+            return Err(StoreError::Damaged { reason: format!("the header belongs to {}", header.generation) });
         }
         if header.generation > named {
             // The process ended between the header and the name of a new generation. The header counts: what comes after
@@ -31,7 +31,7 @@ impl Volume {
             fs::rename(&path, new).map_err(|error| self.write_failed("renaming a replica", error))?;
         }
         let layout = Layout::new(header.max_length);
-        let size = file.metadata().map_err(during("asking for the size"))?.len();
+        let size = file.metadata().map_err(during("reading the file size"))?.len();
         let length = layout.length(size).min(header.max_length.get());
         let extent = usable(&file, layout, block, length, read_sync_marks(&file)?)?;
         Ok(Writing {
@@ -54,13 +54,13 @@ impl Volume {
     pub(super) fn read_header(&self, file: &File, block: BlockId) -> Result<Header, StoreError> {
         let mut bytes = [0; Header::READ];
         file.read_exact_at(&mut bytes, 0).map_err(|error| match error.kind() {
-            std::io::ErrorKind::UnexpectedEof => StoreError::Damaged { reason: "the header is cut off".to_owned() },
+            std::io::ErrorKind::UnexpectedEof => StoreError::Damaged { reason: "the header is truncated".to_owned() },
             _ => during("reading the header")(error),
         })?;
         let header = Header::decode(&bytes)?;
         if header.block != block || header.cluster != self.cluster {
             let Header { block, cluster, .. } = header;
-            return Err(StoreError::Damaged { reason: format!("the header is that of {block} of cluster {cluster}") });
+            return Err(StoreError::Damaged { reason: format!("the header belongs to {block} of cluster {cluster}") });
         }
         Ok(header)
     }

@@ -53,11 +53,11 @@ pub(crate) enum RecordError {
     Length { found: usize },
     #[error("it does not begin with the magic bytes")]
     Magic,
-    #[error("it does not match its own checksum")]
+    #[error("its checksum does not match")]
     Checksum,
     #[error("it has version {found}; this software reads {VERSION}")]
     Version { found: u32 },
-    #[error("it is of storage {found}")]
+    #[error("it belongs to storage {found}")]
     OtherStorage { found: StorageId },
     #[error("its field {field} is out of range")]
     Range { field: &'static str },

@@ -53,12 +53,12 @@ pub(super) fn recorded(root: &Path, storage: StorageId) -> Record {
     };
     match fs::read(root.join(SCRUB_FILE)) {
         Ok(bytes) => Record::decode(&bytes, storage).unwrap_or_else(|error| {
-            warn!(%storage, %error, "how far the volume was checked is not known: it is checked from the beginning");
+            warn!(%storage, %error, "scrub progress unknown; starting from the beginning");
             fresh()
         }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => fresh(),
         Err(error) => {
-            warn!(%storage, %error, "how far the volume was checked cannot be read: it is checked from the beginning");
+            warn!(%storage, %error, "cannot read scrub progress; starting from the beginning");
             fresh()
         }
     }

@@ -92,7 +92,7 @@ impl Volume {
     fn newest(&self, block: BlockId, writing: Option<&Writing>) -> Result<GenStamp, StoreError> {
         let finals = self.finals(block)?;
         let newest = writing.map(|writing| writing.generation).into_iter().chain(finals).max();
-        newest.ok_or(StoreError::NoSuchReplica { reason: "no generation of it is" })
+        newest.ok_or(StoreError::NoSuchReplica { reason: "no generation of the block exists" })
     }
 
     /// The same order came before. The process may have ended between the name and its sync.

@@ -110,7 +110,7 @@ impl Volume {
         let storage = identity.storage;
         let disk = Disk::new(&storage.to_string()[..8], threads, QUEUE).map_err(io)?;
         let remembered = identity::recall_usage(root).unwrap_or_else(|error| {
-            warn!(%storage, %error, "what the volume held is not known until it is counted");
+            warn!(%storage, %error, "volume usage unknown until the inventory finishes");
             None
         });
         identity::make_replica_directories(root).map_err(io)?;
@@ -170,7 +170,10 @@ impl Volume {
     /// Takes the volume out, for good: its replicas count as lost until somebody has looked at it.
     pub(crate) fn fail(&self, reason: &str) {
         if self.failure.set(reason.to_owned()).is_ok() {
-            error!(storage = %self.storage, path = %self.root.display(), reason, "the volume has failed and is taken out");
+            error!(
+                storage = %self.storage, path = %self.root.display(), reason,
+                "the volume has failed and is out of service"
+            );
             self.failed.notify_waiters();
             self.failed.notify_one();
         }
@@ -188,7 +191,7 @@ impl Volume {
 
     /// Refuses a new replica on a volume that is nearly full.
     pub(super) fn check_space(&self) -> Result<(), StoreError> {
-        let found = rustix::fs::statvfs(&self.root).map_err(|errno| during("asking for free space")(errno.into()))?;
+        let found = rustix::fs::statvfs(&self.root).map_err(|errno| during("querying free space")(errno.into()))?;
         let free = ByteSize::new(found.f_bavail * found.f_frsize);
         if free < self.reserve { Err(StoreError::NoSpace { free, reserve: self.reserve }) } else { Ok(()) }
     }
@@ -218,7 +221,7 @@ impl Volume {
                     report.free = 0;
                 }
             }
-            Err(errno) => self.fail(&format!("asking for free space: {errno}")),
+            Err(errno) => self.fail(&format!("querying free space: {errno}")),
         }
         report.failed = self.has_failed();
         report
@@ -291,7 +294,7 @@ impl Volume {
     /// Refuses a writer whose replica was deleted before it began. Asked under the lock of the block.
     pub(super) fn check_not_deleted(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
         match self.deleted.lock().unwrap_or_else(PoisonError::into_inner).has(block, generation) {
-            true => Err(StoreError::NoSuchReplica { reason: "it was deleted before" }),
+            true => Err(StoreError::NoSuchReplica { reason: "it was already deleted" }),
             false => Ok(()),
         }
     }
@@ -309,7 +312,7 @@ impl Volume {
     pub(super) fn with_block<T>(&self, block: BlockId, work: impl FnOnce(&mut Option<Writing>) -> T) -> T {
         self.with_slot(block, |slot| {
             if let Err(error) = self.create_deferred(block, slot) {
-                warn!(%block, storage = %self.storage, %error, "an empty replica is given up");
+                warn!(%block, storage = %self.storage, %error, "cannot create an empty replica; discarding it");
             }
             work(slot)
         })
@@ -329,7 +332,7 @@ impl Volume {
                 SlotState::Unread(generation) => match self.recover(block, generation) {
                     Ok(writing) => Some(writing),
                     Err(error) => {
-                        warn!(%block, %generation, storage = %self.storage, %error, "a replica that was being written is of no use");
+                        warn!(%block, %generation, storage = %self.storage, %error, "unfinished replica is unusable");
                         if error.is_damage() {
                             self.remove_useless(block, generation);
                         }
@@ -352,7 +355,7 @@ impl Volume {
     /// A file of `writing/` that tells nothing: nobody can go on with it, and no deletion would find it.
     fn remove_useless(&self, block: BlockId, generation: GenStamp) {
         if let Err(error) = fs::remove_file(writing_path(&self.root, block, generation)) {
-            warn!(%block, %generation, storage = %self.storage, %error, "it cannot be removed");
+            warn!(%block, %generation, storage = %self.storage, %error, "cannot remove an unusable replica");
         }
     }
 

@@ -89,7 +89,7 @@ impl Volume {
         let Some(writing) = slot.take_if(|writing| writing.is_deferred) else { return Ok(()) };
         let path = writing_path(&self.root, block, writing.generation);
         let file = File::options().read(true).write(true).create(true).truncate(true).open(&path);
-        let file = file.map_err(|error| self.write_failed("making a replica", error))?;
+        let file = file.map_err(|error| self.write_failed("creating a replica", error))?;
         let header = self.header(block, writing.generation, writing.max_length, State::Writing);
         if let Err(error) = file.write_all_at(&header.encode(), 0) {
             let _ = fs::remove_file(&path);
@@ -111,7 +111,7 @@ impl Volume {
         let Some(have) = newest.filter(|have| *have >= resume.from_generation) else {
             return match offset {
                 0 => Ok(None),
-                _ => Err(StoreError::NoSuchReplica { reason: "no generation with the acknowledged bytes is here" }),
+                _ => Err(StoreError::NoSuchReplica { reason: "no generation has the acknowledged bytes" }),
             };
         };
         let in_writing = writing.as_ref().is_some_and(|writing| writing.generation == have);
@@ -166,7 +166,7 @@ impl Volume {
         let old = writing_path(&self.root, begin.block, found.generation);
         let file = File::options().read(true).write(true).open(&old).map_err(during("opening a replica"))?;
         let partial = cut_chunk(&file, found.layout, begin.block, found.written, offset)?;
-        let failed = |error| self.write_failed("cutting a replica", error);
+        let failed = |error| self.write_failed("truncating a replica", error);
         let extent = Extent { length: offset, partial };
         // The bytes that stay must be durable before their mark replaces the older ones.
         self.sync_before_cut(&file)?;
@@ -300,7 +300,7 @@ impl Volume {
         };
         match cut() {
             Ok(()) => writing.written = before,
-            Err(error) => warn!(%block, %error, "the replica on a full disk cannot be cut"),
+            Err(error) => warn!(%block, %error, "cannot truncate a replica on a full disk"),
         }
     }
 

@@ -45,7 +45,7 @@ impl Volume {
             return Ok(place);
         }
         let created = identity::announce_containers(&self.root).and_then(|()| files.create());
-        let id = created.map_err(|error| self.write_failed("making a container", error))?;
+        let id = created.map_err(|error| self.write_failed("creating a container", error))?;
         self.sync_directory(&files.directory)?;
         if let Some(full) = table.activate(id) {
             self.containers.clean_up(&mut table, full);
@@ -56,7 +56,7 @@ impl Volume {
     /// Writes a record to a durable file in `writing/`, where it can be cut and continued.
     pub(in crate::store) fn unpack_record(&self, entry: IndexEntry) -> Result<(), StoreError> {
         let found = self.containers.read(entry, entry.place.size() as usize)?;
-        let (header, record) = found.ok_or(StoreError::NoSuchReplica { reason: "its record is gone" })?;
+        let (header, record) = found.ok_or(StoreError::NoSuchReplica { reason: "its record is missing" })?;
         let (layout, [words, data]) = (Layout::new(header.max_length), entry.place.parts());
         let failed = |error| self.write_failed("reopening a replica", error);
         let file = File::create(writing_path(&self.root, entry.block, entry.generation)).map_err(failed)?;

@@ -117,12 +117,12 @@ impl Volume {
         let header = self.read_header(&file, block)?;
         let damaged = |reason: String| StoreError::Damaged { reason };
         let State::Final { length } = header.state else {
-            return Err(damaged("the header says that it is being written".to_owned()));
+            return Err(damaged("the header marks it as being written".to_owned()));
         };
         if header.generation != generation {
-            return Err(damaged(format!("the header is of {}", header.generation)));
+            return Err(damaged(format!("the header belongs to {}", header.generation)));
         }
-        let metadata = file.metadata().map_err(during("asking for the size"))?;
+        let metadata = file.metadata().map_err(during("reading the file size"))?;
         let there = Layout::new(header.max_length).length(metadata.len());
         if there < length.get() {
             return Err(damaged(format!("the file ends after {there} of {length} bytes")));

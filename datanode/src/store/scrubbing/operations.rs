@@ -36,7 +36,7 @@ impl Volume {
     /// Ends a pass that was asked for. The scrubber goes on at its own pace.
     pub(crate) fn cancel_scrub(&self, pass: u64) {
         if self.scrubbing.record().cancel(pass) {
-            info!(storage = %self.storage, pass, "the pass over the volume is cancelled");
+            info!(storage = %self.storage, pass, "scrub pass cancelled");
         }
     }
 
