@@ -24,7 +24,7 @@ impl std::error::Error for WireError {}
 pub fn block_id(wire: Option<v1::BlockId>, field: &'static str) -> Result<BlockId, WireError> {
     let v1::BlockId { inode, number } = wire.ok_or(WireError { field, problem: "is missing" })?;
     if inode == 0 {
-        return Err(WireError { field, problem: "names inode 0" });
+        return Err(WireError { field, problem: "refers to inode 0" });
     }
     Ok(BlockId::new(InodeId::new(inode), number))
 }
