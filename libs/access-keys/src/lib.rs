@@ -32,9 +32,9 @@ pub enum SecretError {
     File { path: String, error: std::io::Error },
     #[error("{path}: others can read it; `chmod 600` it")]
     Exposed { path: String },
-    #[error("{path}: is not a secrets key: 64 hexadecimal digits are expected; `ashlar init` makes one")]
+    #[error("{path}: is not a secrets key: expected 64 hexadecimal digits; `ashlar init` creates one")]
     NotAKey { path: String },
-    #[error("the secret of {id} was sealed with another key; use the secrets.key that it was made with")]
+    #[error("the secret of {id} was sealed with another key; use the secrets.key that it was created with")]
     Sealed { id: String },
     #[error("no source of randomness: {0}")]
     Randomness(String),
