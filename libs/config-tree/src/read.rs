@@ -75,7 +75,7 @@ impl<'n> Reader<'n> {
         let place = self.section.map(|name| format!(" in [{name}]")).unwrap_or_default();
         let advice = match nearest(key, known) {
             Some(near) => format!("did you mean {near:?}?"),
-            None if known.is_empty() => "no keys are known there".to_owned(),
+            None if known.is_empty() => "this section has no keys".to_owned(),
             None => format!("known keys: {}", known.join(", ")),
         };
         let what = format!("unknown key {key:?}{place}; {advice}");
@@ -183,7 +183,7 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
         match &self.node.value {
             Value::String(text) => visitor.visit_enum(text.as_str().into_deserializer()),
             Value::Text(text) => visitor.visit_enum(text.trim().into_deserializer()),
-            _ => Err(de::Error::custom("a word in quotes is wanted here")),
+            _ => Err(de::Error::custom("expected a quoted string")),
         }
     }
 
