@@ -109,9 +109,11 @@ pub enum Output<P, R> {
 pub enum StartError {
     #[error(transparent)]
     Log(#[from] LogError),
-    #[error("the state is at log index {applied} and the log begins after {cut}: one of them is from another time")]
+    #[error(
+        "the state is at log index {applied}, but the log begins after {cut}: they are from different points in time"
+    )]
     Gap { applied: u64, cut: u64 },
-    #[error("the state is at log index {applied} and the log ends at {last}: acknowledged entries are lost")]
+    #[error("the state is at log index {applied}, but the log ends at {last}: acknowledged entries are lost")]
     LogShort { applied: u64, last: u64 },
     #[error("the raft library: {0}")]
     Library(String),
@@ -285,7 +287,7 @@ impl<P, R> Core<P, R> {
     fn skip_idle_ticks(&mut self, now: Duration) {
         // Before any of them is made up for: a lease counts on that (see `lease`).
         if now > self.next_tick + self.settings.tick * PAUSE_TICKS {
-            warn!(pause = ?(now - self.next_tick), "the member was paused");
+            warn!(pause = ?(now - self.next_tick), "process pause detected");
             self.next_tick = now;
         }
         for _ in 0..self.idle_ticks() {
@@ -305,29 +307,31 @@ impl<P, R> Core<P, R> {
         }
         match message.get_msg_type() {
             // Invariant 2: other members do not propose through this one.
-            MessageType::MsgPropose => warn!(from = message.from, "a forwarded proposal is dropped"),
+            MessageType::MsgPropose => warn!(from = message.from, "forwarded proposal dropped"),
             MessageType::MsgReadIndex => self.asked(&message),
             MessageType::MsgReadIndexResp => self.told(&message),
             MessageType::MsgSnapshot => self.take_snapshot(message),
-            MessageType::MsgTimeoutNow if self.settles() => debug!("it takes no lead before its snapshot is durable"),
+            MessageType::MsgTimeoutNow if self.settles() => {
+                debug!("leadership transfer declined: snapshot not yet durable")
+            }
             // It may have heard of a leader just before it stopped, and that one may count on it (see `lease`). A leader
             // that hands over counts on nothing.
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
                 if now < self.votes_from && message.context.as_ref() != CAMPAIGN_TRANSFER =>
             {
-                debug!(from = message.from, "too early after the start to vote");
+                debug!(from = message.from, "vote request ignored: too soon after startup");
             }
             MessageType::MsgHeartbeat if self.is_behind(&message) => {
                 let (last, acknowledged) = (self.node.raft.raft_log.last_index(), message.commit);
                 self.outputs.push(Output::Lost { last, acknowledged });
             }
             MessageType::MsgTimeoutNow if self.stalled => {
-                info!(from = message.from, "the lead is not taken over: the disk has stalled");
+                info!(from = message.from, "leadership transfer declined: disk stalled");
             }
             kind => {
                 let from = message.from;
                 if let Err(error) = self.node.step(message) {
-                    debug!(from, ?kind, %error, "a raft message is refused");
+                    debug!(from, ?kind, %error, "raft message refused");
                 }
             }
         }
@@ -482,9 +486,9 @@ impl<P, R> Core<P, R> {
             Some(term) => {
                 // What it asked its predecessor for, it proves itself.
                 self.reads.give_up_round();
-                info!(term, "this member leads");
+                info!(term, "became leader");
             }
-            None => info!(term = self.node.raft.term, "this member follows"),
+            None => info!(term = self.node.raft.term, "became follower"),
         }
         self.leading = leading;
     }

@@ -68,14 +68,15 @@ impl<P> Default for Executed<P> {
 pub enum ExecuteError {
     #[error("entry {found} follows {last} in the committed log")]
     Gap { last: u64, found: u64 },
-    #[error("entry {index} is {kind}, which does not fit what it says")]
+    #[error("entry {index} has type {kind}, which does not match its content")]
     Kind { index: u64, kind: String },
     #[error("entry {index}: {error}")]
     Decode { index: u64, error: DecodeError },
     #[error("entry {index} cannot be applied: {error}")]
     View { index: u64, error: ViewError },
     #[error(
-        "entry {index} raises the cluster to level {level}, and this program supports levels up to {highest}: run a later version",
+        "entry {index} raises the cluster to level {level}, but this program supports levels up to {highest}: run a \
+         later version",
         highest = ClusterLevel::HIGHEST
     )]
     Level { index: u64, level: ClusterLevel },

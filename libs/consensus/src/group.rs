@@ -66,21 +66,21 @@ pub enum Change {
 /// Why a change is not proposed. It has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    #[error("this member does not lead")]
+    #[error("this member is not the leader")]
     NotLeader,
-    #[error("another change of the members is under way, or the lead is new; try again")]
+    #[error("another membership change is in progress, or the leader was just elected; try again")]
     Pending,
-    #[error("node {0} is a member already, with another directory")]
+    #[error("node {0} is already a member, with another directory")]
     Taken(u64),
-    #[error("node {0} was removed, and its number is not used again; join with a new directory")]
+    #[error("node {0} was removed, and its id cannot be reused; join with a new directory")]
     Removed(u64),
     #[error("node {0} is not a member")]
     Stranger(u64),
-    #[error("node {0} leads; have another take over first")]
+    #[error("node {0} is the leader; transfer leadership first")]
     Leads(u64),
-    #[error("there are {MEMBERS} members, and no more are supported")]
+    #[error("the limit of {MEMBERS} members is reached")]
     Full,
-    #[error("of the voters {voters:?} only {live:?} would live, and {needed} are needed; bring others back first")]
+    #[error("of the voters {voters:?} only {live:?} would be alive, but {needed} are needed; bring others back first")]
     NoQuorum { voters: Vec<u64>, live: Vec<u64>, needed: usize },
 }
 

@@ -54,7 +54,7 @@ fn supported(level: ClusterLevel) -> Result<(), String> {
         return Ok(());
     }
     let highest = ClusterLevel::HIGHEST;
-    Err(format!("it has cluster level {level}, and this program supports levels up to {highest}: run a later version"))
+    Err(format!("it has cluster level {level}, but this program supports levels up to {highest}: run a later version"))
 }
 
 impl AppliedState {
@@ -162,7 +162,7 @@ impl Manifest {
         let split = bytes.len().checked_sub(4).ok_or("it is too short")?;
         let (head, crc) = bytes.split_at(split);
         if crc != crc32fast::hash(head).to_be_bytes() {
-            return Err("its checksum differs".to_owned());
+            return Err("its checksum does not match".to_owned());
         }
         let manifest: Self = match head.split_first() {
             Some((&(FIRST_LEVEL | LEVELLED), body)) => minicbor::decode(body).map_err(|error| error.to_string())?,
@@ -180,7 +180,7 @@ impl Manifest {
             return Err(format!("it has {} files", manifest.files.len()));
         }
         match manifest.files.iter().find(|file| !plain(&file.name)) {
-            Some(file) => Err(format!("{:?} is not the name of a file", file.name)),
+            Some(file) => Err(format!("{:?} is not a valid file name", file.name)),
             None => Ok(manifest),
         }
     }

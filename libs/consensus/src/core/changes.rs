@@ -43,7 +43,7 @@ impl<P, R> Core<P, R> {
         }
         // Dropped by the library: too much is uncommitted, or the lead is being handed over.
         self.node.propose_conf_change(Vec::new(), entry).map_err(|_| ChangeError::Pending)?;
-        info!(?change, "a change of the members is proposed");
+        info!(?change, "membership change proposed");
         Ok(())
     }
 
@@ -86,14 +86,14 @@ impl<P, R> Core<P, R> {
             Ok(state) => before.after(entry.index, state, told),
             // Every member finds the same.
             Err(error) => {
-                warn!(index = entry.index, %error, "a change of the members has no effect");
+                warn!(index = entry.index, %error, "membership change has no effect");
                 before
             }
         };
         self.node.mut_store().regroup(group.clone());
         // Other voters may have another majority (see `lease`).
         self.lease.end();
-        info!(index = entry.index, voters = ?group.voters, learners = ?group.learners, "the members have changed");
+        info!(index = entry.index, voters = ?group.voters, learners = ?group.learners, "membership changed");
         let me = self.settings.node;
         if self.is_leader() && !group.voters.contains(&me) && !group.outgoing.contains(&me) {
             // It was removed by the leader before it. The library would let it go on.

@@ -33,10 +33,10 @@ impl<P, R> Core<P, R> {
         }
         match self.node.mut_store().truncate(index) {
             Ok(term) => {
-                debug!(index, "the log is cut at the front");
+                debug!(index, "log prefix truncated");
                 self.outputs.push(Output::Truncate { index, term });
             }
-            Err(error) => warn!(index, %error, "the log cannot be cut"),
+            Err(error) => warn!(index, %error, "cannot truncate the log"),
         }
     }
 }

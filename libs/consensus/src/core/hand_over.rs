@@ -61,7 +61,7 @@ impl<P, R> Core<P, R> {
     }
 
     fn tell_heir(&mut self, node: u64) {
-        info!(node, "handing over the lead");
+        info!(node, "transferring leadership");
         if let Some(hand_over) = &mut self.handing_over {
             hand_over.told.insert(node);
         }
@@ -77,12 +77,12 @@ impl<P, R> Core<P, R> {
         }
         let Some(mut hand_over) = self.handing_over.take_if(|hand_over| self.ticks >= hand_over.next) else { return };
         if self.ticks >= hand_over.end {
-            info!("nobody has taken over the lead");
+            info!("no member took over leadership");
             self.node.raft.abort_leader_transfer();
             return;
         }
         let next = self.heir(self.now, &hand_over).or_else(|| {
-            debug!("all that could take over were told, and are told again");
+            debug!("all leadership transfer targets tried; retrying");
             hand_over.told.clear();
             self.heir(self.now, &hand_over)
         });

@@ -80,7 +80,7 @@ impl<P, R> Core<P, R> {
         let requests = batch.requests.len();
         if let Err(error) = self.node.propose(Vec::new(), batch.encode()) {
             // Dropped by the library: too much is uncommitted, or the lead is being handed over.
-            debug!(%error, requests, "a proposal is refused");
+            debug!(%error, requests, "proposal refused");
             self.outputs.extend(waiters.into_iter().map(|waiter| Output::Refused(waiter.ticket, Refusal::Busy)));
             return;
         }

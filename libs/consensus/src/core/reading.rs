@@ -103,7 +103,7 @@ impl<P, R> Core<P, R> {
         let known = self.asking.filter(|_| self.reads.is_unproven());
         let since = known.map_or(ticks, |asking| asking.since).min(self.reads.oldest_proven().unwrap_or(ticks));
         if ticks - since >= PATIENCE_TICKS {
-            debug!(leader = of.0, "no leader says how far the state must be, or the state does not get there");
+            debug!(leader = of.0, "timed out waiting for a read index, or for the state to reach it");
             self.asking = None;
             self.refuse_reads();
             return;

@@ -22,7 +22,7 @@ impl<P, R> Core<P, R> {
         let raft = &self.node.raft;
         if message.term < raft.term || index <= raft.raft_log.committed || raft.raft_log.match_term(index, term) {
             if let Err(error) = self.node.step(message) {
-                debug!(%error, "a snapshot is refused");
+                debug!(%error, "snapshot refused");
             }
             return;
         }
@@ -34,12 +34,12 @@ impl<P, R> Core<P, R> {
         }
         match Manifest::decode(&message.get_snapshot().data) {
             Ok(manifest) if manifest.at() == (index, term) => {
-                info!(from = message.from, index, bytes = manifest.bytes(), "a snapshot is needed and pulled");
+                info!(from = message.from, index, bytes = manifest.bytes(), "fetching a snapshot");
                 self.outputs.push(Output::Fetch { from: message.from, manifest: manifest.clone() });
                 self.held = Some((message, manifest));
             }
-            Ok(manifest) => warn!(index, told = ?manifest.at(), "a manifest is of another snapshot"),
-            Err(reason) => warn!(index, reason, "a manifest cannot be read"),
+            Ok(manifest) => warn!(index, told = ?manifest.at(), "manifest belongs to another snapshot"),
+            Err(reason) => warn!(index, reason, "cannot read a snapshot manifest"),
         }
     }
 
@@ -50,7 +50,7 @@ impl<P, R> Core<P, R> {
         if whole {
             self.staged = Some(manifest);
             if let Err(error) = self.node.step(message) {
-                debug!(%error, "a snapshot is refused");
+                debug!(%error, "snapshot refused");
             }
         }
     }
@@ -83,7 +83,7 @@ impl<P, R> Core<P, R> {
             |(node, progress): (&u64, &raft::Progress)| (progress.state == ProgressState::Snapshot).then_some(*node);
         let silent: Vec<u64> = self.node.raft.prs().iter().filter_map(pulls).collect();
         for node in silent {
-            debug!(node, "a member does not pull its snapshot");
+            debug!(node, "member is not fetching its snapshot");
             self.node.report_snapshot(node, SnapshotStatus::Failure);
         }
     }
