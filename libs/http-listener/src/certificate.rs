@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use x509_cert::Certificate;
 use x509_cert::der::{Decode as _, Encode as _};
 
-const SUPPORTED_KEYS: &str = "supported are RSA of 2048, 3072 or 4096 bits with an exponent of at least 65537, ECDSA on P-256 or P-384 \
-                              with its public key, and Ed25519";
+const SUPPORTED_KEYS: &str = "supported keys are RSA of 2048, 3072 or 4096 bits with an exponent of at least 65537, \
+    ECDSA on P-256 or P-384 with its public key, and Ed25519";
 
 /// A certificate chain and its private key, as PEM files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -172,10 +172,10 @@ fn sections<T: PemObject>(path: &Path) -> Result<Vec<T>, TlsError> {
         Ok(found) if !found.is_empty() => Ok(found),
         // Old ones have a line about it in their section, where base64 is expected.
         Ok(_) | Err(_) if has(b"ENCRYPTED") => {
-            Err(wrong(path, "has a passphrase; write it without: openssl pkey -in FILE -out NEW"))
+            Err(wrong(path, "has a passphrase; remove it with: openssl pkey -in FILE -out NEW"))
         }
         Ok(found) => Ok(found),
-        Err(pem::Error::MissingSectionEnd { .. }) => Err(wrong(path, "is cut off: its last section has no end")),
+        Err(pem::Error::MissingSectionEnd { .. }) => Err(wrong(path, "is truncated: its last section has no END line")),
         Err(error) => Err(wrong(path, format!("is damaged: {error}"))),
     }
 }

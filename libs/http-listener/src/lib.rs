@@ -138,11 +138,11 @@ async fn accept<F>(
             Ok((stream, peer)) => {
                 let Some(of_address) = addresses.place(peer.ip()) else {
                     counted.refused.inc();
-                    debug!(%peer, "the address has too many connections");
+                    debug!(%peer, "connection limit of the address reached");
                     continue;
                 };
                 if let Err(error) = stream.set_nodelay(true) {
-                    debug!(%peer, %error, "a connection was lost at once");
+                    debug!(%peer, %error, "connection lost during setup");
                     continue;
                 }
                 let (served, open) = (serve(stream, peer), counted.open.clone());
@@ -155,14 +155,14 @@ async fn accept<F>(
             }
             // Invariant 4.
             Err(error) => {
-                warn!(%error, "a connection could not be accepted");
+                warn!(%error, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
     }
     tracker.close();
     if tokio::time::timeout(STOPPING, tracker.wait()).await.is_err() {
-        warn!("requests that did not end in time are cut off");
+        warn!("aborting requests that did not finish in time");
     }
 }
 
@@ -209,14 +209,14 @@ pub async fn converse<S, F, B>(
     tokio::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        Err(_) = tokio::time::timeout(header_timeout, first_request.cancelled()) => return debug!(%peer, "no request arrived in time"),
+        Err(_) = tokio::time::timeout(header_timeout, first_request.cancelled()) => return debug!(%peer, "request timed out"),
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
     };
     if let Err(error) = ended {
-        debug!(%peer, %error, "a connection ended early");
+        debug!(%peer, %error, "connection closed early");
     }
 }
 

@@ -27,7 +27,7 @@ impl TryFrom<Vec<String>> for Networks {
     fn try_from(texts: Vec<String>) -> Result<Self, String> {
         let network = |text: String| {
             let address = text.trim().parse::<IpAddr>().map(IpNet::from);
-            let wrong = |_| format!("{text:?} is not a network; write one as 10.0.0.0/8, or an address");
+            let wrong = |_| format!("{text:?} is not a network; use the form 10.0.0.0/8, or an address");
             address.or_else(|_| text.trim().parse().map_err(wrong))
         };
         texts.into_iter().map(network).collect::<Result<_, _>>().map(Self)

@@ -46,7 +46,7 @@ pub enum BodyError<E> {
 impl<E> fmt::Display for BodyError<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::TooSlow => "the body came in too slowly",
+            Self::TooSlow => "the request body arrived too slowly",
             Self::Broken(_) => "the connection broke",
         })
     }

@@ -117,11 +117,11 @@ impl ServerCertificate {
         });
         match replacement {
             Ok(identity) => {
-                info!(file = %settings.certificate.display(), "the certificate was replaced");
+                info!(file = %settings.certificate.display(), "certificate reloaded");
                 (state.identity, state.problem) = (identity, None);
             }
             Err(problem) => {
-                warn!("{problem}; the server goes on with the certificate that it has");
+                warn!("{problem}; keeping the current certificate");
                 state.problem = Some(problem);
             }
         }

@@ -83,11 +83,11 @@ async fn open(
     match tokio::time::timeout(patience, opened).await {
         Ok(Ok(opened)) => Some(opened),
         Ok(Err(error)) => {
-            debug!(%peer, %error, "no TLS");
+            debug!(%peer, %error, "TLS handshake failed");
             None
         }
         Err(_) => {
-            debug!(%peer, "no TLS in time");
+            debug!(%peer, "TLS handshake timed out");
             None
         }
     }

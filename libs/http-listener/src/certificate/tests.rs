@@ -86,13 +86,13 @@ fn a_chain_is_sent_from_the_server_to_the_root_in_whatever_order_it_is_saved() {
 fn files_that_cannot_be_used_are_named_with_the_cause() {
     let (certificate, key) = self_signed(&parameters("a.example"));
     let (_, other_key) = self_signed(&parameters("a.example"));
-    let passphrase = "key.pem: has a passphrase; write it without: openssl pkey -in FILE -out NEW";
+    let passphrase = "key.pem: has a passphrase; remove it with: openssl pkey -in FILE -out NEW";
     let damaged = certificate.replacen("MII", "M!I", 1);
     for (certificate, key, expected) in [
         (key.as_str(), key.as_str(), "chain.pem: holds no certificate; is it the key?"),
         (&certificate, &certificate, "key.pem: holds no private key; is it the certificate?"),
         (&certificate, &other_key, "key.pem: is not the key of a certificate in chain.pem"),
-        (&certificate[..300], &key, "chain.pem: is cut off: its last section has no end"),
+        (&certificate[..300], &key, "chain.pem: is truncated: its last section has no END line"),
         (&damaged, &key, "chain.pem: is damaged: "),
         (&certificate, LOCKED[0], passphrase),
         (&certificate, LOCKED[1], passphrase),
