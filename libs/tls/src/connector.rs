@@ -36,11 +36,11 @@ pub enum ConnectError {
     RevokedKey { own: PublicKey },
     #[error("the key {own} has expired; an administrator can create another")]
     ExpiredKey { own: PublicKey },
-    #[error("the server accepts no client without a key; use a configuration file with credentials")]
+    #[error("the server requires a client key; use a configuration file with credentials")]
     KeyRequired,
-    #[error("the server does not ask clients for a key, so it is not a namenode; is the address that of a datanode?")]
+    #[error("the server does not request a client key, so it is not a namenode; is this the address of a datanode?")]
     NoKeyAsked,
-    #[error("the namenodes know no key of {address}, and data is sent to other machines only with encryption")]
+    #[error("the namenodes have no key for {address}, and data is sent to other machines only with encryption")]
     NoKeyKnown { address: SocketAddr },
     #[error("the server does not use TLS: the port belongs to another program, or to a node without keys")]
     NotTls,

@@ -37,13 +37,16 @@ impl RefUnwindSafe for KeyPair {}
 /// Why a text is no key pair. It does not repeat the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ParseKeyPairError {
-    #[error("it holds no secret key, which is 64 characters of base64, or a text from -----BEGIN PRIVATE KEY----- on")]
+    #[error(
+        "it holds no secret key; expected 64 characters of base64, or PEM text that starts with -----BEGIN PRIVATE \
+         KEY-----"
+    )]
     Missing,
     #[error("it holds a public key or a certificate, not the secret key that belongs to it")]
     Public,
-    #[error("the key has a passphrase; write it without: openssl pkey -in FILE -out NEW")]
+    #[error("the key has a passphrase; remove it with: openssl pkey -in FILE -out NEW")]
     Encrypted,
-    #[error("the key is cut off or damaged")]
+    #[error("the key is truncated or damaged")]
     Damaged,
     #[error("the key is not an Ed25519 key")]
     OtherKind,

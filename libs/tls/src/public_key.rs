@@ -16,7 +16,7 @@ pub struct PublicKey([u8; 32]);
 
 /// A text that is no public key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a public key, which has 52 letters and digits from 2 to 7")]
+#[error("{text:?} is not a public key; expected 52 characters, each a letter or a digit from 2 to 7")]
 pub struct ParsePublicKeyError {
     text: String,
 }
