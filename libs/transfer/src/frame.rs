@@ -67,23 +67,23 @@ impl Kind {
 pub enum FrameError {
     #[error("not a transfer frame: it begins with {found:02x?}")]
     Magic { found: [u8; 2] },
-    #[error("frame version {found} is not known; this side speaks {VERSION}")]
+    #[error("unknown frame version {found}; this side supports {VERSION}")]
     Version { found: u8 },
-    #[error("frame kind {found} is not known")]
+    #[error("unknown frame kind {found}")]
     Kind { found: u8 },
-    #[error("the header of a frame was damaged on its way")]
+    #[error("a frame header was damaged in transit")]
     DamagedHeader,
-    #[error("a {kind:?} frame was damaged on its way")]
+    #[error("a {kind:?} frame was damaged in transit")]
     DamagedHead { kind: Kind },
     #[error("a {kind:?} frame has a body of {length} bytes")]
     Length { kind: Kind, length: usize },
-    #[error("a control message cannot be read: {reason}")]
+    #[error("cannot decode a control message: {reason}")]
     Control { reason: String },
     #[error("a {kind:?} frame announces {data} bytes of data in a body of {body} bytes")]
     Data { kind: Kind, data: usize, body: usize },
     #[error("a {kind:?} frame with data starts at {offset}, which is not the start of a chunk")]
     Unaligned { kind: Kind, offset: u64 },
-    #[error("a {kind:?} frame ends behind the last possible byte")]
+    #[error("a {kind:?} frame ends beyond the maximum offset")]
     Overflow { kind: Kind },
     #[error("a packet has unknown flags {found:#04x}")]
     Flags { found: u8 },
@@ -327,7 +327,7 @@ fn decode_control(body: &[u8]) -> Result<Control, FrameError> {
     let mut decoder = minicbor::Decoder::new(body);
     let control = decoder.decode().map_err(|error| FrameError::Control { reason: error.to_string() })?;
     if decoder.position() != body.len() {
-        return Err(FrameError::Control { reason: "bytes follow the message".to_owned() });
+        return Err(FrameError::Control { reason: "trailing bytes after the message".to_owned() });
     }
     Ok(control)
 }

@@ -74,9 +74,9 @@ impl Hello {
     /// Checks a peer's hello against our own cluster; the text is for the peer.
     pub fn check(&self, cluster: ClusterId) -> Result<(), String> {
         if self.magic != MAGIC {
-            Err("this is the block transfer port, and the peer speaks something else".to_owned())
+            Err("this is the block transfer port, but the peer uses another protocol".to_owned())
         } else if self.version != VERSION {
-            Err(format!("the transfer protocol has version {VERSION} here, not {}", self.version))
+            Err(format!("this node uses transfer protocol version {VERSION}, not {}", self.version))
         } else if self.cluster != cluster {
             Err(format!("this node belongs to cluster {cluster}, not {}", self.cluster))
         } else {

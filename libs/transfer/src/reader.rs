@@ -12,12 +12,12 @@ pub enum ReadError {
     #[error(transparent)]
     Failed(Failed),
     /// The replica is shorter than what was asked for.
-    #[error("the replica has {total} bytes, and the read ends at {wanted}")]
+    #[error("the replica has {total} bytes, but the read ends at {wanted}")]
     Short { wanted: u64, total: u64 },
     /// Bytes are damaged, on the disk or on the way.
     #[error(transparent)]
     Corrupt(Mismatch),
-    #[error("the datanode broke the protocol: {problem}")]
+    #[error("the datanode violated the protocol: {problem}")]
     Protocol { problem: &'static str },
 }
 
@@ -65,7 +65,7 @@ impl Reader {
             }
             (Phase::Requested | Phase::Pieces { .. }, Frame::Control(Control::Alive(_))) => Ok(None),
             (Phase::Requested | Phase::Pieces { .. } | Phase::Done, _) => {
-                Err(ReadError::Protocol { problem: "a frame that nothing asked for" })
+                Err(ReadError::Protocol { problem: "unsolicited frame" })
             }
         }
     }

@@ -196,10 +196,10 @@ impl Relay {
     fn check(&self, packet: &Packet) -> Result<Extent, (Code, String)> {
         let invalid = |reason: String| Err((Code::InvalidArgument, reason));
         if self.finishing {
-            return invalid("a packet behind the end of the block".to_owned());
+            return invalid("a packet after the end of the block".to_owned());
         }
         if packet.sequence != self.next_sequence {
-            return invalid(format!("packet {} where {} is due", packet.sequence, self.next_sequence));
+            return invalid(format!("received packet {}, expected {}", packet.sequence, self.next_sequence));
         }
         let Extent { length, partial } = self.taken;
         let offset = packet.offset.get();
@@ -208,7 +208,10 @@ impl Relay {
         }
         let short = (length % CHUNK as u64) as usize;
         if offset != length - short as u64 || packet.data.len() < short {
-            return invalid(format!("a packet of {} bytes at {offset}, and {length} are there", packet.data.len()));
+            return invalid(format!(
+                "a packet of {} bytes at {offset} does not continue the {length} bytes received",
+                packet.data.len()
+            ));
         }
         if packet.end() > self.max_length {
             return Err((Code::TooLarge, format!("the block ends at {}, not at {}", self.max_length, packet.end())));
@@ -232,7 +235,7 @@ impl Relay {
             }
             Control::Ack(ack) => {
                 if !(self.below_next..self.next_sequence).contains(&ack.sequence) {
-                    return self.fail_below(Code::Incompatible, &format!("{ack:?} fits no packet"), out);
+                    return self.fail_below(Code::Incompatible, &format!("{ack:?} matches no packet"), out);
                 }
                 self.below_heard = now;
                 self.below_next = ack.sequence + 1;
@@ -249,7 +252,7 @@ impl Relay {
             | Control::Read(_)
             | Control::ReadReply(_)
             | Control::OpenLocal(_)
-            | Control::OpenedLocal(_) => self.fail_below(Code::Incompatible, "an answer to nothing", out),
+            | Control::OpenedLocal(_) => self.fail_below(Code::Incompatible, "unsolicited reply", out),
         }
     }
 
@@ -272,7 +275,7 @@ impl Relay {
 
     fn tick(&mut self, now: Duration, out: &mut Vec<Output>) {
         if self.below_owes() && self.below_heard + STALLED_AFTER <= now {
-            return self.fail_below(Code::TimedOut, &format!("no answer for {STALLED_AFTER:?}"), out);
+            return self.fail_below(Code::TimedOut, &format!("no reply for {STALLED_AFTER:?}"), out);
         }
         let stuck = self.pending.iter().find(|pending| !pending.stored);
         if stuck.is_some_and(|pending| pending.since + DISK_STALLED_AFTER <= now) {

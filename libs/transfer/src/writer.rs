@@ -239,7 +239,7 @@ impl Writer {
             Input::Resume { generation, token, chain } => self.resume(generation, token, chain, &mut out),
             Input::Tick => {
                 if self.deadline().is_some_and(|deadline| deadline <= now) {
-                    self.lose_first(Code::TimedOut, format!("no answer for {STALLED_AFTER:?}"), &mut out);
+                    self.lose_first(Code::TimedOut, format!("no reply for {STALLED_AFTER:?}"), &mut out);
                 }
             }
         }
@@ -305,7 +305,7 @@ impl Writer {
             | Control::Read(_)
             | Control::ReadReply(_)
             | Control::OpenLocal(_)
-            | Control::OpenedLocal(_) => self.lose_first(Code::Incompatible, "an answer to nothing".to_owned(), out),
+            | Control::OpenedLocal(_) => self.lose_first(Code::Incompatible, "unsolicited reply".to_owned(), out),
         }
     }
 
@@ -317,7 +317,7 @@ impl Writer {
         let times: Vec<_> = alive.store_times.iter().map(|time| Duration::from_micros((*time).into())).collect();
         let slow = self.pace.report(now, self.chain.iter().map(|hop| hop.storage), &times);
         if let Some((storage, time, others)) = slow {
-            let reason = format!("it is slow: {time:?} for a packet, and {others:?} at most on the others");
+            let reason = format!("it is slow: {time:?} per packet, against at most {others:?} on the other hops");
             self.lose(Failed::new(storage, Code::TimedOut, reason), out);
         }
     }
@@ -325,7 +325,7 @@ impl Writer {
     fn ack(&mut self, ack: Ack, out: &mut Vec<Output>) {
         let found = self.unacked.iter().position(|pending| pending.packet.sequence == ack.sequence);
         let Some(at) = found.filter(|at| self.unacked[*at].packet.end() == ack.length.get()) else {
-            return self.lose_first(Code::Incompatible, format!("{ack:?} fits no packet"), out);
+            return self.lose_first(Code::Incompatible, format!("{ack:?} matches no packet"), out);
         };
         self.acked = ack.length.get();
         self.damaged = 0;

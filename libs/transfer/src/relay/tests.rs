@@ -165,7 +165,7 @@ fn a_working_hop_says_so_and_gives_up_on_a_silent_one_below() {
         assert_eq!(relay.handle(now, Input::Tick), [alive(&[0])]);
     }
     let out = relay.handle(NOW + STALLED_AFTER, Input::Tick);
-    let failed = Failed::new(storage(2), Code::TimedOut, "no answer for 5s");
+    let failed = Failed::new(storage(2), Code::TimedOut, "no reply for 5s");
     assert_eq!(out, [Output::Reply(Control::Failed(failed)), Output::Stopped]);
 }
 

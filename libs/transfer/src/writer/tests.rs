@@ -213,7 +213,7 @@ fn a_silent_first_hop_is_lost_and_a_lively_one_is_not() {
     assert_eq!(writer.handle(later, Input::Frame(Control::Alive(Alive::default()))), []);
     assert_eq!(writer.handle(NOW + STALLED_AFTER, Input::Tick), []);
     let out = writer.handle(later + STALLED_AFTER, Input::Tick);
-    let failed = Failed::new(storage(1), Code::TimedOut, "no answer for 5s");
+    let failed = Failed::new(storage(1), Code::TimedOut, "no reply for 5s");
     let survivors = vec![storage(2), storage(3)];
     assert_eq!(out, [Output::Disconnect, Output::Lost { failed, survivors, acked: ByteSize::ZERO }]);
 }
@@ -230,7 +230,7 @@ fn a_slow_hop_is_left_out_while_enough_others_are_there() {
         assert_eq!(writer.handle(second(number), alive(&[20_000, 10_000, 2_000_000])), []);
     }
     let out = writer.handle(second(10), alive(&[20_000, 10_000, 2_000_000]));
-    let reason = "it is slow: 2s for a packet, and 20ms at most on the others";
+    let reason = "it is slow: 2s per packet, against at most 20ms on the other hops";
     let failed = Failed::new(storage(3), Code::TimedOut, reason);
     let survivors = vec![storage(1), storage(2)];
     assert_eq!(out, [Output::Disconnect, Output::Lost { failed, survivors, acked: ByteSize::ZERO }]);
