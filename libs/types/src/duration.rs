@@ -11,7 +11,7 @@ pub enum ParseDurationError {
     /// In sizes and for humantime it is another unit than `m`: nobody means months by it.
     #[error("{text:?} could be minutes or months; write {number}m or {number}months")]
     Ambiguous { text: String, number: String },
-    #[error("{text:?} is not a duration: {reason}; write such as 30s, 10m, 1h30m or 7d")]
+    #[error("{text:?} is not a duration: {reason}; use a value such as 30s, 10m, 1h30m or 7d")]
     Malformed { text: String, reason: String },
 }
 

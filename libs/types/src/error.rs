@@ -81,7 +81,7 @@ codes! {
     LeaseHeld = 9, Retry, "EBUSY", "being written by another client";
     /// The caller does not, or no longer, hold the lease of the file.
     LeaseLost = 10, Fenced, "EIO", "the lease on the file is lost";
-    SessionExpired = 11, Fenced, "EIO", "the session is over";
+    SessionExpired = 11, Fenced, "EIO", "the session has ended";
     /// The block has moved to another generation.
     StaleGeneration = 12, Fenced, "ESTALE", "stale generation of a block";
     NoSuchBlock = 13, NotFound, "EIO", "no such block";
@@ -113,7 +113,7 @@ codes! {
     /// An extended attribute that is not there.
     NoAttribute = 29, NotFound, "ENODATA", "no such attribute";
     /// Another owner has locked what was to be locked.
-    LockConflict = 30, Retry, "EAGAIN", "locked by another";
+    LockConflict = 30, Retry, "EAGAIN", "locked by another owner";
     /// Waiting would never end: the holder waits for the one that asks.
     Deadlock = 31, Denied, "EDEADLK", "deadlock between locks";
     NoLocks = 32, Full, "ENOLCK", "too many locks";
@@ -135,7 +135,7 @@ codes! {
     /// What was to be copied has changed since it was looked at.
     SourceChanged = 42, Retry, "EAGAIN", "the source has changed";
     /// A block token whose time is over; a namenode gives another to whom it concerns.
-    TokenExpired = 43, Retry, "EAGAIN", "the time of a block token is over";
+    TokenExpired = 43, Retry, "EAGAIN", "the block token has expired";
 }
 
 impl fmt::Display for Code {

@@ -86,11 +86,11 @@ number_id!(
 );
 number_id!(
     /// What one command moved to the trash.
-    TrashId, "trash_", "the id of something in the trash, such as trash_17"
+    TrashId, "trash_", "a trash item id such as trash_17"
 );
 number_id!(
     /// Background work that somebody asked for.
-    JobId, "job_", "the id of a job such as job_7"
+    JobId, "job_", "a job id such as job_7"
 );
 number_id!(
     /// A Raft term. It rides on every command to a datanode, which refuses a lower one than it has seen.

@@ -5,9 +5,9 @@
 pub enum TextError {
     #[error("line {line} is not UTF-8; save the file as UTF-8")]
     NotUtf8 { line: usize },
-    #[error("the file is cut off, or not the UTF-16 that its first bytes say; save it as UTF-8")]
+    #[error("the file is truncated, or is not the UTF-16 that its byte-order mark declares; save it as UTF-8")]
     NotUtf16,
-    #[error("line {line} holds a NUL byte, as UTF-16 without a byte-order mark does; save the file as UTF-8")]
+    #[error("line {line} contains a NUL byte, which suggests UTF-16 without a byte-order mark; save the file as UTF-8")]
     Nul { line: usize },
 }
 

@@ -190,19 +190,21 @@ impl TokenSubject for Peer {
 /// Why a token is not accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    #[error("there is no token: ask a namenode for one")]
+    #[error("the request has no token: request one from a namenode")]
     Missing,
-    #[error("the token cannot be read")]
+    #[error("the token is malformed")]
     Malformed,
-    #[error("this node has no keys yet: ask again in a moment")]
+    #[error("this node has no token keys yet: retry in a moment")]
     NoKeys,
-    #[error("key {key} of the token is not known here: ask again in a moment, or a namenode for another token")]
+    #[error(
+        "key {key} of the token is unknown to this node: retry in a moment, or request a new token from a namenode"
+    )]
     UnknownKey { key: u32 },
-    #[error("the token is for something else, or was not made by a namenode of this cluster")]
+    #[error("the token does not match the request, or was not issued by a namenode of this cluster")]
     Forged,
-    #[error("the token is to {have}, which does not let anybody {wanted}")]
+    #[error("the token grants the right to {have}, not to {wanted}")]
     TooWeak { have: Right, wanted: Right },
-    #[error("the time of the token is over: ask a namenode for another")]
+    #[error("the token has expired: request a new one from a namenode")]
     Expired,
 }
 

@@ -80,7 +80,7 @@ pub enum TokenRefusal {
     #[error(transparent)]
     Bad(#[from] TokenError),
     /// The bearer has an old block map, or the datanode has just got keys of its own.
-    #[error("the token is for other datanodes: ask a namenode for another")]
+    #[error("the token is for other datanodes: request a new one from a namenode")]
     ForOthers,
 }
 
