@@ -41,21 +41,21 @@ const MAX_CHUNK: usize = 16 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
-        "{address} is reached by others: give it a certificate with `tls`, or listen on 127.0.0.1; inside a private network \
-         `plain_from` lists clients that need no TLS"
+        "{address} is reachable from other hosts: configure a certificate with `tls`, or listen on 127.0.0.1; \
+         in a private network, `plain_from` lists clients that need no TLS"
     )]
     NeedsTls { address: SocketAddr },
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error("cannot listen on {address}: {error}")]
     Listen { address: SocketAddr, error: std::io::Error },
-    #[error("the access log {path} cannot be written: {error}")]
+    #[error("cannot write the access log {path}: {error}")]
     AccessLog { path: String, error: std::io::Error },
     #[error("{0} cannot be 0")]
     Zero(&'static str),
     #[error(transparent)]
     Secret(#[from] SecretError),
-    #[error("{root:?} cannot be the directory of buckets: {problem}")]
+    #[error("{root:?} cannot be used as the bucket directory: {problem}")]
     Root { root: String, problem: String },
     #[error("{0:?} is not a domain: {1}")]
     Domain(Vec<String>, String),
@@ -102,7 +102,7 @@ impl Gateway {
         let stop = CancellationToken::new();
         let server =
             Server { service, preflight, identities, books, settings, requests: AtomicU64::new(0), started: seed() };
-        info!(%address, tls = certificate.is_some(), "the S3 gateway serves");
+        info!(%address, tls = certificate.is_some(), "S3 gateway started");
         let accepting = tokio::spawn(server.run(listener, certificate.clone(), stop.clone()));
         let check = self_check::run(client.clone(), sealing, format!("the S3 gateway on {host} ({address})"));
         tokio::spawn(stop.clone().run_until_cancelled_owned(check));
@@ -124,7 +124,7 @@ impl Gateway {
         // A panic of the task has been reported by the runtime.
         self.accepting.await.ok();
         if let Err(error) = self.client.close().await {
-            debug!(%error, "the session was not closed in order");
+            debug!(%error, "session did not close cleanly");
         }
     }
 }

@@ -22,11 +22,11 @@ pub(crate) async fn run(client: Client, sealing: SealingKey, name: String) {
             }
             Ok(_) if problem.replace(WRONG_KEY).is_none() => error!(problem, "the gateway does not work"),
             Ok(_) => {}
-            Err(error) => debug!(%error, "cannot check the key that opens secrets"),
+            Err(error) => debug!(%error, "cannot check the secrets key"),
         }
         for _ in 0..REPORTS_PER_CHECK {
             if let Err(error) = client.admin().report_gateway(&name, problem).await {
-                debug!(%error, "the gateway is not registered");
+                debug!(%error, "cannot register the gateway");
             }
             tokio::time::sleep(REPORT_INTERVAL).await;
         }

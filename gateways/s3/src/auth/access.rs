@@ -260,7 +260,9 @@ impl S3Access for Access {
         request.input.acl = fields.acl.map(Into::into).or(request.input.acl.take());
         let PostObjectInput { bucket, key, tagging, acl, success_action_status, .. } = &request.input;
         if *success_action_status == Some(201) && !xml::is_plain(key) {
-            return Err(invalid("a key with such characters cannot be told in the answer; ask for status 204"));
+            return Err(invalid(
+                "the key contains characters that cannot be represented in the XML response; request status 204",
+            ));
         }
         let extras = Extras { tags: tagging.is_some(), acl: acl.is_some(), ..Extras::default() };
         let tags = tagging::new_tags(tagging.as_deref())?;
@@ -314,7 +316,7 @@ fn same_user(one: &Caller, other: &Caller) -> S3Result<()> {
     if one.user.uid == other.user.uid {
         Ok(())
     } else {
-        Err(not_implemented("a rename whose source and destination are allowed on behalf of two owners"))
+        Err(not_implemented("a rename whose source and destination are authorized on behalf of different owners"))
     }
 }
 

@@ -169,7 +169,7 @@ impl Buckets {
 impl Bucket {
     fn take(&mut self, name: &str, setting: BucketSetting, value: &[u8]) {
         let unreadable = |what: &'static str| {
-            tracing::error!(bucket = name, setting = what, "what is kept with a bucket does not read");
+            tracing::error!(bucket = name, setting = what, "cannot parse a stored bucket setting");
         };
         match setting {
             BucketSetting::Policy => {

@@ -79,7 +79,7 @@ impl Identities {
         }
         let remembered_for = if key.name.is_some() { FOLLOWED } else { REMEMBERED };
         let secret = self.0.sealing.open(id, &key.sealed).map_err(|error| {
-            tracing::error!(access_key = id, %error, "a secret cannot be opened");
+            tracing::error!(access_key = id, %error, "cannot decrypt a secret");
             S3Error::new(S3ErrorCode::InternalError)
         })?;
         let secret = SecretKey::from(secret.as_str());

@@ -30,9 +30,9 @@ pub struct Presign<'a> {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PresignError {
-    #[error("{0:?} is not an endpoint; write http://HOST:PORT or https://HOST")]
+    #[error("{0:?} is not an endpoint; use http://HOST:PORT or https://HOST")]
     Endpoint(String),
-    #[error("a URL lives from 1 second to 7 days")]
+    #[error("the expiry of a URL must be between 1 second and 7 days")]
     Lifetime,
     #[error("the clock of this machine is out of range")]
     Clock,

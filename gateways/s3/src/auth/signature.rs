@@ -37,7 +37,7 @@ pub(crate) fn check(headers: &mut HeaderMap) -> S3Result<()> {
         Ok(_) | Err(ParseAuthorizationError::InvalidSignature) => {}
         Err(_) => {
             let message =
-                "The authorization header is malformed; it takes a Credential, SignedHeaders and a Signature.";
+                "The authorization header is malformed; it requires a Credential, SignedHeaders and a Signature.";
             return Err(S3Error::with_message(S3ErrorCode::AuthorizationHeaderMalformed, message));
         }
     }

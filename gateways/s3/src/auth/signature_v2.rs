@@ -48,7 +48,7 @@ pub(crate) fn check(query: Option<&str>, headers: &mut HeaderMap, now: SystemTim
     let last = (now + MAX_LIFETIME).duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let expires = names.iter().zip(&values).find(|(name, _)| *name == "Expires");
     if expires.is_some_and(|(_, value)| value.parse::<u64>().is_ok_and(|expires| expires > last)) {
-        return refused("A URL lives for 7 days at most".to_owned());
+        return refused("A presigned URL must expire within 7 days".to_owned());
     }
     // What is there twice is not signed either.
     let is_covered = |name: &str| is_signed(name) && names.iter().filter(|other| *other == name).count() == 1;

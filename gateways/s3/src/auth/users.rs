@@ -31,7 +31,7 @@ impl Users {
 /// The file is read anew each time: this is asked when a policy is put, and never else.
 fn of_machine(name: &str) -> Option<u32> {
     let passwd = std::fs::read_to_string("/etc/passwd");
-    passwd.map_err(|error| tracing::warn!(%error, "/etc/passwd cannot be read")).ok().and_then(|text| uid(&text, name))
+    passwd.map_err(|error| tracing::warn!(%error, "cannot read /etc/passwd")).ok().and_then(|text| uid(&text, name))
 }
 
 fn uid(passwd: &str, name: &str) -> Option<u32> {

@@ -192,7 +192,7 @@ fn write(mut target: Target, lines: &Receiver<String>) {
         let mut batch = first;
         batch.extend(lines.try_iter().take(WAITING));
         if let Err(error) = target.follow().and_then(|()| target.file.write_all(batch.as_bytes())) {
-            tracing::error!(path = %target.path.display(), %error, "lines of the access log are lost");
+            tracing::error!(path = %target.path.display(), %error, "access log lines lost");
         }
     }
 }

@@ -66,7 +66,10 @@ impl Preflight {
         let rules = bucket.cors.as_ref();
         let rules = rules.ok_or_else(|| forbidden("CORSResponse: CORS is not enabled for this bucket."))?;
         rules.answer(&origin, &method, &headers).ok_or_else(|| {
-            forbidden("CORSResponse: This CORS request is not allowed: no rule of the bucket has its origin, method and headers.")
+            forbidden(
+                "CORSResponse: This CORS request is not allowed: no rule of the bucket matches its origin, method and \
+                 headers.",
+            )
         })
     }
 

@@ -118,8 +118,8 @@ impl Server {
     fn needs_tls(&self, peer: Peer) -> S3Error {
         let from = peer.address.ip().to_canonical();
         let message = match &self.settings.tls {
-            Some(_) => format!("This gateway takes requests from {from} with TLS only: use https://"),
-            None => format!("This gateway has no certificate, and {from} is not in its setting plain_from"),
+            Some(_) => format!("This gateway requires TLS for requests from {from}: use https://"),
+            None => format!("This gateway has no certificate, and {from} is not listed in plain_from"),
         };
         S3Error::with_message(S3ErrorCode::AccessDenied, message)
     }
@@ -130,8 +130,8 @@ impl Server {
             return Ok(());
         }
         let Some((id, secret)) = http_listener::basic_credentials(request.headers()) else {
-            let message = "Metrics are for the gateway's machine, for its setting metrics_from, and for access keys: \
-                           curl -u KEY:SECRET";
+            let message = "Metrics are available only from the gateway's host, from metrics_from, or with an access \
+                key: curl -u KEY:SECRET";
             return Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
         };
         let known = self.identities.get_secret_key(&id).await?;
@@ -149,7 +149,7 @@ impl Server {
         let mut response = match self.call(head, body).await {
             Ok(response) => response,
             Err(error) => {
-                warn!(request_id = id, %error, "a request could not be answered");
+                warn!(request_id = id, %error, "cannot respond to a request");
                 respond(S3Error::new(S3ErrorCode::InternalError))
             }
         };

@@ -59,7 +59,7 @@ fn parts(found: &Found, max: Option<i32>, marker: Option<i32>) -> S3Result<Optio
     if list.lengths.is_empty() {
         return Ok(None);
     }
-    let negative = |_| invalid("max-parts and part-number-marker are not negative");
+    let negative = |_| invalid("max-parts and part-number-marker must not be negative");
     let max = max.map_or(Ok(MAX_PARTS), usize::try_from).map_err(negative)?.min(MAX_PARTS);
     let after = marker.map_or(Ok(0), usize::try_from).map_err(negative)?;
     let total = list.lengths.len();

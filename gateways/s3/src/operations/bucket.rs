@@ -68,7 +68,7 @@ fn check_wish<'a>(region: &str, input: &'a CreateBucketInput) -> S3Result<(&'a [
         return Err(not_implemented("object lock"));
     }
     if input.bucket_namespace.as_ref().is_some_and(|namespace| namespace.as_str() != "global") {
-        return Err(not_implemented("a namespace of buckets"));
+        return Err(not_implemented("a bucket namespace"));
     }
     let asked = input.object_ownership.as_ref().map(|asked| ownership::read(asked.as_str())).transpose()?;
     let ownership = asked.unwrap_or_default();
@@ -82,7 +82,7 @@ fn check_wish<'a>(region: &str, input: &'a CreateBucketInput) -> S3Result<(&'a [
     }
     let there = wish.location_constraint.as_ref().map(|there| there.as_str()).filter(|there| !there.is_empty());
     if there.is_some_and(|there| there != region) {
-        let message = format!("The specified location-constraint is not valid; buckets are in {region} here");
+        let message = format!("The specified location-constraint is not valid; the region of this gateway is {region}");
         return Err(S3Error::with_message(S3ErrorCode::InvalidLocationConstraint, message));
     }
     let tags = wish.tags.as_deref().unwrap_or_default();
@@ -115,7 +115,7 @@ pub(crate) async fn list(caller: &Caller, region: &str, input: ListBucketsInput)
     let max = match max_buckets {
         None => MAX_BUCKETS,
         Some(max) if (1..=MAX_BUCKETS as i32).contains(&max) => max as usize,
-        Some(_) => return Err(invalid(format!("max-buckets is a number from 1 to {MAX_BUCKETS}"))),
+        Some(_) => return Err(invalid(format!("max-buckets must be between 1 and {MAX_BUCKETS}"))),
     };
     let after = continuation_token.as_deref().map(from_token).transpose()?.unwrap_or_default();
     let all = caller.objects.buckets().await.map_err(failure::of)?;

@@ -146,7 +146,7 @@ fn etag(wanted: &[Wanted]) -> S3Result<String> {
 
 fn invalid_part(number: u16) -> S3Error {
     let message =
-        format!("part {number} could not be found: it was not uploaded, or its entity tag or checksum is another one");
+        format!("part {number} could not be found: it was not uploaded, or its entity tag or checksum does not match");
     S3Error::with_message(S3ErrorCode::InvalidPart, message)
 }
 
@@ -186,7 +186,7 @@ fn check_lengths(lengths: &[u64], said: Option<i64>) -> S3Result<()> {
     }
     let total: u64 = lengths.iter().sum();
     if said.is_some_and(|said| u64::try_from(said) != Ok(total)) {
-        let message = format!("the parts have {total} bytes, and x-amz-mp-object-size says another number");
+        let message = format!("the parts have {total} bytes, which does not match x-amz-mp-object-size");
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
     }
     Ok(())
@@ -211,7 +211,7 @@ fn check_given(input: &CompleteMultipartUploadInput, computed: Option<&Checksum>
     if let (Some(kind), Some(computed)) = (kind, computed)
         && *kind != checksum_type(computed)
     {
-        let message = "the checksum type is another one than that of the upload";
+        let message = "the checksum type does not match that of the upload";
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
     }
     for (algorithm, value) in given_checksums!(input) {

@@ -109,7 +109,7 @@ pub(crate) async fn object(caller: &Caller, reader: &Caller, input: CopyObjectIn
         let options = PutOptions { etag, properties: properties.encode(), attributes, condition: condition.clone() };
         let stored = if from.key.ends_with('/') || input.key.ends_with('/') {
             if found.attributes.length.get() > 0 {
-                return Err(invalid("a key that ends with a slash is a directory, and takes no content"));
+                return Err(invalid("a key that ends with a slash is a directory and cannot have content"));
             }
             caller.objects.put(&input.bucket, input.key.as_bytes(), bytes::Bytes::new(), options).await.map(Some)
         } else if caller.user.uid == reader.user.uid {
@@ -136,7 +136,7 @@ pub(crate) async fn object(caller: &Caller, reader: &Caller, input: CopyObjectIn
             Err(error) => return Err(failure::of(error)),
         }
     }
-    Err(S3Error::with_message(S3ErrorCode::OperationAborted, "the source changes all the time"))
+    Err(S3Error::with_message(S3ErrorCode::OperationAborted, "the source kept changing during the copy"))
 }
 
 /// Writes the bytes of the source anew; none if it has changed.
@@ -247,7 +247,7 @@ pub(crate) async fn part(
             return Ok(UploadPartCopyOutput { copy_part_result: Some(result), ..Default::default() });
         }
     }
-    Err(S3Error::with_message(S3ErrorCode::OperationAborted, "the source changes all the time"))
+    Err(S3Error::with_message(S3ErrorCode::OperationAborted, "the source kept changing during the copy"))
 }
 
 /// What a copied part came to; none if the source has changed.

@@ -32,7 +32,7 @@ pub(crate) async fn check_owner(caller: &Caller, buckets: &Buckets, bucket: &str
 pub(crate) fn check_payer(payer: &Payer) -> S3Result<()> {
     match payer.as_str() {
         Payer::BUCKET_OWNER => Ok(()),
-        Payer::REQUESTER => Err(not_implemented("a requester who pays")),
+        Payer::REQUESTER => Err(not_implemented("Requester Pays")),
         _ => Err(S3Error::new(S3ErrorCode::MalformedXML)),
     }
 }

@@ -208,7 +208,7 @@ fn part(found: &Found, range: Option<&Range>, number: Option<i32>) -> S3Result<P
     match (range, number) {
         (Some(_), Some(_)) => Err(S3Error::with_message(
             S3ErrorCode::InvalidRequest,
-            "a range and a part number cannot both be asked for",
+            "a range and a part number cannot both be specified",
         )),
         (None, None) => Ok(Part { start: 0, end: length, content_range: None, count: None, checksum: None }),
         (None, Some(number)) => numbered(found, number),
@@ -263,7 +263,7 @@ fn body(mut reader: ObjectReader, start: u64, end: u64) -> StreamingBlob {
             Ok(Some(chunk)) => Some((Ok(chunk), Some(reader))),
             Ok(None) => None,
             Err(error) => {
-                tracing::warn!(%error, "an object could not be read to its end");
+                tracing::warn!(%error, "cannot read an object to its end");
                 Some((Err(error), None))
             }
         }

@@ -39,7 +39,7 @@ impl Encoding {
         match asked.map(EncodingType::as_str) {
             None => Ok(Self::Plain),
             Some("url") => Ok(Self::Url),
-            Some(other) => Err(invalid(format!("the encoding type {other:?} is not known; write url"))),
+            Some(other) => Err(invalid(format!("unknown encoding type {other:?}; use url"))),
         }
     }
 
@@ -75,7 +75,7 @@ fn max(asked: Option<i32>) -> S3Result<u32> {
         None => Ok(MAX_KEYS),
         Some(asked) => match u32::try_from(asked) {
             Ok(asked) => Ok(asked.min(MAX_KEYS)),
-            Err(_) => Err(invalid("max-keys is negative")),
+            Err(_) => Err(invalid("max-keys must not be negative")),
         },
     }
 }
@@ -263,7 +263,7 @@ pub(super) fn to_token(after: &[u8]) -> String {
 }
 
 pub(super) fn from_token(token: &str) -> S3Result<Vec<u8>> {
-    let wrong = || invalid("the continuation token is not one that was given here");
+    let wrong = || invalid("the continuation token is not valid");
     let after = BASE64_URL_SAFE_NO_PAD.decode(token).map_err(|_| wrong())?;
     if after.is_empty() { Err(wrong()) } else { Ok(after) }
 }

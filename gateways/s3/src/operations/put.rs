@@ -138,7 +138,7 @@ pub(crate) async fn receive<S: Sink>(
 async fn digest_empty(mut body: StreamingBlob, wanted: Wanted) -> S3Result<Digested> {
     while let Some(chunk) = body.next().await {
         if !chunk.map_err(broken_body)?.is_empty() {
-            return Err(invalid("a key that ends with a slash is a directory, and takes no content"));
+            return Err(invalid("a key that ends with a slash is a directory and cannot have content"));
         }
     }
     Digester::new(wanted).finish().await.map_err(S3Error::internal_error)

@@ -17,7 +17,7 @@ pub(crate) async fn rename(caller: &Caller, input: &RenameObjectInput) -> S3Resu
         || input.destination_if_modified_since.is_some()
         || input.destination_if_unmodified_since.is_some();
     if dates || input.source_if_none_match.is_some() {
-        return Err(not_implemented("a rename that depends on dates, or on what the source is not"));
+        return Err(not_implemented("a rename with a date condition or a source If-None-Match condition"));
     }
     let condition = |text: &String| {
         ETagCondition::parse_http_header(text.as_bytes())

@@ -45,7 +45,7 @@ pub(crate) async fn put_policy(caller: &Caller, buckets: &Buckets, input: PutBuc
     let bucket = own(caller, buckets, &input.bucket).await?;
     let (record, policy) = understand(&input.policy, &input.bucket, buckets.superuser()).await?;
     if bucket.block.is_some_and(|block| block.block_public_policy) && policy.is_public() {
-        let message = "the policy is public, and the public access block of the bucket does not let it be";
+        let message = "the policy is public, which the public access block of the bucket does not allow";
         return Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
     }
     keep(caller, buckets, &input.bucket, BucketSetting::Policy, Some(record.encode())).await
@@ -93,10 +93,7 @@ pub(crate) async fn policy_status(
 }
 
 fn unreadable() -> S3Error {
-    S3Error::with_message(
-        S3ErrorCode::InternalError,
-        "the policy of the bucket does not read; put another, or remove it",
-    )
+    S3Error::with_message(S3ErrorCode::InternalError, "the bucket policy cannot be parsed; replace or delete it")
 }
 
 pub(crate) async fn put_block(caller: &Caller, buckets: &Buckets, input: &PutPublicAccessBlockInput) -> S3Result<()> {

@@ -21,7 +21,7 @@ const MAX_NUMBER: u16 = u16::MAX - 1;
 
 /// How many are asked for.
 fn max(asked: Option<i32>, what: &str) -> S3Result<u32> {
-    let wrong = || invalid(format!("{what} is negative"));
+    let wrong = || invalid(format!("{what} must not be negative"));
     asked.map_or(Ok(MAX_KEYS), |asked| u32::try_from(asked).map(|asked| asked.min(MAX_KEYS)).map_err(|_| wrong()))
 }
 
@@ -34,8 +34,8 @@ pub(crate) async fn parts(caller: &Caller, input: ListPartsInput) -> S3Result<Li
     let upload = upload::name(&input.bucket, &input.key, &input.upload_id)?;
     let max = max(input.max_parts, "max-parts")?;
     let marker = input.part_number_marker.unwrap_or(0);
-    let after =
-        u16::try_from(marker.min(i32::from(MAX_NUMBER))).map_err(|_| invalid("part-number-marker is negative"))?;
+    let after = u16::try_from(marker.min(i32::from(MAX_NUMBER)))
+        .map_err(|_| invalid("part-number-marker must not be negative"))?;
     let page = caller.objects.parts(&upload, after, max).await.map_err(failure::of)?;
     let begun = Begun::of_bytes(&page.upload.properties)?;
     let truncated = page.more && max > 0;
@@ -91,7 +91,7 @@ pub(crate) async fn uploads(caller: &Caller, input: ListMultipartUploadsInput) -
     // Without a key it means nothing.
     let marker = upload_id_marker.as_deref().filter(|marker| !marker.is_empty() && !after.is_empty());
     let after_id: Option<UploadId> =
-        marker.map(|id| id.parse().map_err(|_| invalid("upload-id-marker is not the id of an upload"))).transpose()?;
+        marker.map(|id| id.parse().map_err(|_| invalid("upload-id-marker is not a valid upload id"))).transpose()?;
     let list = ListUploads {
         prefix: prefix.clone().unwrap_or_default().into(),
         delimiter: delimiter.clone().unwrap_or_default().into(),

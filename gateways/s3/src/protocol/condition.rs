@@ -59,10 +59,10 @@ pub(crate) fn of_change(
             None => Condition::Exists,
         })),
         (None, Some(condition)) if condition.is_any() => Ok(Some(Condition::Absent)),
-        (None, Some(_)) => Err(not_implemented("If-None-Match with an etag on a change")),
+        (None, Some(_)) => Err(not_implemented("If-None-Match with an ETag on a write")),
         (Some(_), Some(_)) => Err(S3Error::with_message(
             S3ErrorCode::InvalidRequest,
-            "If-Match and If-None-Match on one change contradict each other",
+            "If-Match and If-None-Match cannot both be specified for a write",
         )),
     }
 }

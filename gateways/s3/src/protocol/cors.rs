@@ -96,9 +96,7 @@ impl Rule {
         }
         if let Some(header) = expose.iter().find(|header| header.parse::<HeaderName>().is_err() || header.contains('*'))
         {
-            return Err(invalid(format!(
-                "ExposeHeader \"{header}\" is not a header name; wildcards cannot stand there."
-            )));
+            return Err(invalid(format!("ExposeHeader \"{header}\" is not a header name; wildcards are not allowed.")));
         }
         let max_age = max_age_seconds.map(u32::try_from).transpose();
         let max_age = max_age.map_err(|_| S3Error::new(S3ErrorCode::MalformedXML))?;

@@ -41,7 +41,7 @@ pub(crate) fn of(error: Error) -> S3Error {
         | Code::SessionExpired
         | Code::LeaseLost => S3ErrorCode::ServiceUnavailable,
         other => {
-            tracing::error!(%error, code = other.number(), "an operation failed");
+            tracing::error!(%error, code = other.number(), "operation failed");
             S3ErrorCode::InternalError
         }
     };
@@ -110,7 +110,7 @@ pub(crate) fn not_implemented(what: &'static str) -> S3Error {
 /// An error that is answered outside of the S3 library.
 pub(crate) fn respond(error: S3Error) -> Response<Body> {
     error.to_http_response().unwrap_or_else(|error| {
-        tracing::error!(%error, "an error cannot be written");
+        tracing::error!(%error, "cannot serialize an error response");
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         response

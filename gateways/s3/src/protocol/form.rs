@@ -80,10 +80,7 @@ where
     let beginning = Some(read.freeze()).filter(|read| !read.is_empty());
     let fields = read_fields(boundary, beginning.clone().unwrap_or_default()).await;
     if failed.is_none() && fields.has_access_key && !fields.has_signature && !fields.has_old_signature {
-        return Err(S3Error::with_message(
-            S3ErrorCode::InvalidArgument,
-            "the form names an access key, and has no signature",
-        ));
+        return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, "the form has an access key but no signature"));
     }
     Ok((fields, Begun { beginning, failed, rest: body }))
 }

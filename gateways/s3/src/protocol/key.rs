@@ -17,7 +17,7 @@ pub(crate) fn check(key: &str) -> S3Result<()> {
         return Err(invalid("the key is empty"));
     }
     if key.contains('\0') {
-        return Err(invalid("the key holds a NUL byte"));
+        return Err(invalid("the key contains a NUL byte"));
     }
     if let Some(component) = key.split('/').find(|component| component.len() > MAX_NAME) {
         let message = format!("the component {component:?} of the key is longer than {MAX_NAME} bytes");
@@ -25,7 +25,7 @@ pub(crate) fn check(key: &str) -> S3Result<()> {
     }
     match key.rsplit('/').next() {
         Some(last @ ("." | "..")) => {
-            Err(invalid(format!("the key {key:?} ends with {last:?}, which cannot name a file")))
+            Err(invalid(format!("the key {key:?} ends with {last:?}, which is not a valid file name")))
         }
         _ => Ok(()),
     }
@@ -41,7 +41,7 @@ pub(crate) fn check_version(version: Option<&str>) -> S3Result<()> {
 
 /// The key that is renamed. It may come with its bucket in front, which is then that of the request.
 pub(crate) fn rename_source(bucket: &str, header: &str) -> S3Result<String> {
-    let decoded = urlencoding::decode(header).map_err(|_| invalid("x-amz-rename-source is not encoded as a URL"))?;
+    let decoded = urlencoding::decode(header).map_err(|_| invalid("x-amz-rename-source is not URL-encoded"))?;
     let key = match decoded.strip_prefix('/') {
         None => &*decoded,
         Some(rest) => rest.strip_prefix(bucket).and_then(|rest| rest.strip_prefix('/')).unwrap_or(rest),

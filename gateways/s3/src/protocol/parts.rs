@@ -112,13 +112,13 @@ pub(crate) trait Kept: Encode<()> + for<'b> Decode<'b, ()> + Default {
     /// Nothing stands for the default; what does not read is damage, and an error.
     fn of_bytes(bytes: &[u8]) -> S3Result<Self> {
         let wrong = |reason: String| {
-            tracing::error!(reason, "what is kept with an upload does not read");
+            tracing::error!(reason, "cannot parse the stored metadata of an upload");
             S3Error::new(S3ErrorCode::InternalError)
         };
         match bytes.split_first() {
             None => Ok(Self::default()),
             Some((&VERSION, body)) => minicbor::decode(body).map_err(|error| wrong(error.to_string())),
-            Some((version, _)) => Err(wrong(format!("it is of version {version}"))),
+            Some((version, _)) => Err(wrong(format!("unsupported version {version}"))),
         }
     }
 }

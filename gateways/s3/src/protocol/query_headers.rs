@@ -42,7 +42,7 @@ pub(crate) fn apply(uri: &Uri, headers: &mut HeaderMap) -> S3Result<()> {
 
 /// Adds a parameter as a header, unless the request has that header.
 pub(crate) fn insert(headers: &mut HeaderMap, name: &str, value: &str) -> S3Result<()> {
-    let invalid = || failure::invalid("a parameter cannot be a header");
+    let invalid = || failure::invalid("a query parameter is not valid as a header");
     let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid())?;
     let value = HeaderValue::from_str(value).map_err(|_| invalid())?;
     headers.try_entry(name).map_err(|_| invalid())?.or_insert(value);

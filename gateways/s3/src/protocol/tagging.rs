@@ -24,7 +24,7 @@ pub(crate) fn parse(query: &str) -> S3Result<Vec<Tag>> {
     let pair = |pair: &str| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         let read = |text: &str| urlencoding::decode(&text.replace('+', " ")).map(std::borrow::Cow::into_owned);
-        let wrong = |_| S3Error::with_message(S3ErrorCode::InvalidArgument, "the tags are not a query string");
+        let wrong = |_| S3Error::with_message(S3ErrorCode::InvalidArgument, "the tags are not a valid query string");
         Ok(Tag { key: Some(read(key).map_err(wrong)?), value: Some(read(value).map_err(wrong)?) })
     };
     let mut tags: Vec<Tag> = query.split('&').filter(|pair| !pair.is_empty()).map(pair).collect::<S3Result<_>>()?;
@@ -63,13 +63,13 @@ pub(crate) fn check(tags: &[Tag], limits: Limits) -> S3Result<()> {
             return refused("the value of a tag is too long");
         }
         if key.starts_with("aws:") {
-            return refused("the key of a tag does not begin with aws:");
+            return refused("the key of a tag must not begin with aws:");
         }
         if !key.chars().chain(value.chars()).all(is_legal) {
-            return refused("a tag holds letters, digits, spaces and + - = . _ : / @");
+            return refused("a tag may contain only letters, digits, spaces and + - = . _ : / @");
         }
         if tags[..at].iter().any(|other| other.key == tag.key) {
-            return refused("a key is there twice");
+            return refused("duplicate tag key");
         }
     }
     Ok(())

@@ -358,7 +358,7 @@ impl<'de> Visitor<'de> for UniqueVisitor {
     type Value = serde_json::Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text, a number, true, false, a list or an object")
+        f.write_str("a string, a number, true, false, a list or an object")
     }
 
     fn visit_bool<E>(self, value: bool) -> Result<Self::Value, E> {
@@ -393,7 +393,7 @@ impl<'de> Visitor<'de> for UniqueVisitor {
         let mut values = serde_json::Map::new();
         while let Some((key, Unique(value))) = map.next_entry::<String, Unique>()? {
             if values.contains_key(&key) {
-                return Err(serde::de::Error::custom(format!("the key {key:?} is there twice")));
+                return Err(serde::de::Error::custom(format!("duplicate key {key:?}")));
             }
             values.insert(key, value);
         }

@@ -11,31 +11,31 @@ pub(crate) const ARN: &str = "arn:<partition>:s3:::<bucket>[/<key>]";
 pub(crate) enum Malformed {
     #[error("the policy is longer than {MAX_POLICY} bytes")]
     TooLong,
-    #[error("the policy does not read: {0}")]
+    #[error("the policy cannot be parsed: {0}")]
     Json(String),
-    #[error("the version {0:?} is not known; write \"2012-10-17\"")]
+    #[error("unknown version {0:?}; use \"2012-10-17\"")]
     Version(String),
     #[error("the policy has no statement")]
     NoStatement,
     #[error("a statement needs exactly one of {0} and {1}, and a value for it")]
     OneOf(&'static str, &'static str),
-    #[error("the principal {0:?} is not known here; write \"*\", a number of a user, or arn:aws:iam:::user/<name>")]
+    #[error("unknown principal {0:?}; use \"*\", a numeric user id, or arn:aws:iam:::user/<name>")]
     Principal(String),
-    #[error("a statement that allows cannot have a NotPrincipal")]
+    #[error("an Allow statement cannot have a NotPrincipal")]
     AllowsNotPrincipal,
-    #[error("the action {0:?} is not known")]
+    #[error("unknown action {0:?}")]
     Action(String),
-    #[error("the resource {0:?} is not of this bucket; write {ARN}")]
+    #[error("the resource {0:?} does not belong to this bucket; use {ARN}")]
     Resource(String),
     #[error(
         "the action {0:?} applies to no resource of its statement, so nothing would be denied; objects are <bucket>/*"
     )]
     DeniesNothing(String),
-    #[error("{0:?} is too long, or has a variable that is not known; ${{aws:username}} is one")]
+    #[error("{0:?} is too long, or has an unknown variable; an example of a valid one is ${{aws:username}}")]
     Variable(String),
     #[error("the condition key {0:?} is not supported")]
     ConditionKey(String),
-    #[error("the condition {0} of {1} is not supported, or its value is not of its kind")]
+    #[error("the condition {0} on {1} is not supported, or its value has the wrong type")]
     Condition(String, String),
     #[error("the condition on {0} has no value")]
     NoValue(String),
