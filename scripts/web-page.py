@@ -164,7 +164,7 @@ def change(browser):
     browser.open("/files/logs/2026-11-03.log")
     browser.script("document.querySelector('input[name=to]').value = '/logs/2026-11-02.log'")
     browser.click("form[action^='/rename/'] button")
-    until("the path is refused", lambda: "exists already" in browser.text())
+    until("the path is refused", lambda: "already exists" in browser.text())
     browser.script("document.querySelector('input[name=to]').value = '/logs/renamed.log'")
     browser.click("form[action^='/rename/'] button")
     until("the new path is shown", lambda: browser.path() == "/files/logs/renamed.log")
@@ -185,7 +185,7 @@ def claims(browser, directory):
     claim("without a session one is led to sign in", browser.path() == "/sign-in")
     tour(browser, "sign-in", "/sign-in")
     sign_in(browser, root, "not the secret")
-    until("a wrong secret is refused", lambda: "no such key with this secret" in browser.text())
+    until("a wrong secret is refused", lambda: "invalid access key or secret key" in browser.text())
     browser.complaints()  # The browser notes the 401 itself.
     sign_in(browser, root)
     until("the overview is shown", lambda: browser.path() == "/")
@@ -202,10 +202,10 @@ def claims(browser, directory):
     claim("a job is shown with who asked for it", "maintenance of datanode" in browser.text())
     claim("what is always refused has no button", "Pause" not in browser.text())
     browser.click("form[action='/jobs'] summary")
-    claim("a job is cancelled after a question only", "in service again" in browser.text())
+    claim("a job is cancelled after a question only", "returns to service" in browser.text())
     browser.click("form[action='/jobs'] button[value=cancel]")
     until("the job is cancelled", lambda: "cancelled" in browser.text())
-    claim("a job is cancelled from the page", "No job is under way" in browser.text())
+    claim("a job is cancelled from the page", "No jobs are running" in browser.text())
 
     browser.open("/files/names")
     listing = browser.text()
@@ -215,7 +215,7 @@ def claims(browser, directory):
     claim("all of them are listed", len(links) == 5)
     for link in links:
         browser.open(link)
-        claim(f"{link} opens", "wanted replicas" in browser.text())
+        claim(f"{link} opens", "replication factor" in browser.text())
         claim("and nothing of its name is obeyed", browser.script("return window.obeyed === undefined"))
 
     browser.open("/files/photos/2026/arch.raw")
@@ -230,7 +230,7 @@ def claims(browser, directory):
     claim("an upload arrives whole", ashlar("fs", "cat", "/photos/carried <up>.bin") == local.read_bytes())
     browser.type("input[name=name]", "2026")
     browser.click("form[action^='/make-directory/'] button")
-    until("the name is refused", lambda: "2026 is here already" in browser.text())
+    until("the name is refused", lambda: "2026 already exists" in browser.text())
     claim("the place and what was typed are still there", "carried <up>.bin" in browser.text()
           and browser.script("return document.activeElement.value") == "2026")
     browser.script("document.activeElement.value = ''")

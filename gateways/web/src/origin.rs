@@ -43,14 +43,14 @@ pub(crate) fn refuse<B>(request: &Request<B>, peer: Peer, has_tls: bool) -> Opti
     }
     // One that a proxy passed on is trusted with nothing that others are not.
     if !peer.is_meant(request) && !http_listener::is_forwarded(request.headers()) {
-        let text = "without TLS, this server answers to its address only, such as http://127.0.0.1:8030/: \
-                    a name may be that of another site, which could then read this one";
+        let text = "without TLS, this server accepts only its IP address as the host, such as http://127.0.0.1:8030/: \
+            a host name could belong to another site, which could then read this one";
         return Some(refusal(StatusCode::MISDIRECTED_REQUEST, text));
     }
     // Browsers say so wherever they trust the address, which is with TLS and on this machine.
     let site = request.headers().get("sec-fetch-site");
     let is_foreign = !reads && site.is_some_and(|site| site != "same-origin" && site != "none");
-    is_foreign.then(|| refusal(StatusCode::FORBIDDEN, "a page of another site sent this form"))
+    is_foreign.then(|| refusal(StatusCode::FORBIDDEN, "this form was submitted from another site"))
 }
 
 /// Sends a browser to the same page with TLS. Anything else has said its secrets already, and should know.
@@ -59,7 +59,7 @@ fn use_tls<B>(request: &Request<B>, reads: bool) -> Response<Body> {
     let place = http_listener::authority(request).map(|authority| format!("https://{authority}{path}"));
     let place = place.filter(|_| reads).and_then(|place| HeaderValue::try_from(place).ok());
     let status = if place.is_some() { StatusCode::PERMANENT_REDIRECT } else { StatusCode::FORBIDDEN };
-    let mut response = refusal(status, "this server takes TLS: use https://");
+    let mut response = refusal(status, "this server requires TLS: use https://");
     response.headers_mut().extend(place.map(|place| (LOCATION, place)));
     response
 }

@@ -65,13 +65,13 @@ impl Probes {
         match &self.site {
             Some(site) if has_credentials => Caller::from_request_parts(&mut parts, site).await.map(drop),
             Some(_) => {
-                let text = "metrics are for this machine, for `metrics_from` in [http], and for access keys: \
-                            curl -u KEY:SECRET";
+                let text = "metrics are available only from this machine, from `metrics_from` in [http], or with an \
+                    access key: curl -u KEY:SECRET";
                 Err(origin::refusal(StatusCode::UNAUTHORIZED, text))
             }
             None => {
-                let text =
-                    "metrics are for this machine and for `metrics_from` in [http]; a proxy may not pass them on";
+                let text = "metrics are available only from this machine and from `metrics_from` in [http], and not \
+                    through a proxy";
                 Err(origin::refusal(StatusCode::FORBIDDEN, text))
             }
         }

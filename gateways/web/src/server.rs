@@ -31,13 +31,13 @@ const BODY_PACE: Pace = Pace { rate: 1 << 10, patience: Duration::from_secs(30) 
 /// Why the server does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("the configuration is wrong: {0}")]
+    #[error("invalid configuration: {0}")]
     Config(String),
     #[error(transparent)]
     Secret(#[from] SecretError),
     #[error(transparent)]
     Tls(#[from] TlsError),
-    #[error("cannot bind {address}: {source}; is another process there?")]
+    #[error("cannot bind {address}: {source}; is another process using the address?")]
     Listen { address: SocketAddr, source: std::io::Error },
 }
 
@@ -104,7 +104,7 @@ impl HttpServer {
         let answer = move |request, peer| gate.clone().answer(router.clone(), request, peer);
         let server = Server { listener, certificate: certificate.clone(), limits: settings.limits(), counted };
         let accepting = tokio::spawn(server.run(stop.clone(), answer));
-        info!(%address, tls = certificate.is_some(), web_page = site.is_some(), "metrics and health are served");
+        info!(%address, tls = certificate.is_some(), web_page = site.is_some(), "serving metrics and health");
         Ok(Some(Self { address, certificate, stop, accepting, site }))
     }
 

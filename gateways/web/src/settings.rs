@@ -57,7 +57,8 @@ impl Settings {
     pub fn check(&self) -> Result<(), String> {
         if let Some(address) = self.listen.filter(|address| self.tls.is_none() && !address.ip().is_loopback()) {
             return Err(format!(
-                "http.listen: {address} is reached by others: give it a certificate with `tls`, or listen on 127.0.0.1"
+                "http.listen: {address} is reachable from other hosts: configure a certificate with `tls`, or listen \
+                 on 127.0.0.1"
             ));
         }
         for (name, is_zero) in [
@@ -68,7 +69,7 @@ impl Settings {
             ("session_timeout", self.session_timeout.is_zero()),
         ] {
             if is_zero {
-                return Err(format!("http.{name} is zero"));
+                return Err(format!("http.{name} must not be zero"));
             }
         }
         Ok(())
@@ -90,7 +91,7 @@ mod tests {
         assert_eq!(settings("").expect("legal"), Settings::default());
         assert_eq!(settings("listen = \"127.0.0.1:8030\"").expect("legal").check(), Ok(()));
         let refused = settings("listen = \"0.0.0.0:8030\"").expect("readable").check().expect_err("invariant 1");
-        assert!(refused.contains("give it a certificate with `tls`"), "{refused}");
+        assert!(refused.contains("configure a certificate with `tls`"), "{refused}");
         let encrypted =
             "listen = \"0.0.0.0:8030\"\ntls = { certificate = \"c\", key = \"k\" }\nmetrics_from = [\"10.0.0.0/8\"]";
         assert_eq!(settings(encrypted).expect("legal").check(), Ok(()));

@@ -106,7 +106,7 @@ impl Site {
         if let Some(client) = self.client.get()
             && let Err(error) = client.close().await
         {
-            tracing::debug!(%error, "the session was not closed in order");
+            tracing::debug!(%error, "session did not close cleanly");
         }
     }
 }

@@ -68,7 +68,7 @@ impl Datanode {
                 let left = report.tally.map(|tally| format!(": {} blocks left", thousands(tally.left())));
                 Some(format!("leaving{}", left.unwrap_or_default()))
             }
-            Service::Decommissioned => Some("has left".to_owned()),
+            Service::Decommissioned => Some("decommissioned".to_owned()),
             Service::Maintenance { until } => Some(format!("maintenance until {}", moment(until))),
         };
         Self {

@@ -21,12 +21,15 @@ impl Failure {
     }
 
     pub(super) fn forged() -> Self {
-        let line = "the form was not made for this session; go back, load the page again and repeat it";
+        let line = "the form belongs to another session; go back, reload the page and try again";
         Self::new(StatusCode::FORBIDDEN, line)
     }
 
     pub(super) fn superusers_only() -> Self {
-        Self::new(StatusCode::FORBIDDEN, "this is for uid 0 and the supergroup; sign in with such a user's key")
+        Self::new(
+            StatusCode::FORBIDDEN,
+            "this requires uid 0 or membership in the supergroup; sign in with the key of such a user",
+        )
     }
 
     pub(super) fn json(self) -> Response {

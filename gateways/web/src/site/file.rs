@@ -64,7 +64,7 @@ impl Block {
             trouble,
         };
         let replicas = block.replicas.iter().map(|place| match out_of_reach.contains(&place.node) {
-            true => replica(place, "", "out of reach"),
+            true => replica(place, "", "unreachable"),
             false => replica(place, "good", ""),
         });
         let damaged = block.bad.iter().map(|place| replica(place, "bad", "damaged"));
@@ -137,11 +137,11 @@ pub(super) async fn page(
         ("inode", attributes.inode.to_string()),
     ];
     if let Some(target) = &attributes.target {
-        facts.push(("leads to", shown(target)));
+        facts.push(("link target", shown(target)));
     }
     if is_file {
-        facts.push(("wanted replicas", attributes.replication.to_string()));
-        facts.push(("longest block", size(attributes.block_size.get())));
+        facts.push(("replication factor", attributes.replication.to_string()));
+        facts.push(("block size", size(attributes.block_size.get())));
     }
     if attributes.writing {
         facts.push(("state", "being written".to_owned()));
@@ -202,10 +202,10 @@ mod tests {
             Block::of(block, datanodes).replicas.into_iter().map(of).collect()
         };
         let [one, two, three] = ["dn1", "dn2", "dn3"].map(str::to_owned);
-        let wanted = [(one.clone(), "good", ""), (two, "", "out of reach"), (three, "bad", "damaged")];
+        let wanted = [(one.clone(), "good", ""), (two, "", "unreachable"), (three, "bad", "damaged")];
         assert_eq!(said(&block, &datanodes), wanted);
         datanodes[0].storages[0].failed = true;
         block.unreachable = 2;
-        assert_eq!(said(&block, &datanodes)[0], (one, "", "out of reach"), "its volume has failed");
+        assert_eq!(said(&block, &datanodes)[0], (one, "", "unreachable"), "its volume has failed");
     }
 }

@@ -58,7 +58,7 @@ pub(super) async fn make_directory(
         Ok(path) => to_page(&path),
         Err(Failure { status, line }) => {
             let complaint = match status {
-                StatusCode::CONFLICT => format!("{} is here already: choose another name", shown(form.name.as_bytes())),
+                StatusCode::CONFLICT => format!("{} already exists: choose another name", shown(form.name.as_bytes())),
                 _ => line,
             };
             let forms = Forms { new_directory: Some(complaint), name: form.name, ..Forms::default() };
@@ -95,7 +95,7 @@ pub(super) async fn rename(
         Ok(to) => to_page(&to),
         Err(Failure { status, line }) => {
             let complaint = match status {
-                StatusCode::CONFLICT => format!("{} exists already: choose another path", shown(form.to.as_bytes())),
+                StatusCode::CONFLICT => format!("{} already exists: choose another path", shown(form.to.as_bytes())),
                 _ => line,
             };
             let forms = Forms { change: Some(complaint), to: Some(form.to), ..Forms::default() };

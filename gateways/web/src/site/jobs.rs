@@ -56,7 +56,7 @@ fn what(plan: &JobPlan) -> String {
     match plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {
             let percent = f64::from(*threshold_permille) / 10.0;
-            format!("balance within {percent}%, {} in a second", bandwidth.human())
+            format!("balance within {percent}%, {} per second", bandwidth.human())
         }
         JobPlan::Decommission { node } => format!("decommission datanode {}", node.get()),
         JobPlan::Maintenance { node, until } => {
@@ -97,12 +97,12 @@ impl From<&Job> for Shown {
             paused: job.state == JobState::Paused,
             pauses: matches!(job.plan, JobPlan::Balance { .. }),
             if_cancelled: match job.plan {
-                JobPlan::Balance { .. } => "Replicas that were moved stay where they are.",
-                JobPlan::Decommission { .. } => "The datanode is in service again, and gets new blocks.",
+                JobPlan::Balance { .. } => "Replicas that were already moved stay where they are.",
+                JobPlan::Decommission { .. } => "The datanode returns to service and receives new blocks.",
                 JobPlan::Maintenance { .. } => {
-                    "The datanode is in service again. If it does not run, its replicas are copied elsewhere."
+                    "The datanode returns to service. If it is not running, its replicas are copied elsewhere."
                 }
-                JobPlan::Scrub { .. } => "What is not checked yet is checked later, at the usual pace.",
+                JobPlan::Scrub { .. } => "The remaining replicas are checked later, at the usual rate.",
             },
             percent: percent(job.done, job.total),
             progress: progress(job),
@@ -171,7 +171,7 @@ impl Order {
             "resume" => JobAction::Resume,
             "cancel" => JobAction::Cancel,
             other => {
-                return Err(Failure::new(StatusCode::BAD_REQUEST, format!("a job cannot be asked to {other:?}")));
+                return Err(Failure::new(StatusCode::BAD_REQUEST, format!("unknown job action {other:?}")));
             }
         };
         session.check_confirmed()?;
@@ -208,7 +208,7 @@ mod tests {
             held_total: 0,
         };
         let shown = Shown::from(&job);
-        assert_eq!(shown.what, "balance within 2.5%, 100MiB in a second");
+        assert_eq!(shown.what, "balance within 2.5%, 100MiB per second");
         assert_eq!(
             (shown.percent, shown.progress.as_str(), shown.eta.as_deref()),
             (25, "1.00MiB of 4.00MiB", Some("61 s"))

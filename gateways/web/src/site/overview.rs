@@ -117,7 +117,7 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
             ("under-replicated", blocks.under_replicated, "warn-text"),
             ("damaged replicas", blocks.corrupt_replicas, "warn-text"),
             ("missing", blocks.missing, "bad-text"),
-            ("copies under way", blocks.pending_copies, ""),
+            ("copies in progress", blocks.pending_copies, ""),
         ]
         .map(|(name, number, tone)| (name, thousands(number), if number == 0 { "" } else { tone })),
         scanned: thousands(blocks.scanned_blocks),

@@ -67,7 +67,7 @@ impl Refused {
 
     fn line(&self) -> String {
         match self {
-            Self::Wrong => "there is no such key with this secret".to_owned(),
+            Self::Wrong => "invalid access key or secret key".to_owned(),
             Self::TooOften(seconds) => format!("too many attempts; try again in {seconds} s"),
             Self::Failed(failure) => failure.line.clone(),
         }
@@ -101,7 +101,7 @@ impl Site {
         let known = found.as_ref().and_then(|key| match self.sealing.open(id, &key.sealed) {
             Ok(known) => Some(known),
             Err(error) => {
-                warn!(access_key = id, %error, "a secret cannot be opened");
+                warn!(access_key = id, %error, "cannot decrypt a secret");
                 None
             }
         });
@@ -115,7 +115,7 @@ impl Site {
                 Ok(key.user)
             }
             None => {
-                warn!(%from, access_key = id, "somebody could not sign in");
+                warn!(%from, access_key = id, "sign-in failed");
                 Err(Refused::Wrong)
             }
         }

@@ -85,7 +85,7 @@ async fn nothing_changes_without_the_token_of_the_session() {
     for form in ["form_token=&name=d", &format!("form_token={}&name=d", "0".repeat(64))] {
         let (status, response) = ask(&site, "POST", "/make-directory/", Some(&cookie), form).await;
         assert_eq!(status, StatusCode::FORBIDDEN, "invariant 3");
-        assert!(text(response).await.contains("not made for this session"));
+        assert!(text(response).await.contains("belongs to another session"));
         let (status, _) = ask(&site, "POST", "/sign-out", Some(&cookie), form).await;
         assert_eq!(status, StatusCode::FORBIDDEN, "invariant 3");
     }

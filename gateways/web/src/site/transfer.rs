@@ -67,7 +67,7 @@ fn disposition(name: &[u8]) -> HeaderValue {
 }
 
 fn cut(error: &MultipartError) -> Failure {
-    Failure::new(StatusCode::BAD_REQUEST, format!("the upload cannot be read: {error}"))
+    Failure::new(StatusCode::BAD_REQUEST, format!("cannot read the upload: {error}"))
 }
 
 /// What became of a form.
@@ -135,7 +135,7 @@ impl Upload {
             }
         }
         match self.stored == 0 && self.failures.is_empty() {
-            true => Err(Failure::new(StatusCode::BAD_REQUEST, "no file was chosen")),
+            true => Err(Failure::new(StatusCode::BAD_REQUEST, "no file was selected")),
             false => Ok(()),
         }
     }
@@ -153,14 +153,14 @@ impl Upload {
             return Err(Failure::forged());
         }
         if name.is_empty() {
-            return Err(Failure::new(StatusCode::BAD_REQUEST, "no file was chosen"));
+            return Err(Failure::new(StatusCode::BAD_REQUEST, "no file was selected"));
         }
         let path = child(directory, name)?;
         let stored = store(&site.client_of(session).await?, &path, self.overwrite, field).await;
         stored.map_err(|failure| match failure.status {
             StatusCode::CONFLICT if !self.overwrite => {
-                let way_out = "to replace it, choose so, and upload it again";
-                Failure::new(failure.status, format!("{} is here already: {way_out}", shown(name)))
+                let way_out = "to overwrite it, select the replace option and upload it again";
+                Failure::new(failure.status, format!("{} already exists: {way_out}", shown(name)))
             }
             _ => failure,
         })
@@ -196,11 +196,11 @@ async fn text(mut field: Field<'_>) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     while let Some(chunk) = field.chunk().await.map_err(|error| cut(&error))? {
         if bytes.len() + chunk.len() > FIELD {
-            return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "a field of the form is too long"));
+            return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "a form field is too long"));
         }
         bytes.extend_from_slice(&chunk);
     }
-    String::from_utf8(bytes).map_err(|_| Failure::new(StatusCode::BAD_REQUEST, "a field of the form is not text"))
+    String::from_utf8(bytes).map_err(|_| Failure::new(StatusCode::BAD_REQUEST, "a form field is not text"))
 }
 
 /// Nobody sees half of a file: it has its name when it is whole, and none when the browser goes away.
@@ -214,7 +214,7 @@ async fn store(client: &Client, path: &Path, overwrite: bool, field: Field<'_>) 
         }
         Err(failure) => {
             if let Err(error) = writer.abort().await {
-                tracing::debug!(%error, "an upload that was cut short is given up later");
+                tracing::debug!(%error, "cannot abort an interrupted upload; it is cleaned up later");
             }
             Err(failure)
         }

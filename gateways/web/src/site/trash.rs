@@ -108,7 +108,7 @@ pub(super) async fn control(State(site): State<Arc<Site>>, session: Session, For
                 client.empty_trash(uid, None).await?;
                 Ok("/trash".to_owned())
             }
-            _ => Err(Failure::new(StatusCode::BAD_REQUEST, "nothing like this can be done with the trash")),
+            _ => Err(Failure::new(StatusCode::BAD_REQUEST, "unknown trash action")),
         }
     };
     match done.await {
