@@ -115,7 +115,7 @@ async fn files_get_the_copies_that_the_nearest_directory_wants_and_others_the_de
 async fn the_command_shows_what_holds_and_where_it_comes_from() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }).await?;
     cluster.ashlar(&["fs", "mkdir", "-p", "/d/in/deep", "/scratch", "/precious/2026"])?;
-    for step in manual::dialogue("cli.md", "Policies")? {
+    for step in manual::dialogue("placement.md", "Policies")? {
         let said = cluster.shell(&step.command)?;
         ensure!(step.shown.is_empty() || said == step.shown, "{}: {said}", step.command);
     }

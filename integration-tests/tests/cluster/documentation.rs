@@ -74,8 +74,8 @@ fn a_cluster_is_mounted_in_each_way_of_the_page() -> Result<()> {
     }
     let machine = Machine::start()?;
     let (mut server, mut terminal) = quickstart(&machine)?;
-    let heading = "The cluster as a file system";
-    for line in section("docs/operations/cli.md", heading, "sh")?.iter().flat_map(|block| &block.lines) {
+    let heading = "Mounting";
+    for line in section("docs/operations/cli-mount.md", heading, "sh")?.iter().flat_map(|block| &block.lines) {
         let Some((command, _)) = line.split_once(" -f ").filter(|(command, _)| *command == "ashlar mount") else {
             terminal.run(line)?;
             if line.contains("mount") && !line.starts_with("umount") && line.contains("/mnt/ashlar ") {
@@ -89,7 +89,7 @@ fn a_cluster_is_mounted_in_each_way_of_the_page() -> Result<()> {
         ensure!(terminal.try_run("touch /mnt/home/file")?.1.contains("Read-only file system"));
         foreground.interrupt()?;
     }
-    let [fstab] = &section("docs/operations/cli.md", heading, "fstab")?[0].lines[..] else {
+    let [fstab] = &section("docs/operations/cli-mount.md", heading, "fstab")?[0].lines[..] else {
         anyhow::bail!("it is one line");
     };
     terminal.run(&format!("umount /mnt/ashlar; echo '{fstab}' >>/etc/fstab"))?;
