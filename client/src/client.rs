@@ -28,7 +28,27 @@ const KEPT_BUFFERS: usize = 32;
 /// How long closing waits for writers that were dropped.
 const GIVING_UP: Duration = Duration::from_secs(5);
 
-/// A connection to a cluster. Clones share it.
+/// A connection to a cluster.
+///
+/// A client is cheap to clone, and all clones share one connection and one session. Create one per process and call
+/// [`Client::close`] at the end; otherwise its leases and locks are held until the session times out.
+///
+/// # Errors
+///
+/// The client retries across namenodes for up to [`Config::op_timeout`]. Besides the codes listed for each method, an
+/// operation can fail with:
+///
+/// - `Code::TimedOut` if no namenode replies in time. A mutation may still have been applied.
+/// - `Code::Unknown` if the session ended before the reply arrived, so that the outcome is unknown.
+/// - `Code::NotPermitted` if it is a mutation and the cluster is in safe mode; see [`Error::is_safe_mode`].
+/// - `Code::Io` if the client is closed.
+///
+/// An operation that resolves a path can also fail with:
+///
+/// - `Code::NotFound` if a parent directory does not exist.
+/// - `Code::NotDirectory` if a parent is not a directory.
+/// - `Code::Denied` if the user lacks search permission on a parent.
+/// - `Code::SymbolicLink` if the path leads through more than 40 symbolic links.
 #[derive(Clone)]
 pub struct Client(pub(crate) Arc<ClientState>);
 
@@ -55,12 +75,39 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// Finds the leader among the namenodes. Fails when none was found within `op_timeout`.
+    /// Connects to a cluster by finding the leader among the configured namenodes.
+    ///
+    /// The connection uses the credentials of the process, if [`use_credentials`](crate::use_credentials) has set any.
+    /// It requires a running tokio runtime.
+    ///
+    /// # Errors
+    ///
+    /// - `Code::InvalidArgument` if no namenode is configured, or if retrying cannot help, for example because the key
+    ///   is rejected or the addresses belong to other kinds of servers.
+    /// - `Code::TimedOut` if no leader is found within [`Config::op_timeout`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// use client::{Client, Config};
+    ///
+    /// let config = Config { namenodes: vec!["127.0.0.1:8020".to_owned()], ..Config::default() };
+    /// let client = Client::connect(config).await?;
+    /// println!("connected to cluster {}", client.cluster());
+    /// client.close().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn connect(config: Config) -> Result<Self, Error> {
         Self::connect_by(config, NamenodeConnector::of_process()).await
     }
 
-    /// As [`Self::connect`], with credentials of its own instead of those of the process.
+    /// Connects to a cluster with the given credentials instead of those of the process.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::connect`].
     pub async fn connect_with(config: Config, credentials: &Credentials) -> Result<Self, Error> {
         Self::connect_by(config, NamenodeConnector::new(credentials)).await
     }
@@ -86,12 +133,12 @@ impl Client {
         })))
     }
 
-    /// On whose behalf this client asks.
+    /// Returns the user on whose behalf this client sends requests.
     pub fn acting_user(&self) -> &User {
         &self.0.config.user
     }
 
-    /// The uids for which the key of this client acts besides its own user.
+    /// Returns the ranges of uids for which this client's key may act, in addition to its own user.
     pub fn acts_for(&self) -> &[RangeInclusive<u32>] {
         self.0.metadata.acts_for()
     }
@@ -107,14 +154,16 @@ impl Client {
         self.sharing(metadata, Config { user, ..self.0.config.clone() })
     }
 
-    /// The same connection and session, where an operation may take another time than `op_timeout` of the configuration.
+    /// Returns a client that shares this connection and session but uses a different [`Config::op_timeout`].
     pub fn with_op_timeout(&self, op_timeout: Duration) -> Self {
         let metadata = self.0.metadata.with_op_timeout(op_timeout);
         self.sharing(metadata, Config { op_timeout, ..self.0.config.clone() })
     }
 
-    /// The same connection, for changes that are made under this session or not at all: they fail with
-    /// [`Code::SessionExpired`](types::Code::SessionExpired) once it has ended, and with it the locks that it held.
+    /// Returns a client that shares this connection and applies mutations only under the given session.
+    ///
+    /// Once that session has ended and its locks are released, mutations fail with
+    /// [`Code::SessionExpired`](types::Code::SessionExpired).
     pub fn under_session(&self, session: SessionId) -> Self {
         self.sharing(self.0.metadata.under_session(session), self.0.config.clone())
     }
@@ -137,7 +186,15 @@ impl Client {
         }))
     }
 
-    /// Ends the session in order: leases that are left are free at once. Later operations of any clone fail.
+    /// Closes the session and immediately releases its remaining leases.
+    ///
+    /// It first waits up to 5 seconds for dropped writers to abort. Later operations on any clone fail. Closing
+    /// succeeds if the session has already expired or the client is already closed.
+    ///
+    /// # Errors
+    ///
+    /// - `Code::TimedOut` if the leader does not reply in time. The client is closed anyway, and the session expires
+    ///   after its timeout.
     pub async fn close(&self) -> Result<(), Error> {
         // Writers that were dropped give their files up first; those still open at the deadline lose their lease.
         self.0.tasks.close();
@@ -145,7 +202,7 @@ impl Client {
         self.0.metadata.close().await.map_err(|fault| Error::new("close", "the session", fault))
     }
 
-    /// What the cluster does unless an open says otherwise.
+    /// Returns the cluster's defaults, which apply unless the options of an operation override them.
     pub fn defaults(&self) -> &Defaults {
         self.0.metadata.defaults()
     }

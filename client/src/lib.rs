@@ -1,4 +1,4 @@
-//! The client library of Ashlar: files and directories of the namespace, and what an administrator asks.
+//! The client library of Ashlar: files, directories, objects and cluster administration.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -23,17 +23,20 @@
 //! # }
 //! ```
 //!
-//! Invariants, cited by tests:
-//! 1. An operation that changes something is applied once, however often it had to be sent: every attempt carries the
-//!    same session and sequence number.
-//! 2. Each operation ends by its deadline, with an answer or with an error that names what could not be reached.
-//! 3. No error reaches the application that another member, another replica or a little patience would have spared it.
-//! 4. A read yields exactly the bytes that were written, or an error: each chunk is verified here, against a checksum that
-//!    the writer made.
-//! 5. What a client has seen it never unsees: no answer is older than the newest one before the question, whichever members
-//!    gave the two.
-//! 6. Memory and queues are bounded: operations in flight, unacknowledged packets of a writer, read-ahead of a reader.
-//! 7. A replica is reported as holding a block only if it acknowledged every byte of it at the durability level asked for.
+//! # Invariants
+//!
+//! Tests cite these invariants by number.
+//!
+//! 1. A mutation is applied exactly once, however often it is retried: every attempt carries the same session and
+//!    sequence number.
+//! 2. Every operation ends by its deadline, with a reply or with an error that names the unreachable server.
+//! 3. The application sees no error that another namenode, another replica or a brief wait would have avoided.
+//! 4. A read returns exactly the bytes that were written, or an error: the client verifies each chunk against a
+//!    checksum that the writer computed.
+//! 5. Reads are monotonic: no reply is older than the newest reply received before the request, regardless of which
+//!    namenodes sent the two.
+//! 6. Memory and queues are bounded: operations in flight, a writer's unacknowledged packets, a reader's read-ahead.
+//! 7. A replica is reported as holding a block only if it acknowledged every byte at the requested durability level.
 
 mod admin;
 mod blocks;

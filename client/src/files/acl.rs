@@ -12,7 +12,7 @@ use crate::model::options::XattrMode;
 use crate::model::place::Place;
 
 impl Client {
-    /// The access control list of an object; where the mode says it all, the list that says the same.
+    /// Returns the access control list of an inode, or the list equivalent to its mode if it has none.
     pub async fn acl(&self, at: impl Into<Place>) -> Result<Acl, Error> {
         let at = &at.into();
         let attributes = self.lstat(at).await?;
@@ -24,7 +24,7 @@ impl Client {
         Ok(Acl::of_mode(attributes.mode))
     }
 
-    /// The list that decides what is granted of what is made in a directory, if it has one.
+    /// Returns the default access control list of a directory, which new entries inherit, if it has one.
     pub async fn default_acl(&self, at: impl Into<Place>) -> Result<Option<Acl>, Error> {
         self.stored_acl(&at.into(), DEFAULT_ACL).await
     }
@@ -41,12 +41,12 @@ impl Client {
         })
     }
 
-    /// Sets the access control list, and with it the permission bits of the mode. It is the owner's to set.
+    /// Sets the access control list, which also updates the permission bits. Requires ownership of the inode.
     pub async fn set_acl(&self, at: impl Into<Place>, acl: &Acl) -> Result<(), Error> {
         self.set_xattr(at, ACCESS_ACL, &acl.to_xattr(), XattrMode::Any).await
     }
 
-    /// Sets the default list of a directory, or takes it away.
+    /// Sets the default access control list of a directory, or removes it with `None`.
     pub async fn set_default_acl(&self, at: impl Into<Place>, acl: Option<&Acl>) -> Result<(), Error> {
         match acl {
             Some(acl) => self.set_xattr(at, DEFAULT_ACL, &acl.to_xattr(), XattrMode::Any).await,
@@ -54,7 +54,7 @@ impl Client {
         }
     }
 
-    /// The group whose members may do what uid 0 may.
+    /// Returns the id of the supergroup, whose members have the rights of the superuser, if one is set.
     pub async fn supergroup(&self) -> Result<Option<u32>, Error> {
         let op = Op::FindSupergroup(v1::FindSupergroup {});
         let found = match self.0.metadata.call(op, Scope::Read).await {
@@ -65,7 +65,7 @@ impl Client {
         found.map_err(|fault| Error::new("find", "the supergroup", fault))
     }
 
-    /// Has the members of a group do what uid 0 may, in place of an earlier group. Only a superuser does.
+    /// Replaces the supergroup, or clears it with `None`. Requires the superuser.
     pub async fn set_supergroup(&self, gid: Option<u32>) -> Result<(), Error> {
         let op = Op::SetSupergroup(v1::SetSupergroup { gid });
         let answer = self.0.metadata.call(op, Scope::Update).await;

@@ -24,38 +24,48 @@ use crate::model::wire;
 /// How often a file is looked at again that changes its form under our hands.
 const ATTEMPTS: usize = 8;
 
-/// A piece of new content.
+/// A range of new content for [`Client::commit`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Edit {
-    /// Bytes of a block that is committed with it.
+    /// A range of a block that is committed together with this edit.
     Block {
+        /// The offset in the file, in bytes.
         offset: u64,
+        /// The length of the range, in bytes.
         length: u64,
-        /// Its index among those.
+        /// The index of the block in the `blocks` argument of the commit.
         block: usize,
+        /// The offset of the range in the block, in bytes.
         block_offset: u64,
     },
-    /// Bytes for a file that lives with its inode, and stays so.
-    Bytes { offset: u64, content: Bytes },
+    /// Bytes for a file that is stored inline and remains inline.
+    Bytes {
+        /// The offset in the file, in bytes.
+        offset: u64,
+        /// The bytes to write.
+        content: Bytes,
+    },
 }
 
-/// A file after a change of its content.
+/// The result of a change to the content of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
+    /// The attributes of the file after the change.
     pub attributes: Attributes,
-    /// Where the change begins.
+    /// The offset at which the change starts, in bytes.
     pub offset: u64,
 }
 
-/// One page of the map of a file.
+/// One page of the data ranges of a file, as returned by [`Client::extents`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExtentMap {
+    /// The attributes of the file.
     pub attributes: Attributes,
-    /// Offset and length of what is not a hole, in order.
+    /// The offset and length in bytes of each range that is not a hole, in ascending order.
     pub data: Vec<(u64, u64)>,
-    /// Extents of the whole file; zero if it lives with its inode.
+    /// The number of extents in the whole file; zero if the file is inline.
     pub count: u64,
-    /// Whether others follow after the last.
+    /// Whether more ranges follow this page.
     pub more: bool,
 }
 
@@ -67,8 +77,10 @@ enum Position {
 }
 
 impl Client {
-    /// Stores bytes as a block of no file yet, with the copies of the file that it is for, as durable as asked for. `commit` gives it its
-    /// place.
+    /// Stores bytes as a block that does not belong to a file yet.
+    ///
+    /// Pass the [`Copies`] of the file that the block is meant for, and add the block to that file with
+    /// [`Self::commit`]. A block holds from 1 byte to 4 GiB. If `durability` is `None`, the cluster's default applies.
     pub async fn store_block(
         &self,
         data: Bytes,
@@ -79,9 +91,18 @@ impl Client {
         stored.map_err(|fault| Error::new("store", "a block", fault))
     }
 
-    /// Puts new content over the old, all edits or none: they are in order, apart, and of one kind, and use every block.
-    /// With `append` their offsets count from the end of the file, as it is then. A file that lives with its inode becomes
-    /// blocks when blocks are brought.
+    /// Atomically applies edits that overwrite or extend the content of a file.
+    ///
+    /// The edits must be sorted, must not overlap, must all be of the same variant, and must use every block. With
+    /// `append`, their offsets are relative to the end of the file at the time of the commit. An inline file is
+    /// converted to blocks first if the commit includes blocks.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::InvalidArgument`] if the edits violate these rules.
+    /// - [`Code::StoredOtherwise`] if [`Edit::Bytes`] is applied to a file that is stored in blocks.
+    /// - [`Code::SessionExpired`] if the session that stored the blocks has ended.
+    /// - [`Code::LeaseHeld`] if another client has the file open for writing.
     pub async fn commit(
         &self,
         at: impl Into<Place>,
@@ -95,7 +116,14 @@ impl Client {
         written.map_err(|fault| Error::new("write", at, fault))
     }
 
-    /// Writes `data` at an offset, over what is there, in one step.
+    /// Atomically writes `data` at `offset`, overwriting existing content. No lease is needed.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if the file does not exist, or [`Code::IsDirectory`] if it is a directory.
+    /// - [`Code::Denied`] if the user lacks write permission.
+    /// - [`Code::LeaseHeld`] if another client has the file open for writing.
+    /// - [`Code::QuotaExceeded`] or [`Code::NoDatanodes`] if there is no space for the data.
     pub async fn write_at(
         &self,
         at: impl Into<Place>,
@@ -108,7 +136,13 @@ impl Client {
         written.map_err(|fault| Error::new("write", at, fault))
     }
 
-    /// Writes `data` at the end, in one step and in one piece, whoever else appends at the same time.
+    /// Atomically appends `data` as one contiguous range, even if other clients append concurrently.
+    ///
+    /// [`Written::offset`] is the offset at which the data was placed.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::write_at`].
     pub async fn append_whole(
         &self,
         at: impl Into<Place>,
@@ -119,7 +153,7 @@ impl Client {
         self.put_in(at, Position::End, data, options).await.map_err(|fault| Error::new("append to", at, fault))
     }
 
-    /// Makes a file as long as asked: what is cut off is gone, what is added reads as zeros.
+    /// Sets the length of a file, discarding the bytes beyond it or extending the file with zeros.
     pub async fn truncate(
         &self,
         at: impl Into<Place>,
@@ -131,7 +165,7 @@ impl Client {
         written.map(|written| written.attributes).map_err(|fault| Error::new("truncate", at, fault))
     }
 
-    /// Makes a range a hole, which reads as zeros. The length stays.
+    /// Turns a range of a file into a hole, which reads as zeros. The length of the file is unchanged.
     pub async fn punch(
         &self,
         at: impl Into<Place>,
@@ -150,8 +184,10 @@ impl Client {
         written.map(|written| written.attributes).map_err(|fault| Error::new("punch a hole into", at, fault))
     }
 
-    /// Has `to` share a range of `from`, in place of what it held there. No byte is copied, except of a file that lives
-    /// with its inode. A range of very many extents takes several steps.
+    /// Replaces the content of `to` at `to_offset` with a range of `from` by sharing its blocks.
+    ///
+    /// No data is copied unless the source is inline. A range with very many extents is cloned in several steps, so it
+    /// is not atomic.
     pub async fn clone_range(
         &self,
         from: impl Into<Place>,
@@ -165,8 +201,9 @@ impl Client {
         cloned.map_err(|fault| Error::new("clone", format_args!("{from} into {to}"), fault))
     }
 
-    /// Moves the content of files to the end of another, in their order, all or nothing. They vanish, and no byte is
-    /// copied.
+    /// Atomically moves the content of the files in `from` to the end of `to`, in order.
+    ///
+    /// The source files are removed. Their blocks are moved, not copied.
     pub async fn concat(
         &self,
         to: impl Into<Place>,
@@ -194,7 +231,7 @@ impl Client {
         concat.await.map_err(|fault| Error::new("append files to", to, fault))
     }
 
-    /// Where the bytes of a file are, from `offset` on; the rest are holes.
+    /// Returns one page of the ranges of a file that hold data, starting at `offset`. The gaps are holes.
     pub async fn extents(&self, at: impl Into<Place>, offset: u64) -> Result<ExtentMap, Error> {
         let at = &at.into();
         let op = Op::Extents(v1::Extents { place: Some(wire::place(at)), offset, limit: 0 });
@@ -206,7 +243,7 @@ impl Client {
         map.map_err(|fault| Error::new("map", at, fault))
     }
 
-    /// Copies a file inside the cluster: the copy shares its blocks, and appears complete or not at all.
+    /// Copies a file within the cluster. The copy shares the blocks of the source and appears atomically.
     pub async fn copy(
         &self,
         from: impl Into<Place>,

@@ -7,12 +7,15 @@ use crate::model::error::Error;
 use crate::model::wire;
 
 impl Client {
-    /// Lets this client and its clones answer changes at once and commit them in the background, in order. Must be called on a runtime,
-    /// before any change is made.
+    /// Enables deferred changes: this client and its clones acknowledge changes immediately and commit them in the
+    /// background, in order.
     ///
-    /// That holds for places that are given as an inode, or as a directory and one name, in directories that no other client uses. Such a
-    /// change is durable after [`Self::sync_changes`], and normally within a second. Other clients never see an older state: they wait for
-    /// the commit. The sums in [`Attributes::usage`](crate::Attributes::usage) may be older.
+    /// It must be called within a tokio runtime, before the first change.
+    ///
+    /// A change is deferred only if its place is an inode, or a directory inode and one name, in a directory that no
+    /// other client uses. It is durable after [`Self::sync_changes`], and normally within a second. Other clients never
+    /// see an older state, because they wait for the commit. The totals in
+    /// [`Attributes::usage`](crate::Attributes::usage) may lag behind.
     pub fn defer_changes(&self) {
         self.0.metadata.defer_changes(wire::principal(&self.0.config.user));
     }
@@ -20,18 +23,20 @@ impl Client {
     /// Waits until all deferred changes are durable.
     ///
     /// # Errors
-    /// Once if a change of this file or directory was lost, and once for any other loss that no call has reported.
+    ///
+    /// Fails once if a change to this file or directory was lost, and once for any other loss that no call has
+    /// reported. The code is `Code::QuotaExceeded` if a quota caused the loss, and `Code::LeaseLost` otherwise.
     pub async fn sync_changes(&self, inode: InodeId) -> Result<(), Error> {
         let Some(deferral) = self.0.metadata.deferral() else { return Ok(()) };
         deferral.sync(&self.0.metadata, inode).await.map_err(|fault| Error::new("sync", inode, fault))
     }
 
-    /// Returns the delegated directories that have lost changes since the last call, each with their number.
+    /// Returns the delegated directories that have lost changes since the last call, each with the number lost.
     pub fn take_lost_changes(&self) -> Vec<(InodeId, usize)> {
         self.0.metadata.deferral().map(|deferral| deferral.take_lost_changes()).unwrap_or_default()
     }
 
-    /// Returns how many deferred changes were lost so far or are not committed yet.
+    /// Returns the number of deferred changes that were lost or are not committed yet.
     pub fn uncommitted_changes(&self) -> usize {
         self.0.metadata.deferral().map_or(0, |deferral| deferral.uncommitted())
     }

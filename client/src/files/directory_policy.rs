@@ -12,15 +12,16 @@ use crate::model::placement::{Copies, DirectorySetting, InForce, in_force, to_wi
 use crate::model::wire;
 
 impl Attributes {
-    /// Of a file.
+    /// Returns the replication and the spread of a file.
     pub fn copies(&self) -> Copies {
         Copies { replication: self.replication, spread: self.spread }
     }
 }
 
 impl Client {
-    /// Has a directory say how many copies there are of what is made below it, or over which racks they are spread. The
-    /// nearest directory above a new file that says something decides, for each of the two. Only the superuser sets it.
+    /// Sets or clears the replication or the spread for files created below a directory. Requires the superuser.
+    ///
+    /// A new file takes each of the two values from its nearest ancestor that sets it.
     pub async fn set_directory_policy(
         &self,
         at: impl Into<Place>,
@@ -37,7 +38,7 @@ impl Client {
         changed.map_err(|fault| Error::new("set the policy of", at, fault))
     }
 
-    /// What holds for files that are made in a directory.
+    /// Returns the effective policy for new files in a directory.
     pub async fn directory_policy(&self, at: impl Into<Place>) -> Result<InForce, Error> {
         let at = &at.into();
         let op = Op::FindDirectoryPolicy(v1::FindDirectoryPolicy { place: Some(wire::place(at)) });

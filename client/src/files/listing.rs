@@ -12,8 +12,10 @@ use crate::model::wire;
 /// Entries asked for at a time. The namenode may give fewer.
 const PAGE: u32 = 1000;
 
-/// A listing in progress. Each page is consistent in itself; names are never repeated, and what is there throughout is
-/// listed.
+/// A paginated listing of a directory, created by [`Client::list`].
+///
+/// Each page is internally consistent. No name is returned twice, and every entry that exists for the whole duration of
+/// the listing is returned.
 #[derive(Debug)]
 pub struct Listing {
     client: Client,
@@ -31,7 +33,11 @@ impl Listing {
         Ok(listing)
     }
 
-    /// The next entries, in byte order of their names; none when the directory is at its end.
+    /// Returns the next page of up to 1,000 entries in byte order of their names, or `None` at the end.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Client::list`].
     pub async fn next_page(&mut self) -> Result<Option<Vec<Entry>>, Error> {
         loop {
             let page = match self.ready.take() {

@@ -20,39 +20,102 @@ use crate::model::place::Place;
 use crate::model::wire;
 
 impl Client {
-    /// What is at a place. A symbolic link is followed to where it leads in the end.
+    /// Returns the attributes of a file or directory, following symbolic links.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if the path, or the target of a symbolic link, does not exist.
+    /// - [`Code::Denied`] if the user lacks search permission on a parent.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: &client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// use client::{Code, Path};
+    ///
+    /// let path = Path::parse(b"/reports/today")?;
+    /// match client.stat(&path).await {
+    ///     Ok(attributes) => println!("{} bytes", attributes.length.get()),
+    ///     Err(error) if error.code() == Code::NotFound => println!("no report yet"),
+    ///     Err(error) => return Err(error.into()),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn stat(&self, at: impl Into<Place>) -> Result<Attributes, Error> {
         let at = &at.into();
         self.0.metadata.stat(wire::place(at)).await.map_err(|fault| Error::new("stat", at, fault))
     }
 
-    /// What is at a place: a symbolic link itself, if that is there.
+    /// Returns the attributes of a file or directory without following a final symbolic link.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::stat`], except that a dangling link is not an error.
     pub async fn lstat(&self, at: impl Into<Place>) -> Result<Attributes, Error> {
         let at = &at.into();
         let op = Op::Stat(v1::Stat { place: Some(wire::place(at)) });
         self.0.metadata.attributes(op, Scope::Read).await.map_err(|fault| Error::new("stat", at, fault))
     }
 
-    /// Lists a directory in byte order, page by page; the first page is fetched at once.
+    /// Starts a paginated listing of a directory, in byte order of names. The first page is fetched immediately.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if the directory does not exist.
+    /// - [`Code::NotDirectory`] if the place is not a directory.
+    /// - [`Code::Denied`] if the user lacks read or search permission on the directory.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: &client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// use client::Path;
+    ///
+    /// let directory = Path::parse(b"/reports")?;
+    /// let mut listing = client.list(&directory).await?;
+    /// while let Some(page) = listing.next_page().await? {
+    ///     for entry in page {
+    ///         println!("{}: {} bytes", entry.name, entry.attributes.length.get());
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn list(&self, at: impl Into<Place>) -> Result<Listing, Error> {
         let at = &at.into();
         Listing::start(self.clone(), at.clone()).await
     }
 
-    /// One page of a directory: the entries behind the name `after` in byte order, and whether more follow these. For those
-    /// who keep their own place in it.
+    /// Returns one page of the entries that follow the name `after` in byte order, and whether more follow.
+    ///
+    /// This is for callers that keep their own cursor. An empty `after` starts at the first entry.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::list`].
     pub async fn list_page(&self, at: impl Into<Place>, after: &[u8]) -> Result<(Vec<Entry>, bool), Error> {
         let at = &at.into();
         listing::page(self, at, after.to_vec(), false).await.map_err(|fault| Error::new("list", at, fault))
     }
 
-    /// As [`Self::list_page`], of a directory that this client's user may read, but maybe not search: of what is in it, the user is
-    /// to see the names alone. For those who check the right to search themselves, such as the kernel of a mount.
+    /// Returns one page of entries like [`Self::list_page`], but requires only read permission on the directory.
+    ///
+    /// This is for callers that check search permission themselves, such as the kernel for a mount. The caller must
+    /// show only the names to a user who lacks search permission.
     pub async fn list_readable(&self, at: impl Into<Place>, after: &[u8]) -> Result<(Vec<Entry>, bool), Error> {
         let at = &at.into();
         listing::page(self, at, after.to_vec(), true).await.map_err(|fault| Error::new("list", at, fault))
     }
 
+    /// Creates a directory and returns its attributes.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::Exists`] if the name exists, unless it is a directory and [`MkdirOptions::parents`] is set.
+    /// - [`Code::NotFound`] if the parent does not exist and `parents` is not set.
+    /// - [`Code::Denied`] if the user lacks write permission on the parent.
+    /// - [`Code::QuotaExceeded`] if the directory would exceed a quota.
     pub async fn mkdir(&self, at: impl Into<Place>, options: MkdirOptions) -> Result<Attributes, Error> {
         let at = &at.into();
         let ownership = wire::ownership(&self.0.config.user, options.mode, options.uid, options.gid);
@@ -62,7 +125,7 @@ impl Client {
         self.changed(op, at).await.map_err(|fault| Error::new("make directory", at, fault))
     }
 
-    /// Gives what is no directory another name, in an empty place.
+    /// Creates a hard link `to` for `from`. The source must not be a directory, and `to` must not exist.
     pub async fn link(&self, from: impl Into<Place>, to: impl Into<Place>) -> Result<Attributes, Error> {
         let (from, to) = (&from.into(), &to.into());
         let op = Op::Link(v1::Link { from: Some(wire::place(from)), to: Some(wire::place(to)) });
@@ -70,7 +133,9 @@ impl Client {
         linked.map_err(|fault| Error::new("link", format_args!("{from} as {to}"), fault))
     }
 
-    /// Makes a symbolic link, in an empty place. Nobody looks whether anything is at `target`, which has up to 4095 bytes.
+    /// Creates a symbolic link at a place that does not exist yet.
+    ///
+    /// The target has at most 4095 bytes and is not checked for existence.
     pub async fn symlink(&self, target: &[u8], at: impl Into<Place>) -> Result<Attributes, Error> {
         let at = &at.into();
         let (place, ownership) = (Some(wire::place(at)), Some(wire::ownership(&self.0.config.user, 0o777, None, None)));
@@ -78,7 +143,11 @@ impl Client {
         self.changed(op, at).await.map_err(|fault| Error::new("make the symbolic link", at, fault))
     }
 
-    /// Where a symbolic link leads.
+    /// Returns the target of a symbolic link.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::InvalidArgument`] if the place is not a symbolic link.
     pub async fn read_link(&self, at: impl Into<Place>) -> Result<Vec<u8>, Error> {
         let at = &at.into();
         let no_link = || {
@@ -88,7 +157,7 @@ impl Client {
         self.lstat(at).await?.target.ok_or_else(no_link)
     }
 
-    /// Makes a fifo or a socket, or as the superuser a device.
+    /// Creates a named pipe, a socket or a device file. Device files require the superuser.
     pub async fn mknod(&self, at: impl Into<Place>, kind: Kind, options: NodeOptions) -> Result<Attributes, Error> {
         let at = &at.into();
         let NodeOptions { mode, umask, device } = options;
@@ -98,7 +167,20 @@ impl Client {
         self.changed(op, at).await.map_err(|fault| Error::new("make the special file", at, fault))
     }
 
-    /// Moves an object. With `overwrite`, replaces what is there as rename(2) does.
+    /// Atomically renames a file or directory.
+    ///
+    /// With `overwrite`, an existing destination is replaced as by rename(2).
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if the source or the parent of the destination does not exist.
+    /// - [`Code::Exists`] if the destination exists and `overwrite` is not set.
+    /// - [`Code::IsDirectory`] or [`Code::NotDirectory`] if only one of the two is a directory.
+    /// - [`Code::NotEmpty`] if the destination is a directory that is not empty.
+    /// - [`Code::Cycle`] if a directory would move into its own subtree.
+    /// - [`Code::LeaseHeld`] if another client has the destination open for writing.
+    /// - [`Code::Denied`] or [`Code::NotPermitted`] if permissions or the sticky bit forbid the change.
+    /// - [`Code::QuotaExceeded`] if the move would exceed a quota at the destination.
     pub async fn rename(&self, from: impl Into<Place>, to: impl Into<Place>, overwrite: bool) -> Result<(), Error> {
         let (from, to) = (&from.into(), &to.into());
         let op = Op::Rename(v1::Rename { from: Some(wire::place(from)), to: Some(wire::place(to)), overwrite });
@@ -106,7 +188,7 @@ impl Client {
         answer.map(|_| ()).map_err(|fault| Error::new("rename", format_args!("{from} to {to}"), fault))
     }
 
-    /// Puts each of two objects in the place of the other, at once.
+    /// Atomically swaps two files or directories.
     pub async fn exchange(&self, first: impl Into<Place>, second: impl Into<Place>) -> Result<(), Error> {
         let (first, second) = (&first.into(), &second.into());
         let op = Op::Exchange(v1::Exchange { first: Some(wire::place(first)), second: Some(wire::place(second)) });
@@ -114,36 +196,55 @@ impl Client {
         answer.map(|_| ()).map_err(|fault| Error::new("exchange", format_args!("{first} and {second}"), fault))
     }
 
-    /// Removes an object. A directory must be empty unless `recursive`.
+    /// Deletes a file or directory without moving it to the user's trash.
+    ///
+    /// A directory must be empty unless `recursive` is set. See [`Self::trash`] for a removal that the user can undo.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if the place does not exist.
+    /// - [`Code::NotEmpty`] if the directory has entries and `recursive` is not set.
+    /// - [`Code::Denied`] or [`Code::NotPermitted`] if permissions or the sticky bit forbid the removal.
+    /// - [`Code::InvalidArgument`] if the place is the root directory.
     pub async fn delete(&self, at: impl Into<Place>, recursive: bool) -> Result<(), Error> {
         self.delete_if(&at.into(), recursive, None).await
     }
 
-    /// Removes anything but a directory, as unlink(2) does.
+    /// Removes any entry except a directory, like unlink(2).
     ///
     /// # Errors
     ///
-    /// [`Code::IsDirectory`](types::Code::IsDirectory) for a directory. A cluster below level 3 does not check the kind.
+    /// Returns [`Code::IsDirectory`] for a directory, and otherwise the same errors as [`Self::delete`]. A cluster
+    /// below level 3 does not check the file type.
     pub async fn remove_file(&self, at: impl Into<Place>) -> Result<(), Error> {
         self.delete_if(&at.into(), false, Some(false)).await
     }
 
-    /// Removes an empty directory, as rmdir(2) does.
+    /// Removes an empty directory, like rmdir(2).
     ///
     /// # Errors
     ///
-    /// [`Code::NotDirectory`](types::Code::NotDirectory) for anything else. A cluster below level 3 does not check the kind.
+    /// Returns [`Code::NotDirectory`] for any other file type, and otherwise the same errors as [`Self::delete`]. A
+    /// cluster below level 3 does not check the file type.
     pub async fn remove_directory(&self, at: impl Into<Place>) -> Result<(), Error> {
         self.delete_if(&at.into(), false, Some(true)).await
     }
 
+    /// Changes the attributes of a file or directory and returns the new attributes.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if the place does not exist.
+    /// - [`Code::NotPermitted`] if the change requires the owner or the superuser.
+    /// - [`Code::InvalidArgument`] if the mode or the replication is out of range.
+    /// - [`Code::IsDirectory`] if a replication is given for a directory.
     pub async fn set_attr(&self, at: impl Into<Place>, change: AttrChange) -> Result<Attributes, Error> {
         let at = &at.into();
         let op = Op::SetAttr(wire::set_attr(at, &change));
         self.changed(op, at).await.map_err(|fault| Error::new("change attributes of", at, fault))
     }
 
-    /// Bounds what lies below a directory, in place of earlier bounds. Only the superuser does.
+    /// Replaces the quota of a directory. Requires the superuser.
     pub async fn set_quota(&self, at: impl Into<Place>, quota: Quota) -> Result<Attributes, Error> {
         let at = &at.into();
         let Quota { raw_bytes, inodes } = quota;
@@ -152,8 +253,10 @@ impl Client {
         self.changed(op, at).await.map_err(|fault| Error::new("set the quota of", at, fault))
     }
 
-    /// Gives a directory a time to live, at least a second, or takes it away: what is below goes when its last modification
-    /// is longer ago, by the nearest directory above that has one.
+    /// Sets the time to live of a directory, at least one second, or clears it with `None`.
+    ///
+    /// A file is removed once its last modification is older than the time to live of its nearest ancestor that has
+    /// one.
     pub async fn set_ttl(&self, at: impl Into<Place>, ttl: Option<Duration>) -> Result<Attributes, Error> {
         let at = &at.into();
         let ttl = ttl.map(|ttl| u64::try_from(ttl.as_nanos()).unwrap_or(u64::MAX));
@@ -161,7 +264,15 @@ impl Client {
         self.changed(op, at).await.map_err(|fault| Error::new("set the time to live of", at, fault))
     }
 
-    /// Sets an extended attribute. The name begins with `user.`, `trusted.` or `security.`; a value has up to 64 KiB.
+    /// Sets an extended attribute.
+    ///
+    /// The name must start with `user.`, `trusted.` or `security.`. The value has at most 64 KiB.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::Exists`] or [`Code::NoAttribute`] if the precondition in `mode` does not hold.
+    /// - [`Code::NotSupported`] if the name has an unknown prefix.
+    /// - [`Code::TooLarge`] if the value is too long or the inode has too many attributes.
     pub async fn set_xattr(
         &self,
         at: impl Into<Place>,
@@ -181,6 +292,11 @@ impl Client {
         answer.map(|_| ()).map_err(|fault| Error::new("set an attribute of", at, fault))
     }
 
+    /// Removes an extended attribute.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NoAttribute`] if the attribute does not exist.
     pub async fn remove_xattr(&self, at: impl Into<Place>, name: &[u8]) -> Result<(), Error> {
         let at = &at.into();
         let op = Op::RemoveXattr(v1::RemoveXattr { place: Some(wire::place(at)), name: name.to_vec() });
@@ -188,7 +304,11 @@ impl Client {
         answer.map(|_| ()).map_err(|fault| Error::new("remove an attribute of", at, fault))
     }
 
-    /// The value of an extended attribute.
+    /// Returns the value of an extended attribute.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NoAttribute`] if the attribute does not exist.
     pub async fn xattr(&self, at: impl Into<Place>, name: &[u8]) -> Result<Vec<u8>, Error> {
         let at = &at.into();
         let op = Op::GetXattr(v1::GetXattr { place: Some(wire::place(at)), name: name.to_vec() });
@@ -200,8 +320,14 @@ impl Client {
         value.map_err(|fault| Error::new("read an attribute of", at, fault))
     }
 
-    /// Refuses unless this client's user may do all of `mask` to what is there: 4 reads, 2 writes, 1 executes or searches,
-    /// as in access(2); 0 asks only whether it is there.
+    /// Checks that the client's user has all the permissions in `mask`, like access(2).
+    ///
+    /// The bits are 4 for read, 2 for write, and 1 for execute or search. A mask of 0 checks only for existence.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if the place does not exist.
+    /// - [`Code::Denied`] if a permission is missing.
     pub async fn access(&self, at: impl Into<Place>, mask: u32) -> Result<(), Error> {
         let at = &at.into();
         let op = Op::Access(v1::Access { place: Some(wire::place(at)), mask });
@@ -213,7 +339,7 @@ impl Client {
         answer.map_err(|fault| Error::new("check access to", at, fault))
     }
 
-    /// The names of the extended attributes, in byte order; those of `trusted.` only for the superuser.
+    /// Returns the names of the extended attributes in byte order. Only the superuser sees `trusted.` names.
     pub async fn xattr_names(&self, at: impl Into<Place>) -> Result<Vec<Vec<u8>>, Error> {
         let at = &at.into();
         let op = Op::ListXattrs(v1::ListXattrs { place: Some(wire::place(at)) });
@@ -225,26 +351,92 @@ impl Client {
         names.map_err(|fault| Error::new("list the attributes of", at, fault))
     }
 
-    /// Creates a file and opens it for writing. It is visible at once, empty, unless `atomic`.
+    /// Creates a file and opens it for writing.
+    ///
+    /// The empty file is visible immediately unless [`CreateOptions::atomic`] is set. For an atomic file, the errors
+    /// below may instead come from a later write or from [`FileWriter::close`].
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::Exists`] if the name exists and [`CreateOptions::overwrite`] is not set.
+    /// - [`Code::IsDirectory`] if the entry to overwrite is a directory.
+    /// - [`Code::LeaseHeld`] if another client has the file to overwrite open for writing.
+    /// - [`Code::NotFound`] if the parent does not exist and [`CreateOptions::parents`] is not set.
+    /// - [`Code::Denied`] if the user lacks write permission on the parent.
+    /// - [`Code::InvalidArgument`] if the mode, the replication or the block size is out of range.
+    /// - [`Code::QuotaExceeded`] or [`Code::NoDatanodes`] if there is no space for the file.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: &client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// use client::{CreateOptions, Path};
+    ///
+    /// let path = Path::parse(b"/reports/today")?;
+    /// let options = CreateOptions { parents: true, atomic: true, ..CreateOptions::default() };
+    /// let mut writer = client.create(&path, options).await?;
+    /// writer.write_all(b"all is well\n").await?;
+    /// // An atomic file becomes visible only now.
+    /// writer.close().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn create(&self, at: impl Into<Place>, options: CreateOptions) -> Result<FileWriter, Error> {
         let at = &at.into();
         FileWriter::create(self.clone(), at.clone(), options).await
     }
 
-    /// Opens a closed file for writing at its end. One whose writer is lost is taken from it once its soft limit has
-    /// passed, and recovered; that is waited for. Meanwhile readers see what they saw.
+    /// Opens a closed file for writing at its end.
+    ///
+    /// If the file has a lost writer whose lease has passed its soft limit, this call takes over the lease and waits
+    /// for recovery. Readers see the same content as before in the meantime.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if the file does not exist, or [`Code::IsDirectory`] if it is a directory.
+    /// - [`Code::Denied`] if the user lacks permission to write or read the file.
+    /// - [`Code::LeaseHeld`] if a writer holds the lease and its soft limit has not passed.
+    /// - [`Code::TimedOut`] if recovery does not finish within the operation timeout.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: &client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// use client::{AppendOptions, Path};
+    ///
+    /// let path = Path::parse(b"/logs/app.log")?;
+    /// let mut writer = client.append(&path, AppendOptions::default()).await?;
+    /// writer.write_all(b"started\n").await?;
+    /// // The line is now on disk and visible to new readers.
+    /// writer.sync().await?;
+    /// writer.close().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn append(&self, at: impl Into<Place>, options: AppendOptions) -> Result<FileWriter, Error> {
         FileWriter::append(self.clone(), at.into(), options).await
     }
 
-    /// Takes a file from a writer that is lost, and waits until it is closed. With `force`, whether or not the writer's
-    /// soft limit has passed; only the owner of the file does that.
+    /// Recovers the lease of a file from a lost writer and waits until the file is closed.
+    ///
+    /// With `force`, the lease is taken even if its soft limit has not passed, which requires ownership of the file.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::LeaseHeld`] if the soft limit has not passed and `force` is not set.
+    /// - [`Code::TimedOut`] if recovery does not finish within the operation timeout.
     pub async fn recover_lease(&self, at: impl Into<Place>, force: bool) -> Result<(), Error> {
         let at = &at.into();
         writer::recover(self, at, force).await.map_err(|fault| Error::new("recover", at, fault))
     }
 
-    /// Stores a whole object: it appears complete or not at all. Short ones cost a single metadata operation.
+    /// Atomically creates a file with the given content.
+    ///
+    /// Content that fits inline takes a single metadata operation.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::create`] and [`FileWriter::close`].
     pub async fn put(&self, at: impl Into<Place>, content: Bytes, options: CreateOptions) -> Result<Attributes, Error> {
         let at = &at.into();
         let size_hint = Some(content.len() as u64);
@@ -262,6 +454,29 @@ impl Client {
         writer.close().await
     }
 
+    /// Opens a file for reading.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if the file does not exist.
+    /// - [`Code::IsDirectory`] if the place is a directory, or [`Code::NotSupported`] if it is a special file.
+    /// - [`Code::Denied`] if the user lacks read permission.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: &client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// use client::Path;
+    ///
+    /// let path = Path::parse(b"/reports/today")?;
+    /// let mut reader = client.open(&path).await?;
+    /// let mut content = Vec::new();
+    /// while let Some(chunk) = reader.next_chunk().await? {
+    ///     content.extend_from_slice(&chunk);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn open(&self, at: impl Into<Place>) -> Result<FileReader, Error> {
         let at = &at.into();
         FileReader::open(self.clone(), at.clone()).await

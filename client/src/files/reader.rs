@@ -23,7 +23,9 @@ pub(crate) use attempt::read_replica;
 use blocks::OpenFile;
 use range::Range;
 
-/// A file open for reading. It has the length that it had when it was opened.
+/// A file that is open for reading, created by [`Client::open`].
+///
+/// The reader keeps the length that the file had when it was opened.
 #[derive(Debug)]
 pub struct FileReader {
     file: Arc<OpenFile>,
@@ -64,16 +66,17 @@ impl FileReader {
         self.ahead = None;
     }
 
+    /// Returns the attributes that the file had when it was opened.
     pub fn attributes(&self) -> &Attributes {
         &self.file.attributes
     }
 
-    /// Where [`Self::read`] and [`Self::next_chunk`] go on.
+    /// Returns the offset at which [`Self::read`] and [`Self::next_chunk`] continue.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Goes on at `offset`. Behind the end of the file there is nothing to read.
+    /// Moves the position to `offset`. Reads beyond the end of the file return no data.
     pub fn seek(&mut self, offset: u64) {
         if let Some(ahead) = offset.checked_sub(self.position)
             && ahead <= self.rest.len() as u64
@@ -86,7 +89,17 @@ impl FileReader {
         self.position = offset;
     }
 
-    /// Reads on from the present position; 0 at the end of the file only, or for an empty buffer.
+    /// Reads from the current position into `buffer`, advances the position and returns the number of bytes read.
+    ///
+    /// It returns 0 only at the end of the file or for an empty buffer.
+    ///
+    /// # Errors
+    ///
+    /// The reader tries the other replicas of a block before it fails.
+    ///
+    /// - `Code::Corrupt` if no replica could be read and a damaged one was found.
+    /// - `Code::Io` if no replica could be read for another reason.
+    /// - `Code::SourceChanged` if the content was changed during the read. Open the file again.
     pub async fn read(&mut self, buffer: &mut [u8]) -> Result<usize, Error> {
         if buffer.is_empty() {
             return Ok(0);
@@ -100,7 +113,11 @@ impl FileReader {
         Ok(bytes.len())
     }
 
-    /// The next bytes, up to 1 MiB, without copying; none at the end of the file.
+    /// Returns the next bytes, at most 1 MiB, without copying them, or `None` at the end of the file.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::read`].
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, Error> {
         if self.rest.is_empty() && !self.fetch().await? {
             return Ok(None);
@@ -110,8 +127,14 @@ impl FileReader {
         Ok(Some(chunk))
     }
 
-    /// Reads at `offset`; shorter than the buffer only at the end of the file. The position stays, and several of these
-    /// may run at once.
+    /// Reads at `offset` into `buffer` and returns the number of bytes read.
+    ///
+    /// The buffer is filled completely unless the file ends first. The position is unchanged, and several calls may run
+    /// concurrently.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::read`].
     pub async fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, Error> {
         let end = self.file.length().min(offset.saturating_add(buffer.len() as u64));
         let mut range = Range::new(Arc::clone(&self.file), offset.min(end), end);

@@ -26,8 +26,11 @@ const CLOSED: usize = 1000;
 const NOTED: usize = 1000;
 
 impl Client {
-    /// Opens a file, so that it lives until [`Client::close_handles`], whatever happens to its names; makes it first if that
-    /// is asked for. Takes no lease. Says under which session.
+    /// Opens a handle that keeps a file alive until [`Client::close_handles`], even if all its names are removed.
+    ///
+    /// The file is created first if the options request it. No lease is taken. Returns the attributes and the session
+    /// that owns the handle. Handles and locks end with their session: if a later call returns a different
+    /// [`SessionId`], those of the earlier session are lost.
     pub async fn open_handle(
         &self,
         at: impl Into<Place>,
@@ -55,7 +58,9 @@ impl Client {
         opened.map_err(|fault| Error::new("open", at, fault))
     }
 
-    /// Closes files that were opened so often under `session`. What an ended session had open is closed already.
+    /// Closes handles that were opened under `session`, given as pairs of an inode and a number of handles.
+    ///
+    /// It succeeds if the session has ended, because its handles are already closed.
     pub async fn close_handles(&self, session: SessionId, closed: &[(InodeId, u32)]) -> Result<(), Error> {
         for part in closed.chunks(CLOSED) {
             let wire = |(inode, count): &(InodeId, u32)| v1::ClosedHandles { inode: inode.get(), count: *count };
@@ -68,31 +73,41 @@ impl Client {
         Ok(())
     }
 
-    /// Fails with [`Code::SessionExpired`] if the session has ended, and its locks with it. The time of a session begins anew.
+    /// Confirms that a session is still active and restarts its timeout.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::SessionExpired`] if the session has ended, which also released its locks.
     pub async fn confirm_session(&self, session: SessionId) -> Result<(), Error> {
         let op = Op::CloseHandles(v1::CloseHandles { closed: Vec::new() });
         let confirmed = self.0.metadata.call(op, Scope::Lease(session)).await;
         confirmed.map(drop).map_err(|fault| Error::new("confirm", format_args!("session {session}"), fault))
     }
 
-    /// Waits until this client has a session, which its first change opens. Returns `None` if the client is closed.
+    /// Waits until this client has a session and returns its id, or `None` if the client is closed.
+    ///
+    /// The first mutation opens the session.
     pub async fn session_opened(&self) -> Option<SessionId> {
         self.0.metadata.session_opened().await
     }
 
-    /// Ends the session of another client with the same key, whose process is known to be gone. Succeeds if it has ended already.
+    /// Closes the session of another client that has the same key and whose process is known to have exited.
+    ///
+    /// It succeeds if the session has already ended.
     pub async fn close_abandoned_session(&self, session: SessionId) -> Result<(), Error> {
         let closed = self.0.metadata.close_abandoned(session).await;
         closed.map_err(|fault| Error::new("close", format_args!("session {session}"), fault))
     }
 
-    /// Resolves when this client knows that one of its sessions has ended.
+    /// Waits until this client detects that the given session, one of its own, has ended.
     pub async fn session_ended(&self, session: SessionId) {
         self.0.metadata.session_ended(session).await;
     }
 
-    /// Notes when files and directories were read: their access times never run backwards, and nothing else changes. What is
-    /// gone meanwhile, or may not be read, is left out.
+    /// Records the access times of files and directories.
+    ///
+    /// Access times never move backwards, and no other attribute changes. Inodes that no longer exist or that the user
+    /// may not read are skipped.
     pub async fn note_reads(&self, reads: &[(InodeId, Timestamp)]) -> Result<(), Error> {
         for part in reads.chunks(NOTED) {
             let wire = |(inode, at): &(InodeId, Timestamp)| v1::NotedRead { inode: inode.get(), at: at.signed_nanos() };
@@ -103,17 +118,54 @@ impl Client {
         Ok(())
     }
 
-    /// Locks, changes or unlocks a range without waiting. [`Code::LockConflict`]: another owner is in the way.
+    /// Acquires, changes or releases an advisory lock without waiting, and returns the session that owns it.
+    ///
+    /// Locks are released when their session ends.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::LockConflict`] if another owner holds a conflicting lock.
+    /// - [`Code::NotFound`] if the inode to lock does not exist.
+    /// - [`Code::Denied`] if the user could not open the file in the mode that the lock requires.
+    /// - [`Code::InvalidArgument`] if the range ends before it starts.
+    /// - [`Code::NoLocks`] if the file or the session has too many locks.
     pub async fn lock(&self, inode: InodeId, request: LockRequest) -> Result<SessionId, Error> {
         let op = Op::SetLock(v1::SetLock { inode: inode.get(), wish: Some(wish(&request)), wait: false });
         locked(inode, self.0.metadata.call(op, Scope::Update).await)
     }
 
-    /// Locks a range, and waits until that can be or until `interrupted`: [`Code::Interrupted`] then, unless it was just
-    /// granted. [`Code::Deadlock`]: the holder waits for this owner. Whoever drops this rather than interrupt it may
-    /// have the lock or not, and releases it.
+    /// Acquires an advisory lock, waiting until it is granted or the future `interrupted` completes.
     ///
-    /// A lock on a whole file loses what the owner has before it waits for more, as with flock(2).
+    /// Returns the session that owns the lock. As with flock(2), a whole-file lock that the owner already holds is
+    /// released before the wait starts.
+    ///
+    /// This method is not cancel safe. If its future is dropped instead of interrupted, the lock may have been granted,
+    /// and the caller must release it.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::Interrupted`] if `interrupted` completed before the lock was granted.
+    /// - [`Code::Deadlock`] if the holder of the lock is waiting for this owner.
+    /// - [`Code::TimedOut`] if the leader does not confirm the interruption in time. The caller must release the lock.
+    /// - [`Code::SessionExpired`] if the session ends during the wait.
+    /// - The errors of [`Self::lock`], except [`Code::LockConflict`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: &client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// use client::{LockFamily, LockKind, LockRequest, Path};
+    ///
+    /// let path = Path::parse(b"/reports/today")?;
+    /// let file = client.stat(&path).await?.inode;
+    /// let (family, kind) = (LockFamily::Whole, Some(LockKind::Write));
+    /// let request = LockRequest { owner: 1, family, first: 0, last: u64::MAX, kind, pid: std::process::id() };
+    /// client.lock_wait(file, request, std::future::pending()).await?;
+    /// // Read and write the file here.
+    /// client.lock(file, LockRequest { kind: None, ..request }).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn lock_wait(
         &self,
         inode: InodeId,
@@ -153,7 +205,7 @@ impl Client {
         }
     }
 
-    /// Which lock of another would be in the way.
+    /// Returns a lock of another owner that conflicts with `request`, if there is one.
     pub async fn test_lock(&self, inode: InodeId, request: LockRequest) -> Result<Option<HeldLock>, Error> {
         let op = Op::TestLock(v1::TestLock { inode: inode.get(), wish: Some(wish(&request)) });
         let held = match self.0.metadata.ask_leader(op).await {
@@ -164,7 +216,7 @@ impl Client {
         held.map_err(|fault| Error::new("test a lock on", inode, fault))
     }
 
-    /// Releases everything that an owner holds on a file, of both families.
+    /// Releases all locks of both families that an owner holds on a file.
     pub async fn release_locks(&self, inode: InodeId, owner: u64) -> Result<(), Error> {
         let op = Op::ReleaseLocks(v1::ReleaseLocks { inode: inode.get(), owner });
         let answer = self.0.metadata.call(op, Scope::Update).await;

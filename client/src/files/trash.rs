@@ -12,39 +12,51 @@ use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
 use crate::model::{error, wire};
 
-/// Whose is in the trash what users removed for good: the superuser can have it back for a while.
+/// The uid whose trash holds soft-deleted items.
+///
+/// Users have deleted these items permanently, but the superuser can restore them for a limited time.
 pub const BURIED: u32 = u32::MAX;
 
-/// Where something went that was removed.
+/// The result of moving a file or directory to the trash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trashed {
+    /// The id of the new trash item.
     pub item: TrashId,
-    /// When it goes for good.
+    /// The time at which the item is deleted permanently.
     pub due: Timestamp,
 }
 
-/// Something in the trash.
+/// A file or directory in the trash.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrashItem {
-    /// Whose it is.
+    /// The user whose trash holds the item.
     pub uid: u32,
+    /// The id of the item.
     pub item: TrashId,
-    /// Where it was.
+    /// The original location.
     pub from: Place,
+    /// The time at which the item was moved to the trash.
     pub removed: Timestamp,
-    /// When it goes for good.
+    /// The time at which the item is deleted permanently.
     pub due: Timestamp,
+    /// The attributes of the file or directory.
     pub attributes: Attributes,
 }
 
 impl Client {
-    /// The user on whose behalf this client asks.
+    /// Returns the uid of the user on whose behalf this client sends requests.
     pub fn uid(&self) -> u32 {
         self.0.config.user.uid
     }
 
-    /// Moves an object to the trash of this client's user, with the rights that a removal takes. None: it is gone for good,
-    /// because the cluster keeps no trash or because the file has other names.
+    /// Moves a file or directory to the trash of the client's user.
+    ///
+    /// It requires the same permissions as [`Self::delete`]. Returns `None` if the entry was deleted permanently
+    /// instead, because the trash is disabled or the file has other names.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::delete`].
     pub async fn trash(&self, at: impl Into<Place>, recursive: bool) -> Result<Option<Trashed>, Error> {
         let at = &at.into();
         let op = Op::Trash(v1::Trash { place: Some(wire::place(at)), recursive });
@@ -59,8 +71,10 @@ impl Client {
         trashed.map_err(|fault| Error::new("move to the trash", at, fault))
     }
 
-    /// What one user has in the trash, or what all have, longest ago first: the items behind `after`, and whether more
-    /// follow these. The trash of others is the superuser's to see.
+    /// Returns one page of the trash items that follow `after`, and whether more follow.
+    ///
+    /// It lists the trash of the user `uid`, or of all users with `None`. Each user's items are listed oldest first.
+    /// Only the superuser may list the trash of other users.
     pub async fn trash_page(
         &self,
         uid: Option<u32>,
@@ -80,8 +94,9 @@ impl Client {
         page.map_err(|fault| Error::new("list", "the trash", fault))
     }
 
-    /// Takes an item of a user out of the trash, to where it was unless `to` says otherwise. Nothing may be there. With
-    /// `parents`, missing directories on the way are made.
+    /// Restores an item from the trash of the user `uid` to its original location, or to `to` if given.
+    ///
+    /// The destination must not exist. With `parents`, missing parent directories are created.
     pub async fn restore_trash(
         &self,
         uid: u32,
@@ -94,7 +109,7 @@ impl Client {
         self.0.metadata.attributes(op, Scope::Update).await.map_err(|fault| Error::new("restore", item, fault))
     }
 
-    /// Removes for good what a user has in the trash: one item, or all.
+    /// Permanently deletes one item from the trash of the user `uid`, or all items with `None`.
     pub async fn empty_trash(&self, uid: u32, item: Option<TrashId>) -> Result<(), Error> {
         let emptied = self.empty_steps(uid, item).await;
         emptied.map_err(|fault| match item {

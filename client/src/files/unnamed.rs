@@ -119,8 +119,10 @@ impl UnnamedFile {
     }
 }
 
-/// Writes a new file with holes. It appears complete or not at all; dropped without [`SparseWriter::close`], it goes with the
-/// session.
+/// A writer for a new sparse file, created by [`Client::create_sparse`].
+///
+/// The file appears atomically on [`SparseWriter::close`], and unwritten ranges are holes. If the writer is dropped
+/// without closing, the file is discarded when the session ends.
 #[derive(Debug)]
 pub struct SparseWriter {
     file: UnnamedFile,
@@ -128,7 +130,7 @@ pub struct SparseWriter {
 }
 
 impl Client {
-    /// Creates a file that is written at any offset. Of the options, `atomic` and `size_hint` do not matter.
+    /// Creates a file that can be written at any offset. The options `atomic` and `size_hint` are ignored.
     pub async fn create_sparse(&self, at: impl Into<Place>, options: CreateOptions) -> Result<SparseWriter, Error> {
         let to = at.into();
         match UnnamedFile::create(self, IntendedPath::Place(wire::place(&to)), &options).await {
@@ -139,12 +141,12 @@ impl Client {
 }
 
 impl SparseWriter {
-    /// Writes `data` at an offset, as blocks of its own: long pieces are cheaper.
+    /// Writes `data` at `offset`. Each call stores its own blocks, so large writes are more efficient.
     pub async fn write_at(&self, offset: u64, data: Bytes) -> Result<(), Error> {
         self.file.write_at(offset, data).await.map_err(|fault| Error::new("write", &self.to, fault))
     }
 
-    /// Gives the file its length and its name.
+    /// Sets the length of the file, makes it visible under its name and returns its attributes.
     pub async fn close(self, length: u64) -> Result<Attributes, Error> {
         let Self { file, to } = self;
         let closed = match file.end_at(length).await {
@@ -154,7 +156,7 @@ impl SparseWriter {
         closed.map_err(|fault| Error::new("close", to, fault))
     }
 
-    /// Gives the file up.
+    /// Discards the file.
     pub async fn abort(self) {
         self.file.abandon().await;
     }

@@ -15,7 +15,11 @@ use crate::model::config::User;
 use crate::model::error::{Error, Fault};
 use crate::model::wire;
 
-/// Told of the changes of some inodes. One task takes the events; any may watch and unwatch.
+/// A receiver of notifications about changes to a set of inodes, created by [`Client::watcher`].
+///
+/// One task should receive the events; any task may watch and unwatch inodes. Changes that this client makes under its
+/// current session are not reported. After a lost connection, all watches are registered again and
+/// [`Event::Everything`] is reported.
 #[derive(Debug)]
 pub struct Watcher {
     client: Client,
@@ -24,13 +28,15 @@ pub struct Watcher {
 }
 
 impl Client {
-    /// Asks the leader whether it is there. One that does not answer is given up, which watchers are told as a lost stream.
+    /// Checks that the leader responds.
+    ///
+    /// If it does not, the connection is dropped, which watchers handle like any other lost connection.
     pub async fn probe(&self) {
         // It answers, refuses or is lost.
         self.0.metadata.ask_leader(Op::KeepAlive(v1::KeepAlive {})).await.ok();
     }
 
-    /// A watcher that watches nothing yet.
+    /// Creates a watcher that does not watch any inode yet.
     pub fn watcher(&self) -> Watcher {
         let wake = Arc::new(Notify::new());
         let number = self.0.metadata.watching().began(wake.clone());
@@ -43,7 +49,35 @@ impl Watcher {
         &self.client.0.metadata
     }
 
-    /// Tells of changes of this inode from the answer on. [`types::Code::NoSpace`]: too many are watched; unwatch some first.
+    /// Starts watching an inode.
+    ///
+    /// Every change made after this call returns is reported, either individually or as [`Event::Everything`].
+    ///
+    /// # Errors
+    ///
+    /// - `Code::NotFound` if the inode does not exist.
+    /// - `Code::Denied` if the user may not reach the inode, or may not read it if it is a directory.
+    /// - `Code::NoSpace` if the client already watches 65,536 inodes. Unwatch some first.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: &client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// use client::{Event, Path};
+    ///
+    /// let path = Path::parse(b"/reports")?;
+    /// let directory = client.stat(&path).await?.inode;
+    /// let watcher = client.watcher();
+    /// watcher.watch(directory).await?;
+    /// while let Some(event) = watcher.next().await {
+    ///     match event {
+    ///         Event::Changed(changed) => println!("{} names changed", changed.names.len()),
+    ///         Event::Everything => println!("anything may have changed"),
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn watch(&self, inode: InodeId) -> Result<(), Error> {
         self.metadata().watching().add(self.number, inode);
         let asked = ask(self.metadata(), inode).await;
@@ -53,13 +87,13 @@ impl Watcher {
         asked.map_err(|fault| Error::new("watch", inode, fault))
     }
 
-    /// As [`Self::watch`], with the rights of a user for whom this client acts.
+    /// Starts watching an inode like [`Self::watch`], with the permissions of a user for whom this client acts.
     pub async fn watch_as(&self, inode: InodeId, user: &User) -> Result<(), Error> {
         self.metadata().watching().set_principal(inode, wire::principal(user));
         self.watch(inode).await
     }
 
-    /// Tells of it no more.
+    /// Stops watching an inode.
     pub async fn unwatch(&self, inode: InodeId) -> Result<(), Error> {
         let watching = self.metadata().watching();
         if watching.remove(self.number, inode) {
@@ -68,12 +102,15 @@ impl Watcher {
         Ok(())
     }
 
-    /// Returns a watched directory in which another client could [defer changes](Client::defer_changes) if this one did not watch it.
+    /// Waits for and returns a watched directory whose watch prevents another client from [deferring
+    /// changes](Client::defer_changes) in it.
     pub async fn wanted(&self) -> InodeId {
         self.metadata().watching().wanted.next().await
     }
 
-    /// The next event; none once the client is closed. May be dropped while it waits: nothing is lost.
+    /// Waits for the next event, or returns `None` once the client is closed.
+    ///
+    /// This method is cancel safe: dropping its future loses no event.
     pub async fn next(&self) -> Option<Event> {
         loop {
             match self.metadata().watching().next(self.number) {

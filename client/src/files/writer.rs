@@ -40,8 +40,10 @@ use pipeline::FileFacts;
 /// Commands, of a piece each, that wait for the task.
 const COMMANDS: usize = 2;
 
-/// A file open for writing, at its end. Every call that is given up half-way leaves it unfit for anything but
-/// [`FileWriter::abort`]. Dropped without [`FileWriter::close`], it is aborted in the background.
+/// A file that is open for writing at its end, created by [`Client::create`] or [`Client::append`].
+///
+/// Its methods are not cancel safe: after a cancelled call, only [`FileWriter::abort`] may be used. A writer that is
+/// dropped without [`FileWriter::close`] is aborted in the background.
 #[derive(Debug)]
 pub struct FileWriter {
     client: Client,
@@ -124,12 +126,23 @@ impl FileWriter {
         }
     }
 
-    /// Where in the file the next byte goes.
+    /// Returns the offset in the file at which the next byte is written.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Appends `data`, without copying the whole packets in it. Waits while too much is on its way.
+    /// Appends `data` without copying the full packets in it.
+    ///
+    /// It waits while too much data is in flight. Data is sent in the background, so a failure may be reported only by
+    /// a later call.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NoDatanodes`] if too few datanodes are available for a block, or remain in its pipeline.
+    /// - [`Code::QuotaExceeded`] if the file would exceed a quota.
+    /// - [`Code::LeaseLost`] if the lease was recovered or the file was deleted.
+    /// - [`Code::SessionExpired`] if the session has ended, which also ended the lease.
+    /// - For an atomic file, the errors of [`Client::create`].
     pub async fn write(&mut self, mut data: Bytes) -> Result<(), Error> {
         let running = self.running(data.len()).await?;
         let Some(running) = running else {
@@ -153,6 +166,10 @@ impl FileWriter {
     }
 
     /// Appends a copy of `data`.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::write`].
     pub async fn write_all(&mut self, mut data: &[u8]) -> Result<(), Error> {
         let length = data.len();
         let running = self.running(length).await?;
@@ -171,17 +188,35 @@ impl FileWriter {
         Ok(())
     }
 
-    /// Waits until new readers see all that was written so far. Of a file without a name nobody sees anything.
+    /// Waits until all data written so far is visible to new readers.
+    ///
+    /// An atomic file stays invisible until it is closed.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::write`].
     pub async fn flush(&mut self) -> Result<(), Error> {
         self.flushed(false).await.map_err(|fault| Error::new("flush", &self.shown, fault))
     }
 
-    /// As [`Self::flush`], and what was written is on the disks of all live members of the pipeline.
+    /// Flushes the file and waits until the data is on the disks of all live datanodes of the pipeline.
+    ///
+    /// It has no effect on an atomic file that is still buffered in the client because it may fit inline.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::write`].
     pub async fn sync(&mut self) -> Result<(), Error> {
         self.flushed(true).await.map_err(|fault| Error::new("sync", &self.shown, fault))
     }
 
-    /// Completes the file, as durable as was asked for. Gives its attributes.
+    /// Completes the file at the requested durability level and returns its attributes.
+    ///
+    /// This releases the lease and makes an atomic file visible.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::write`].
     pub async fn close(self) -> Result<Attributes, Error> {
         let Self { client, place, shown, options, state, .. } = self;
         let closed = match (state, place) {
@@ -219,7 +254,7 @@ impl FileWriter {
         }
     }
 
-    /// Gives up. A file without a name is gone; one with a name keeps what was written so far.
+    /// Aborts the write. An atomic file is discarded; any other file keeps the data written so far.
     pub async fn abort(self) -> Result<(), Error> {
         let State::Running(mut running) = self.state else { return Ok(()) };
         running.abort().await.map_err(|fault| Error::new("abort", &self.shown, fault))

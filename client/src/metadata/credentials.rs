@@ -8,12 +8,16 @@ use tonic::transport::{Channel, Endpoint, Error};
 /// Those of this process.
 static OF_PROCESS: RwLock<NamenodeConnector> = RwLock::new(NamenodeConnector(None));
 
-/// Makes these the credentials of the process. Like its uid, they hold for every connection that names no others.
+/// Sets the credentials of the process.
+///
+/// Like the uid of the process, they apply to every connection that does not specify its own.
 pub fn use_credentials(credentials: &Credentials) {
     *OF_PROCESS.write().unwrap_or_else(PoisonError::into_inner) = NamenodeConnector::new(credentials);
 }
 
-/// Adds the old key pair of the cluster to the credentials of the process, for the time in which the key is being replaced.
+/// Adds the cluster's old key pair to the credentials of the process, for use while that key is being replaced.
+///
+/// It has no effect unless [`use_credentials`] was called before.
 pub fn use_old_cluster_key(old: KeyPair) {
     let NamenodeConnector(connector) = &mut *OF_PROCESS.write().unwrap_or_else(PoisonError::into_inner);
     *connector = connector.take().map(|connector| connector.with_old_key(Some(old)));

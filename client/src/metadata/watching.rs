@@ -19,31 +19,41 @@ use types::InodeId;
 /// Inodes with changes, and names and children in them, that wait to be taken by one watcher.
 const PENDING: usize = 4096;
 
-/// What others did to inodes that are watched.
+/// A notification of changes that other clients made to watched inodes.
+///
+/// The reply to a query can be older than an event that is received before it. A cache must therefore discard a reply
+/// if an event for its inode was received while the query was in flight.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
+    /// One watched inode has changed.
     Changed(Changed),
-    /// More than can be listed: anything that is watched may have changed.
+    /// Any watched inode may have changed, because there were too many changes to list or some were missed.
     Everything,
 }
 
+/// The changes to one watched inode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Changed {
+    /// The inode that changed.
     pub inode: InodeId,
-    /// In a directory: names that came, went, or stand for something else, in order.
+    /// The names in a directory that were added, removed or now refer to another inode, in byte order.
     pub names: Vec<Vec<u8>>,
+    /// Whether the attributes changed.
     pub attributes: bool,
-    /// The bytes of a file. Then `attributes` is set too.
+    /// Whether the content of a file changed, in which case `attributes` is also set.
     pub content: bool,
-    /// Of a directory: what has, or just had, a name there and is no directory itself, in order. A watch on a directory is
-    /// one on all of these that have at most [`types::WATCHED_NAMES`] names.
+    /// The changed non-directory inodes that have, or just had, a name in this directory, ordered by inode.
+    ///
+    /// A watch on a directory covers all such inodes that have at most [`types::WATCHED_NAMES`] names.
     pub children: Vec<ChangedChild>,
 }
 
+/// A change to a non-directory inode in a watched directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChangedChild {
+    /// The inode that changed.
     pub inode: InodeId,
-    /// Its bytes, and not only its attributes.
+    /// Whether its content changed, and not only its attributes.
     pub content: bool,
 }
 

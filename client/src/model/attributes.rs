@@ -9,98 +9,121 @@ use types::{ByteSize, InodeId, Name, Timestamp};
 
 use crate::model::placement::{DirectoryPolicy, Spread};
 
+/// The type of an inode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
+    /// A regular file.
     File,
+    /// A directory.
     Directory,
+    /// A symbolic link.
     Symlink,
+    /// A named pipe.
     Fifo,
+    /// A Unix domain socket.
     Socket,
+    /// A character device.
     CharDevice,
+    /// A block device.
     BlockDevice,
 }
 
-/// What `stat` tells.
+/// The attributes of a file, directory or other inode, as returned by [`Client::stat`](crate::Client::stat).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Attributes {
+    /// The inode number.
     pub inode: InodeId,
+    /// The file type.
     pub kind: Kind,
-    /// Permission bits, including setuid, setgid and sticky; not the file type.
+    /// The permission bits, including setuid, setgid and sticky, but not the file type.
     pub mode: u32,
+    /// The user id of the owner.
     pub uid: u32,
+    /// The group id.
     pub gid: u32,
+    /// The length in bytes.
     pub length: ByteSize,
+    /// The time of the last recorded access.
     pub atime: Timestamp,
+    /// The time of the last modification of the content.
     pub mtime: Timestamp,
+    /// The time of the last change to the inode.
     pub ctime: Timestamp,
+    /// The number of hard links.
     pub links: u32,
-    /// Of files: wanted replicas and the longest block; zero for directories.
+    /// The target number of replicas of each block of a file; zero for directories.
     pub replication: u8,
+    /// The maximum length of a block of a file; zero for directories.
     pub block_size: ByteSize,
-    /// Whether a writer holds the lease.
+    /// Whether a writer holds the lease on the file.
     pub writing: bool,
-    /// Of directories.
+    /// The usage of a directory; `None` for other inodes.
     pub usage: Option<Usage>,
-    /// Of directories that have one.
+    /// The quota of a directory, if it has one.
     pub quota: Option<Quota>,
-    /// Of directories that have one of their own: how long what is below stays after its last modification.
+    /// The time to live set on this directory itself, if any.
+    ///
+    /// Files below the directory are removed this long after their last modification.
     pub ttl: Option<Duration>,
-    /// Of devices: the number, as its maker encoded it.
+    /// The device number of a device file, as encoded by its creator.
     pub device: Option<u64>,
-    /// Of symbolic links: where it leads.
+    /// The target of a symbolic link.
     #[serde(skip)]
     pub target: Option<Vec<u8>>,
-    /// Whether it has an access control list that says more than the mode.
+    /// Whether the inode has an access control list that the mode alone cannot express.
     pub access_acl: bool,
-    /// Of directories: whether what is made in it inherits a list.
+    /// Whether a directory has a default access control list, which new entries inherit.
     pub default_acl: bool,
-    /// Of files: how much of the length is holes. What lives with its inode has none.
+    /// The number of bytes of a file's length that are holes; zero for inline content.
     pub holes: ByteSize,
-    /// Of files: how replicas are spread over racks; absent: as the cluster does it.
+    /// The spread of a file's replicas over racks; `None` means the cluster's default.
     pub spread: Option<Spread>,
-    /// Of directories that say something of the files that are made below.
+    /// The policy that a directory sets for files created below it, if any.
     pub policy: Option<DirectoryPolicy>,
-    /// It has no extended attributes, for sure; access control lists do not count.
+    /// Whether the inode is known to have no extended attributes, not counting access control lists.
     #[serde(skip)]
     pub no_xattrs: bool,
 }
 
 impl Attributes {
+    /// Returns whether the inode is a directory.
     pub fn is_directory(&self) -> bool {
         self.kind == Kind::Directory
     }
 }
 
-/// Direct entries of a directory, and the sums over everything below it.
+/// The number of direct entries of a directory, and totals for its whole subtree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct Usage {
-    /// Direct entries.
+    /// The number of direct entries.
     pub entries: u64,
-    /// Files below, at any depth.
+    /// The number of files in the subtree.
     pub files: u64,
-    /// Directories below, at any depth, this one not counted.
+    /// The number of directories in the subtree, excluding this one.
     pub directories: u64,
-    /// Lengths of those files.
+    /// The total length of the files in the subtree, in bytes.
     pub bytes: u64,
-    /// Lengths of those files times their wanted replicas.
+    /// The sum of each file's length multiplied by its replication, in bytes.
     pub raw_bytes: u64,
 }
 
-/// Bounds on what lies below a directory; what is absent has none.
+/// The limits on the subtree of a directory, where `None` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct Quota {
-    /// Of [`Usage::raw_bytes`].
+    /// The limit on [`Usage::raw_bytes`].
     pub raw_bytes: Option<u64>,
-    /// Of files and directories below together.
+    /// The limit on the combined number of files and directories in the subtree.
     pub inodes: Option<u64>,
 }
 
-/// One name of a directory, and what it names.
+/// A directory entry: a name and the attributes of its inode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Entry {
+    /// The name within the directory.
     #[serde(serialize_with = "name_as_text")]
     pub name: Name,
+    /// The attributes of the inode that the name refers to.
     pub attributes: Attributes,
 }
 
@@ -108,16 +131,16 @@ fn name_as_text<S: serde::Serializer>(name: &Name, to: S) -> Result<S::Ok, S::Er
     to.collect_str(name)
 }
 
-/// When written bytes count as safe.
+/// The durability level of a write, which determines when written bytes count as durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
-    /// In the memory of all live members of the pipeline.
+    /// Bytes count as durable once they are in the memory of all live datanodes of the pipeline.
     Memory,
-    /// `close` returns when they are on the disks of enough datanodes.
+    /// Bytes are on the disks of enough datanodes when `close` returns.
     #[default]
     Close,
-    /// Every flush is a sync.
+    /// Every flush also syncs to disk.
     Always,
 }
 
@@ -131,7 +154,7 @@ impl fmt::Display for Durability {
     }
 }
 
-/// A text that should have been a durability level and is not.
+/// The error returned when a string is not a valid [`Durability`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a durability level; write memory, close or always")]
 pub struct ParseDurabilityError(String);
@@ -149,20 +172,23 @@ impl FromStr for Durability {
     }
 }
 
-/// What the cluster does unless an open says otherwise.
+/// The cluster's default settings, which apply unless the options of an operation override them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Defaults {
+    /// The default number of replicas of each block.
     pub replication: u8,
-    /// Absent: the leader does not say.
+    /// The default spread of replicas over racks; `None` if the leader does not report it.
     pub spread: Option<Spread>,
+    /// The default maximum length of a block.
     pub block_size: ByteSize,
-    /// A file up to this length lives with its inode.
+    /// The maximum length of a file that is stored inline.
     pub inline_max: ByteSize,
-    /// A file is closed, and a writer goes on, with no fewer replicas than this of a block.
+    /// The minimum number of replicas of a block that a writer needs to continue or to close a file.
     pub min_replicas: u8,
+    /// The default durability level.
     pub durability: Durability,
-    /// How long what was moved to the trash can be had back; absent: not at all.
+    /// The time for which items in the trash can be restored; `None` if the trash is disabled.
     pub trash: Option<Duration>,
-    /// A session that is silent for so long is over.
+    /// The time without contact after which a session expires.
     pub session_timeout: Duration,
 }

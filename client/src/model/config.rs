@@ -8,42 +8,58 @@ use types::ByteSize;
 
 use crate::model::machine;
 
-/// The configuration of a [`crate::Client`]. Every field has a default; unknown keys are refused.
+/// The configuration of a [`Client`](crate::Client): addresses, timeouts and memory limits.
+///
+/// Every field has a default. Deserialization rejects unknown keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// The RPC addresses of the namenodes, `host:port`. Any that answers is enough.
+    /// The RPC addresses of the namenodes, as `host:port`.
+    ///
+    /// One reachable address is enough. The default is empty, and at least one is required to connect.
     pub namenodes: Vec<String>,
-    /// The name of this machine as datanodes give it: the first replica of what is written here goes to a datanode of
-    /// the same name, and is read first.
+    /// The name of this machine, as its datanodes report it.
+    ///
+    /// The first replica of each block is written to a datanode with the same host name, and reads prefer that replica.
+    /// Defaults to the kernel's host name.
     pub host: String,
-    /// On whose behalf everything is done; what is made belongs to this user.
+    /// The user on whose behalf operations run, and who owns new files. Defaults to [`User::of_process`].
     pub user: User,
-    /// Which namenodes are asked what is in the namespace.
+    /// The namenodes that serve queries. Defaults to [`ReadFrom::Leader`].
     pub read_from: ReadFrom,
-    /// How long an operation on the metadata may take, failover included.
+    /// The timeout of a metadata operation, including failover. Defaults to 60 seconds.
     #[serde(with = "types::duration")]
     pub op_timeout: Duration,
-    /// How long one attempt to connect may take.
+    /// The timeout of one connection attempt. Defaults to 2 seconds.
     #[serde(with = "types::duration")]
     pub connect_timeout: Duration,
-    /// How long a datanode may stay silent before a reader goes on with another replica.
+    /// The time a reader waits for an unresponsive datanode before it switches replicas. Defaults to 5 seconds.
     #[serde(with = "types::duration")]
     pub read_timeout: Duration,
-    /// A datanode whose disk takes ten times as long as those of the others in its pipeline, for so long, is left out of it.
+    /// The time after which a slow datanode is removed from a pipeline. Defaults to 10 seconds.
+    ///
+    /// A datanode is slow while its disk takes ten times as long as those of the others in the pipeline.
     #[serde(with = "types::duration")]
     pub slow_hop_after: Duration,
-    /// Packets of up to 1 MiB that a writer has in flight, and keeps in memory until they are acknowledged.
+    /// The maximum number of packets that a writer has in flight. Defaults to 16.
+    ///
+    /// A packet holds up to 1 MiB and stays in memory until it is acknowledged.
     pub window: usize,
-    /// How far a sequential reader is ahead of what was asked for, in several parts of the file at once.
+    /// The amount that a sequential reader prefetches, as several concurrent ranges. Defaults to 4 MiB.
     pub read_ahead: ByteSize,
-    /// What all writers of a client hold until it is acknowledged, and all its sequential readers ahead of what was asked for:
-    /// when they are many, `window` and `read_ahead` are not reached.
+    /// The memory limit for the unacknowledged data of all writers of a client. Defaults to 64 MiB.
+    ///
+    /// With many concurrent writers, each gets less than `window`.
     pub write_memory: ByteSize,
+    /// The memory limit for the prefetched data of all sequential readers of a client. Defaults to 64 MiB.
+    ///
+    /// With many concurrent readers, each gets less than `read_ahead`.
     pub read_memory: ByteSize,
-    /// Whether replicas on this machine are read from their files, which datanodes hand out.
+    /// Whether replicas on this machine are read directly from their files. Defaults to `true`.
+    ///
+    /// The datanode passes the file descriptors to the client.
     pub local_reads: bool,
-    /// Idle data connections kept per datanode.
+    /// The maximum number of idle data connections kept per datanode. Defaults to 8.
     pub idle_connections: usize,
 }
 
@@ -68,30 +84,36 @@ impl Default for Config {
     }
 }
 
-/// Which namenodes answer queries. What they answer is the same: all that was acknowledged before is in it.
+/// The choice of namenodes that serve queries.
+///
+/// Both choices give the same consistency: a reply reflects every change that was acknowledged before the query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ReadFrom {
-    /// The one that leads, which has the shortest way to an answer.
+    /// Queries go to the leader, which has the lowest latency.
     #[default]
     Leader,
-    /// Any that answers: clients are spread over all of them, and each answer waits for a word of the leader.
+    /// Queries go to any reachable namenode.
+    ///
+    /// This spreads clients over all namenodes, but each reply waits for a confirmation from the leader.
     Any,
 }
 
-/// A user and the groups it is in. Uid 0 may do everything.
+/// A user and its groups. Uid 0 is the superuser.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct User {
+    /// The user id.
     pub uid: u32,
+    /// The id of the primary group.
     pub gid: u32,
-    /// The other groups.
+    /// The ids of the supplementary groups.
     #[serde(default)]
     pub groups: Vec<u32>,
 }
 
 impl User {
-    /// Whom this process runs as.
+    /// Returns the effective user and the groups of this process.
     pub fn of_process() -> Self {
         // It fails only if the list grows while it is read; without the other groups there are fewer rights, not more.
         let groups = rustix::process::getgroups().unwrap_or_default();

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use types::{BlockId, Code, ErrorKind};
 
-/// An operation failed: on what, why, and what can be done about it.
+/// The error of a failed operation, with the operation, its subject and the cause.
+///
+/// Branch on [`Error::code`] or [`Error::kind`]. The message is meant for humans and may change.
 #[derive(Clone)]
 pub struct Error(Box<Context>);
 
@@ -22,34 +24,38 @@ impl Error {
         Self(Box::new(Context { operation, subject: subject.to_string(), fault }))
     }
 
-    /// What the caller can do about it.
+    /// Returns the category of the error, which indicates how the caller can react.
     pub fn kind(&self) -> ErrorKind {
         self.code().kind()
     }
 
-    /// Exactly what went wrong.
+    /// Returns the specific error code.
     pub fn code(&self) -> Code {
         self.0.fault.code()
     }
 
-    /// Returns whether the operation was refused because the cluster is in safe mode. Its code is [`Code::NotPermitted`] then.
+    /// Returns whether the operation was refused because the cluster is in safe mode.
+    ///
+    /// The code of such an error is [`Code::NotPermitted`].
     pub fn is_safe_mode(&self) -> bool {
         matches!(&self.0.fault, Fault::Refused { code: Code::NotPermitted, message } if message == proto::SAFE_MODE)
     }
 
-    /// What the operation was about: a path, mostly.
+    /// Returns the subject of the operation, usually a path.
     pub fn subject(&self) -> &str {
         &self.0.subject
     }
 
-    /// The same error, about something that the application knows by another name.
+    /// Replaces the subject, for applications that know it by another name.
     pub fn about(mut self, subject: impl fmt::Display) -> Self {
         self.0.subject = subject.to_string();
         self
     }
 
-    /// `subject: reason`, as a line of trouble reads. A reason that begins with a path says itself what it is about, and
-    /// more exactly: the parent that is missing, the name that is taken.
+    /// Returns a short message in the form `subject: reason`.
+    ///
+    /// A reason that starts with a path is returned alone, because that path is more precise than the subject: it names
+    /// the missing parent, for example, or the name that already exists.
     pub fn brief(&self) -> String {
         let reason = self.0.fault.to_string();
         let reason = without_inode(&reason);

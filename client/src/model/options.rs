@@ -4,21 +4,25 @@ use types::{ByteSize, Timestamp};
 
 use crate::model::attributes::Durability;
 
-/// How a file is continued.
+/// The options of [`Client::append`](crate::Client::append).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct AppendOptions {
-    /// When what is appended counts as safe; the cluster's default if absent.
+    /// The durability level of the appended bytes; `None` means the cluster's default.
     pub durability: Option<Durability>,
 }
 
+/// The options of [`Client::mkdir`](crate::Client::mkdir).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MkdirOptions {
-    /// Make missing parents too, and be content with a directory that is there.
+    /// Whether to create missing parents and accept an existing directory. Defaults to `false`.
     pub parents: bool,
+    /// The permission bits. Defaults to `0o755`.
     pub mode: u32,
-    /// As in [`CreateOptions`].
+    /// The bits to clear from `mode`, as in [`CreateOptions::umask`]. Defaults to 0.
     pub umask: u32,
+    /// The owner, as in [`CreateOptions::uid`].
     pub uid: Option<u32>,
+    /// The group, as in [`CreateOptions::gid`].
     pub gid: Option<u32>,
 }
 
@@ -28,27 +32,38 @@ impl Default for MkdirOptions {
     }
 }
 
+/// The options for creating a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateOptions {
-    /// Replace a file that is there.
+    /// Whether to replace an existing file. Defaults to `false`.
     pub overwrite: bool,
-    /// Make missing parent directories.
+    /// Whether to create missing parent directories. Defaults to `false`.
     pub parents: bool,
+    /// The permission bits. Defaults to `0o644`.
     pub mode: u32,
-    /// Bits that the mode loses, unless the directory has a default access control list: then that decides.
+    /// The bits to clear from `mode`. Defaults to 0.
+    ///
+    /// If the directory has a default access control list, that list applies instead.
     pub umask: u32,
-    /// The client's own user unless given; only the superuser may give another, or a group it is not in.
+    /// The owner; `None` means the client's user. Only the superuser may specify another user.
     pub uid: Option<u32>,
+    /// The group; `None` means the group of the client's user.
+    ///
+    /// Only the superuser may specify a group that it is not a member of.
     pub gid: Option<u32>,
-    /// What the directory says if absent, or else the cluster's default, as below.
+    /// The number of replicas, from 1 to 32; `None` means the directory's policy, or else the cluster's default.
     pub replication: Option<u8>,
+    /// The maximum length of a block; `None` means the cluster's default.
     pub block_size: Option<ByteSize>,
+    /// The durability level; `None` means the cluster's default.
     pub durability: Option<Durability>,
-    /// The file has no name until it is closed: nobody sees it half-written.
+    /// Whether the file gets its name only when it is closed. Defaults to `false`.
+    ///
+    /// Readers never see an atomic file partially written.
     pub atomic: bool,
-    /// Recorded at close instead of the time of closing.
+    /// The modification time to record at close; `None` means the time of closing.
     pub mtime: Option<Timestamp>,
-    /// How long the file will be, if known: spares the first block a round trip.
+    /// The expected length in bytes, if known, which saves a round trip for the first block.
     pub size_hint: Option<u64>,
 }
 
@@ -71,75 +86,91 @@ impl Default for CreateOptions {
     }
 }
 
-/// Attributes to change; what is absent stays.
+/// A set of attribute changes. Fields that are `None` or `false` leave the attribute unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct AttrChange {
+    /// The new permission bits.
     pub mode: Option<u32>,
+    /// The new owner.
     pub uid: Option<u32>,
+    /// The new group.
     pub gid: Option<u32>,
+    /// The new modification time.
     pub mtime: Option<Timestamp>,
+    /// The new access time.
     pub atime: Option<Timestamp>,
-    /// Of files only; copies are made or removed in the background.
+    /// The new replication, for files only. Replicas are added or removed in the background.
     pub replication: Option<u8>,
-    /// Both times become the present, unless they are given. Whoever may write may do that.
+    /// Whether to set both times to the current time, unless they are given explicitly.
+    ///
+    /// Write permission is sufficient for this.
     pub touch: bool,
-    /// One of the times becomes the present. Both together are the same as `touch`.
+    /// Whether to set the access time to the current time. Together with `mtime_now`, it equals `touch`.
     pub atime_now: bool,
+    /// Whether to set the modification time to the current time. Together with `atime_now`, it equals `touch`.
     pub mtime_now: bool,
 }
 
-/// Whether an extended attribute may be there already.
+/// The precondition for setting an extended attribute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum XattrMode {
+    /// The attribute is created or replaced.
     #[default]
     Any,
-    /// It must not.
+    /// The attribute must not exist.
     Create,
-    /// It must.
+    /// The attribute must exist.
     Replace,
 }
 
-/// How a file is opened that is to live until it is closed.
+/// The options of [`Client::open_handle`](crate::Client::open_handle), which keeps a file alive until it is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct HandleOptions {
-    /// Rights that the user must have.
+    /// Whether the user must have read permission.
     pub read: bool,
+    /// Whether the user must have write permission.
     pub write: bool,
-    /// Make an empty file if nothing is there.
+    /// The settings of an empty file to create if none exists; `None` creates nothing.
     pub create: Option<NewHandleFile>,
 }
 
-/// A file to make while opening it; what is absent is the user's or the cluster's.
+/// The settings of a file that is created while a handle is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct NewHandleFile {
+    /// The permission bits.
     pub mode: u32,
-    /// As in [`CreateOptions`].
+    /// The bits to clear from `mode`, as in [`CreateOptions::umask`].
     pub umask: u32,
+    /// The owner; `None` means the client's user.
     pub uid: Option<u32>,
+    /// The group; `None` means the group of the client's user.
     pub gid: Option<u32>,
+    /// The number of replicas, as in [`CreateOptions::replication`].
     pub replication: Option<u8>,
+    /// The maximum length of a block; `None` means the cluster's default.
     pub block_size: Option<ByteSize>,
-    /// Nothing may be there.
+    /// Whether to fail if the name already exists.
     pub exclusive: bool,
 }
 
-/// What a special file gets.
+/// The options for creating a special file with [`Client::mknod`](crate::Client::mknod).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct NodeOptions {
+    /// The permission bits.
     pub mode: u32,
-    /// As in [`CreateOptions`].
+    /// The bits to clear from `mode`, as in [`CreateOptions::umask`].
     pub umask: u32,
-    /// The number of a device, as its maker encodes it.
+    /// The device number, in the caller's encoding.
     pub device: u64,
 }
 
-/// What a change of content says besides the change.
+/// The options of operations that change the content of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ContentOptions {
-    /// Recorded instead of the present time.
+    /// The modification time to record; `None` means the current time.
     pub mtime: Option<Timestamp>,
-    /// Take setuid and setgid away, as a write by anybody but the superuser does.
+    /// Whether to clear the setuid and setgid bits, as a write by any user except the superuser does.
     pub clear_suid: bool,
-    /// Of the blocks that are written; the cluster's default if absent.
+    /// The durability level of new blocks; `None` means the cluster's default.
     pub durability: Option<Durability>,
 }

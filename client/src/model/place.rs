@@ -4,7 +4,10 @@ use std::fmt;
 
 use types::{InodeId, Name, Path};
 
-/// See the module. Made from a [`Path`], an [`InodeId`], or a directory's inode and a name in it.
+/// The location of a file, directory or other inode in the namespace.
+///
+/// A place is converted from a [`Path`] from the root, from an [`InodeId`], or from a tuple of a directory's inode and
+/// a name in that directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
     pub(crate) base: InodeId,
@@ -13,7 +16,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// Its path, if that is told from the root.
+    /// Returns the path, if the place is relative to the root.
     pub fn path(&self) -> Option<&Path> {
         (self.base == InodeId::ROOT).then_some(&self.path)
     }

@@ -10,17 +10,18 @@ use types::Path;
 use crate::model::error;
 use crate::model::error::Fault;
 
-/// How the replicas of a block are spread over racks.
+/// The policy for spreading the replicas of a block over racks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Spread {
-    /// Over two.
+    /// Replicas are spread over two racks.
     #[serde(rename = "two-racks")]
     TwoRacks,
-    /// Over as many as there are.
+    /// Replicas are spread over as many racks as possible.
     #[serde(rename = "spread")]
     Wide,
 }
 
+/// The error returned when a string is not a valid [`Spread`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a spread policy; choose two-racks or spread")]
 pub struct ParseSpreadError(String);
@@ -46,32 +47,41 @@ impl fmt::Display for Spread {
     }
 }
 
-/// What a directory itself says. What is absent is left to the directories above, and at last to the cluster.
+/// The policy set on a directory itself.
+///
+/// A field that is `None` is inherited from the nearest ancestor that sets it, or else from the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct DirectoryPolicy {
+    /// The number of replicas for new files.
     pub replication: Option<u8>,
+    /// The spread over racks for new files.
     pub spread: Option<Spread>,
 }
 
-/// One of these values, as it is to be from now on.
+/// A new value for one field of a [`DirectoryPolicy`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DirectorySetting {
+    /// Sets the replication, or clears it with `None`.
     Replication(Option<u8>),
+    /// Sets the spread over racks, or clears it with `None`.
     Spread(Option<Spread>),
 }
 
-/// What holds for files that are made in a directory, with the directory that says it.
+/// The effective policy for new files in a directory, with the origin of each value.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct InForce {
+    /// The replication and the directory that sets it; `None` if the cluster's default applies.
     pub replication: Option<(u8, Path)>,
+    /// The spread and the directory that sets it; `None` if the cluster's default applies.
     pub spread: Option<(Spread, Path)>,
 }
 
-/// The copies of each block of a file.
+/// The number and placement of the replicas of each block of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Copies {
+    /// The target number of replicas.
     pub replication: u8,
-    /// Absent: as the cluster does it.
+    /// The spread over racks; `None` means the cluster's default.
     pub spread: Option<Spread>,
 }
 

@@ -63,11 +63,14 @@ pub(crate) enum Closed {
     Part(StoredPart),
 }
 
-/// A part of a multipart upload, as it was stored.
+/// The result of storing a part of a multipart upload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredPart {
+    /// The inode of the part, which identifies it when the upload is completed.
     pub inode: InodeId,
+    /// The length in bytes.
     pub length: u64,
+    /// The time at which the part was stored.
     pub modified: Timestamp,
 }
 

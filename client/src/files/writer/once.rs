@@ -22,7 +22,9 @@ use crate::model::wire;
 const PROBE_LENGTH: usize = 256 << 10;
 const PROBE_BYTE: u8 = 0xa5;
 
-/// A block that is complete on its datanodes and waits for its place in a file. Dropped without one, it is given back.
+/// A block that is complete on its datanodes but does not belong to a file yet.
+///
+/// Pass it to `Client::commit`. Dropping it uncommitted releases the block.
 #[derive(Debug)]
 pub struct StoredBlock {
     pub(crate) taken: AllocatedBlock,
@@ -30,6 +32,7 @@ pub struct StoredBlock {
 }
 
 impl StoredBlock {
+    /// Returns the length of the block.
     pub fn length(&self) -> ByteSize {
         self.finished.length
     }
