@@ -1,7 +1,8 @@
-//! Objects at keys of buckets, as an object store has them: put whole, read by ranges, listed in the order of keys.
+//! The object API: objects in buckets are stored atomically, read by range and listed in key order.
 //!
-//! An object and a file are the same thing: what is put here is found under the bucket's directory, and back. In the path of a
-//! key such as `a//b` or `a/../b`, the directories of the components that cannot be names are `.\xFF`, `..\xFF` and `...\xFF`.
+//! Objects and files are the same: an object is a file below its bucket's directory, and vice versa. In keys such as
+//! `a//b` or `a/../b`, the components that are not valid names (empty, `.` and `..`) map to directories named `.\xFF`,
+//! `..\xFF` and `...\xFF`.
 
 mod attribute;
 #[doc(hidden)]
@@ -36,74 +37,100 @@ pub use uploads::{
 };
 pub use writer::ObjectWriter;
 
-/// Keys in one page at most.
+/// The maximum number of keys in one page of a listing.
 pub const MAX_KEYS: u32 = 1000;
-/// The attribute that holds the tags of an object, as a query string; [`PutOptions::attributes`] may have it.
+/// The name of the extended attribute that holds an object's tags, encoded as a query string.
+///
+/// It may be set through [`PutOptions::attributes`].
 pub const TAGS: &[u8] = b"user.s3.tags";
 /// How often an object that changes meanwhile is looked at anew.
 const ATTEMPTS: usize = 8;
 
-/// The objects of a cluster, on behalf of the client's user.
+/// The object API of a cluster, created by [`Client::objects`].
+///
+/// Operations run on behalf of the client's user. Besides the codes listed for each method, they can fail with the
+/// general errors described for [`Client`].
 #[derive(Debug, Clone)]
 pub struct Objects(Client);
 
-/// What must hold of what is at a key for a change to happen; looked at in the same step as the change.
+/// A precondition on the object at a key, checked atomically with the change.
+///
+/// A condition that needs an object fails with [`Code::NotFound`] if there is none. Any other violation fails with
+/// [`Code::PreconditionFailed`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Condition {
+    /// No object exists at the key.
     Absent,
+    /// An object exists at the key.
     Exists,
-    /// It has one of these etags.
+    /// The object exists and has one of these etags.
     Matches(Vec<String>),
 }
 
-/// What must hold at both ends of a rename.
+/// The preconditions of [`Objects::rename`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RenameConditions {
+    /// The condition on the source key.
     pub from: Option<Condition>,
+    /// The condition on the destination key.
     pub to: Option<Condition>,
 }
 
-/// What is kept with an object.
+/// The metadata to store with an object, and the precondition for storing it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PutOptions {
-    /// Without it, one is made of the inode.
+    /// The etag; if `None`, one is derived from the inode.
     pub etag: Option<String>,
-    /// Given back with the object, and not looked into; at most 64 KiB.
+    /// Opaque bytes that are returned with the object, at most 64 KiB. See [`Properties::encode`].
     pub properties: Vec<u8>,
-    /// Extended attributes that it gets.
+    /// The extended attributes to set, as pairs of name and value.
     pub attributes: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The condition on the current object at the key; `None` overwrites unconditionally.
     pub condition: Option<Condition>,
 }
 
-/// An object as it was stored.
+/// The result of storing an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stored {
+    /// The attributes of the new object.
     pub attributes: Attributes,
+    /// The etag of the new object.
     pub etag: String,
 }
 
-/// An object as it is found.
+/// The metadata of an existing object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found {
+    /// The attributes of the object's inode.
     pub attributes: Attributes,
+    /// The current etag.
     pub etag: String,
-    /// Whether the content is the one that etag and properties were given with, and not changed since by another interface.
+    /// Whether the content is still the one that the etag and properties were stored with.
+    ///
+    /// It is `false` if another interface has changed the content since.
     pub as_given: bool,
+    /// The bytes stored as [`PutOptions::properties`].
     pub properties: Vec<u8>,
-    /// The attribute `user.s3.tags`; empty without it.
+    /// The value of the attribute `user.s3.tags`; empty if it is not set.
     pub tags: Vec<u8>,
-    /// Whether the content lives with the inode, and not in blocks.
+    /// Whether the content is stored inline rather than in blocks.
     pub is_inline: bool,
-    /// What is kept about the parts of the object, if that was asked for; empty if it was stored in one piece.
+    /// The bytes stored as [`Completion::part_list`], if requested; empty if the object was not uploaded in parts.
     pub part_list: Vec<u8>,
 }
 
-/// An object to copy from, as it was seen. If the key has another one by then, [`types::Code::SourceChanged`] tells.
+/// The source of a copy, identified by the version that the caller has seen.
+///
+/// If the key holds a different object by the time of the copy, the copy fails with [`Code::SourceChanged`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Source {
+    /// The name of the source bucket.
     pub bucket: String,
+    /// The key of the source object.
     pub key: Vec<u8>,
+    /// The expected inode of the source object.
     pub inode: InodeId,
+    /// The expected etag of the source object.
     pub etag: String,
 }
 
@@ -114,33 +141,46 @@ impl Source {
     }
 }
 
-/// Which keys to list. What is empty does not count.
+/// The parameters of [`Objects::list`]. Empty byte strings are ignored.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ListKeys {
+    /// The prefix that listed keys must start with.
     pub prefix: Vec<u8>,
-    /// Keys with this behind the prefix are told as one prefix.
+    /// The delimiter: keys that contain it after `prefix` are grouped into one common prefix.
     pub delimiter: Vec<u8>,
-    /// Keys and prefixes up to this are left out.
+    /// The cursor: keys and prefixes up to and including this value are skipped.
     pub after: Vec<u8>,
-    /// At most this many; no more than [`MAX_KEYS`] in any case.
+    /// The maximum number of items, capped at [`MAX_KEYS`].
     pub max: u32,
 }
 
+/// One page of a key listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyPage {
+    /// The objects and common prefixes, in byte order.
     pub items: Vec<KeyItem>,
-    /// Whether there is more behind the last item.
+    /// Whether more items follow this page.
     pub more: bool,
 }
 
+/// One item of a key listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyItem {
-    Object { key: Vec<u8>, attributes: Box<Attributes>, etag: String },
+    /// An object.
+    Object {
+        /// The full key.
+        key: Vec<u8>,
+        /// The attributes of the object's inode.
+        attributes: Box<Attributes>,
+        /// The etag of the object.
+        etag: String,
+    },
+    /// A common prefix that stands for a group of keys.
     Prefix(Vec<u8>),
 }
 
 impl KeyItem {
-    /// The key or the prefix.
+    /// Returns the key of an object, or the common prefix.
     pub fn name(&self) -> &[u8] {
         match self {
             Self::Object { key, .. } | Self::Prefix(key) => key,
@@ -148,21 +188,27 @@ impl KeyItem {
     }
 }
 
+/// The metadata of a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bucket {
+    /// The name of the bucket.
     pub name: String,
+    /// The time at which the bucket was created.
     pub created: Timestamp,
-    /// Of its directory.
+    /// The attributes of the bucket's directory.
     pub attributes: Attributes,
-    /// Told only of one bucket, to its owner and to the superuser.
+    /// The settings, which only [`Objects::bucket`] returns, and only to the owner and the superuser.
     pub settings: Vec<(BucketSetting, Vec<u8>)>,
 }
 
-/// What is kept with a bucket for S3. The cluster does not look into it.
+/// The kind of an S3 setting that is stored with a bucket. Its value is opaque to the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BucketSetting {
+    /// The bucket policy.
     Policy,
+    /// The public access block configuration.
     PublicAccessBlock,
+    /// The CORS configuration.
     Cors,
 }
 
@@ -186,34 +232,49 @@ impl BucketSetting {
     }
 }
 
-/// An access key, with its secret as it is stored: encrypted.
+/// An access key with its encrypted secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccessKey {
+    /// The identifier of the key.
     pub id: String,
-    /// On whose behalf what is signed with it is done: of a key of a user, as that one is now.
+    /// The principal on whose behalf signed requests run.
+    ///
+    /// For a key that follows a named user, this is that user's current principal.
     pub user: User,
-    /// The user of the cluster that it follows.
+    /// The name of the user that the key follows, if any.
     pub name: Option<String>,
-    /// It signs nothing: its user is disabled.
+    /// Whether the key is unusable because its user is disabled.
     pub disabled: bool,
+    /// The encrypted secret, as it is stored.
     pub sealed: Vec<u8>,
+    /// The time at which the key was created.
     pub created: Timestamp,
 }
 
 impl Client {
-    /// The same connection on behalf of another user. Only a client of uid 0 can speak for others.
+    /// Returns a client that shares this connection and acts on behalf of another user.
+    ///
+    /// This requires a client of uid 0, or a key that may act for that user; see [`Client::acts_for`].
     #[must_use]
     pub fn as_user(&self, user: User) -> Self {
         self.speaking_for(user)
     }
 
+    /// Returns the object API.
     pub fn objects(&self) -> Objects {
         Objects(self.clone())
     }
 }
 
 impl Objects {
-    /// Makes the directory at `place` a bucket; it is made if it is not there.
+    /// Creates a bucket backed by the directory at `place`, creating the directory if it does not exist.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::Exists`] if a bucket with this name exists.
+    /// - [`Code::InvalidArgument`] if the name violates the S3 rules for bucket names.
+    /// - [`Code::NotDirectory`] if `place` exists and is not a directory.
+    /// - [`Code::NotPermitted`] if the directory exists and belongs to another user.
     pub async fn create_bucket(&self, bucket: &str, place: &Path, mode: u32) -> Result<Attributes, Error> {
         let ownership = Some(wire::ownership(&self.0.0.config.user, mode, None, None));
         let op = v1::CreateBucket { bucket: bucket.to_owned(), place: Some(wire::place(&place.into())), ownership };
@@ -221,14 +282,19 @@ impl Objects {
         made.map_err(|fault| Error::new("create bucket", bucket, fault))
     }
 
-    /// Removes a bucket that holds no object, and its directory.
+    /// Deletes an empty bucket and its directory.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NoSuchBucket`] if the bucket does not exist.
+    /// - [`Code::NotEmpty`] if the bucket contains objects.
     pub async fn delete_bucket(&self, bucket: &str) -> Result<(), Error> {
         let op = Op::DeleteBucket(v1::DeleteBucket { bucket: bucket.to_owned() });
         let done = self.0.0.metadata.call(op, Scope::Update).await;
         done.map(|_| ()).map_err(|fault| Error::new("delete bucket", bucket, fault))
     }
 
-    /// Keeps a setting with a bucket, at most 64 KiB, or takes it away. Only its owner does.
+    /// Stores a bucket setting of at most 64 KiB, or removes it with `None`. Requires ownership of the bucket.
     pub async fn set_bucket_setting(
         &self,
         bucket: &str,
@@ -240,6 +306,11 @@ impl Objects {
         done.map(|_| ()).map_err(|fault| Error::new("change the settings of bucket", bucket, fault))
     }
 
+    /// Returns the metadata of a bucket.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NoSuchBucket`] if the bucket does not exist.
     pub async fn bucket(&self, bucket: &str) -> Result<Bucket, Error> {
         let kind = v1::find_buckets::Kind::Name(bucket.to_owned());
         let found = self.find_buckets(kind).await.and_then(|found| {
@@ -248,7 +319,7 @@ impl Objects {
         found.map_err(|fault| Error::new("look at bucket", bucket, fault))
     }
 
-    /// Every bucket, whoever owns it, in the order of their names.
+    /// Returns all buckets, regardless of their owner, ordered by name.
     pub async fn buckets(&self) -> Result<Vec<Bucket>, Error> {
         let mut all: Vec<Bucket> = Vec::new();
         loop {
@@ -270,8 +341,32 @@ impl Objects {
         }
     }
 
-    /// Stores an object: it appears whole or not at all, in place of one that is there unless the condition says
-    /// otherwise. A key that ends with a slash is a directory, and has no content.
+    /// Atomically stores an object, replacing an existing one unless the condition forbids it.
+    ///
+    /// A key that ends with a slash denotes a directory and must have no content.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NoSuchBucket`] if the bucket does not exist.
+    /// - [`Code::PreconditionFailed`] or [`Code::NotFound`] if the [`Condition`] does not hold.
+    /// - [`Code::NameTooLong`] if the key exceeds 1024 bytes, or [`Code::InvalidArgument`] if it is otherwise invalid.
+    /// - [`Code::NotDirectory`] or [`Code::IsDirectory`] if the key conflicts with an existing file or directory.
+    /// - [`Code::Denied`] if the user lacks write permission.
+    /// - [`Code::QuotaExceeded`] or [`Code::NoDatanodes`] if there is no space for the object.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: &client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// use client::Bytes;
+    /// use client::objects::{Condition, PutOptions};
+    ///
+    /// let options = PutOptions { condition: Some(Condition::Absent), ..PutOptions::default() };
+    /// let stored = client.objects().put("reports", b"today", Bytes::from("all is well"), options).await?;
+    /// println!("etag {}", stored.etag);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn put(&self, bucket: &str, key: &[u8], content: Bytes, options: PutOptions) -> Result<Stored, Error> {
         if key.ends_with(b"/") && content.is_empty() {
             let ownership = wire::ownership(&self.0.0.config.user, writer::DIRECTORY_MODE, None, None);
@@ -284,13 +379,25 @@ impl Objects {
         writer.finish(options).await
     }
 
-    /// Begins to write an object. Nothing is seen of it until it is finished.
+    /// Starts writing an object, which stays invisible until [`ObjectWriter::finish`].
+    ///
+    /// `size_hint` is the expected length in bytes, if known.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`Self::put`]. They may instead come from a later write or from `finish`.
     pub async fn writer(&self, bucket: &str, key: &[u8], size_hint: Option<u64>) -> Result<ObjectWriter, Error> {
         ObjectWriter::create(self.0.clone(), bucket, key, size_hint).await
     }
 
-    /// Stores a copy of an object, which shares its blocks, in one step. What is kept with the source does not come with it
-    /// but for what is known of its parts.
+    /// Atomically stores a copy of an object that shares the blocks of the source.
+    ///
+    /// The metadata of the source is not copied, except for its part list.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Code::SourceChanged`] if the source no longer matches `from`, and otherwise the same errors as
+    /// [`Self::put`].
     pub async fn copy(&self, from: &Source, bucket: &str, key: &[u8], options: PutOptions) -> Result<Stored, Error> {
         let ownership = Some(wire::ownership(&self.0.0.config.user, writer::FILE_MODE, None, None));
         let copy = v1::CopyOf { source: Some(from.wire()), ownership, layout: None };
@@ -299,7 +406,9 @@ impl Objects {
         stored.map_err(|fault| Error::new("copy to", show(bucket, key), fault))
     }
 
-    /// Stores a copy of an object with all that belongs to it, in one step.
+    /// Atomically stores a copy of an object together with its etag, properties and tags.
+    ///
+    /// The etag and the checksum are not copied if another interface has changed the content of the source.
     pub async fn duplicate(
         &self,
         (from_bucket, from): (&str, &[u8]),
@@ -332,21 +441,49 @@ impl Objects {
         &self.0
     }
 
-    /// An object, open for reading: it has the content that it has now, whatever is put at the key meanwhile.
+    /// Opens an object for reading.
+    ///
+    /// The reader returns the content as of this call, even if the object is replaced in the meantime.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NoSuchBucket`] if the bucket does not exist.
+    /// - [`Code::NotFound`] if the key does not exist.
+    /// - [`Code::Denied`] if the user lacks read permission.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: &client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut reader = client.objects().open("reports", b"today").await?;
+    /// // Read at most the first 1024 bytes.
+    /// reader.seek(0, 1024);
+    /// let mut content = Vec::new();
+    /// while let Some(chunk) = reader.next_chunk().await? {
+    ///     content.extend_from_slice(&chunk);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn open(&self, bucket: &str, key: &[u8]) -> Result<ObjectReader, Error> {
         ObjectReader::open(self.0.clone(), bucket, key, false).await
     }
 
-    /// As [`Self::open`], with what is known about the parts.
+    /// Opens an object like [`Self::open`], and also fetches [`Found::part_list`].
     pub async fn open_with_parts(&self, bucket: &str, key: &[u8]) -> Result<ObjectReader, Error> {
         ObjectReader::open(self.0.clone(), bucket, key, true).await
     }
 
+    /// Returns the metadata of an object.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::open`].
     pub async fn head(&self, bucket: &str, key: &[u8]) -> Result<Found, Error> {
         self.look(bucket, key, false).await
     }
 
-    /// As [`Self::head`], with what is known about the parts.
+    /// Returns the metadata of an object like [`Self::head`], including [`Found::part_list`].
     pub async fn head_with_parts(&self, bucket: &str, key: &[u8]) -> Result<Found, Error> {
         self.look(bucket, key, true).await
     }
@@ -356,7 +493,13 @@ impl Objects {
         found.map_err(|fault| Error::new("look at", show(bucket, key), fault))
     }
 
-    /// Removes an object. That nothing is there is no error, unless the condition wants something there.
+    /// Deletes an object. A missing key is not an error unless the condition requires an object.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NoSuchBucket`] if the bucket does not exist.
+    /// - [`Code::PreconditionFailed`] or [`Code::NotFound`] if the [`Condition`] does not hold.
+    /// - [`Code::Denied`] if the user lacks write permission on the parent directory.
     pub async fn delete(&self, bucket: &str, key: &[u8], condition: Option<Condition>) -> Result<(), Error> {
         let condition = condition.map(writer::condition);
         let op = v1::DeleteKey { bucket: bucket.to_owned(), key: key::to_path(key), condition };
@@ -364,7 +507,14 @@ impl Objects {
         done.map(|_| ()).map_err(|fault| Error::new("delete", show(bucket, key), fault))
     }
 
-    /// Moves an object to another key of its bucket in one step, in place of what is there. It keeps what belongs to it.
+    /// Atomically moves an object and its metadata to another key of its bucket, replacing any object there.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NoSuchBucket`] if the bucket does not exist.
+    /// - [`Code::NotFound`] if the source does not exist.
+    /// - [`Code::PreconditionFailed`] or [`Code::NotFound`] if a [`Condition`] does not hold.
+    /// - [`Code::IsDirectory`] if a key denotes a directory.
     pub async fn rename(
         &self,
         bucket: &str,
@@ -384,7 +534,12 @@ impl Objects {
         done.map(|_| ()).map_err(|fault| Error::new("rename", show(bucket, from), fault))
     }
 
-    /// One page of keys, in the byte order of whole keys. Full unless there are no more.
+    /// Returns one page of keys, in byte order of the full keys. Only the last page is shorter than the limit.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NoSuchBucket`] if the bucket does not exist.
+    /// - [`Code::Denied`] if the user may not list the bucket.
     pub async fn list(&self, bucket: &str, list: ListKeys) -> Result<KeyPage, Error> {
         let mut items = Vec::new();
         let ListKeys { prefix, delimiter, after, max } = list;
@@ -416,13 +571,13 @@ impl Objects {
         }
     }
 
-    /// Stores an access key. Only the superuser does.
+    /// Stores an access key for a fixed principal, with the encrypted secret `sealed`. Requires the superuser.
     pub async fn put_access_key(&self, id: &str, user: &User, sealed: Vec<u8>) -> Result<(), Error> {
         let principal = Some(wire::principal(user));
         self.put_key(v1::AccessKey { id: id.to_owned(), principal, sealed, ..Default::default() }).await
     }
 
-    /// Stores an access key that follows a user of the cluster. Only the superuser does.
+    /// Stores an access key that follows the named user. Requires the superuser.
     pub async fn put_access_key_of(&self, id: &str, name: &str, sealed: Vec<u8>) -> Result<(), Error> {
         let (id, user) = (id.to_owned(), name.to_owned());
         self.put_key(v1::AccessKey { id, user, sealed, ..Default::default() }).await
@@ -435,12 +590,18 @@ impl Objects {
         done.map(|_| ()).map_err(|fault| Error::new("store access key", id, fault))
     }
 
+    /// Removes an access key. Requires the superuser.
     pub async fn remove_access_key(&self, id: &str) -> Result<(), Error> {
         let op = Op::RemoveAccessKey(v1::RemoveAccessKey { id: id.to_owned() });
         let done = self.0.0.metadata.call(op, Scope::Update).await;
         done.map(|_| ()).map_err(|fault| Error::new("remove access key", id, fault))
     }
 
+    /// Returns an access key by its id.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if the key does not exist.
     pub async fn access_key(&self, id: &str) -> Result<AccessKey, Error> {
         let found = self.find_access_keys(v1::find_access_keys::Kind::Id(id.to_owned())).await.and_then(|found| {
             found.into_iter().next().ok_or_else(|| error::broken("an access key was found and is not in the answer"))
@@ -448,7 +609,7 @@ impl Objects {
         found.map_err(|fault| Error::new("look up access key", id, fault))
     }
 
-    /// Every access key, in the order of their names.
+    /// Returns all access keys, ordered by id.
     pub async fn access_keys(&self) -> Result<Vec<AccessKey>, Error> {
         let mut all: Vec<AccessKey> = Vec::new();
         loop {

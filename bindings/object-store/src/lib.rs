@@ -1,5 +1,5 @@
-//! A bucket of Ashlar as an [`ObjectStore`], without a gateway in between: what DataFusion, delta-rs, Lance and Polars in
-//! Rust read and write tables through.
+//! An [`ObjectStore`] implementation that accesses an Ashlar bucket directly, without a gateway. DataFusion, delta-rs,
+//! Lance and Polars for Rust read and write tables through this trait.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -8,17 +8,20 @@
 //! use ashlar_object_store::AshlarStore;
 //! use object_store::{ObjectStore, ObjectStoreExt, path::Path};
 //!
-//! let client = client::Client::connect(client::Config::default()).await?;
+//! let config = client::Config { namenodes: vec!["127.0.0.1:8020".to_owned()], ..client::Config::default() };
+//! let client = client::Client::connect(config).await?;
 //! let store: Arc<dyn ObjectStore> = Arc::new(AshlarStore::new(&client, "lake"));
 //! store.put(&Path::from("tables/a"), "rows".into()).await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! 1. Each operation is one of [`client::objects`], and as atomic: a put is seen whole or not at all, `Create` and `Update`
-//!    are decided in the same step as the change, and a rename is one step.
-//! 2. What another interface has written is seen at once, and the other way round: it is the same bucket that S3 clients use.
-//! 3. What cannot be kept is refused, and never dropped.
+//! # Guarantees
+//!
+//! 1. Each operation maps to one of [`client::objects`] and is equally atomic: a put is visible completely or not at
+//!    all, the conditions `Create` and `Update` are checked atomically with the change, and a rename is a single step.
+//! 2. Writes through other interfaces are visible immediately, and vice versa: S3 clients use the same bucket.
+//! 3. Metadata that cannot be stored causes an error and is never silently dropped.
 
 mod attributes;
 mod error;
@@ -46,7 +49,18 @@ use crate::error::{NAME, not_supported, told};
 /// Objects that are deleted at a time.
 const AT_ONCE: usize = 10;
 
-/// A bucket.
+/// An [`ObjectStore`] backed by one Ashlar bucket.
+///
+/// # Errors
+///
+/// Errors of the client map to variants of `object_store::Error` by their code:
+///
+/// - `NotFound` for a missing key.
+/// - `AlreadyExists` if the mode is `Create` and the destination exists.
+/// - `Precondition` for any other failed condition, including an `Update` of a missing key.
+/// - `PermissionDenied` if the user lacks permission, or for a write in safe mode.
+/// - `NotSupported` for object versions, an `Update` without an etag, and attributes that cannot be stored.
+/// - `Generic` for everything else, including a missing bucket.
 #[derive(Debug, Clone)]
 pub struct AshlarStore {
     objects: Objects,
@@ -54,16 +68,19 @@ pub struct AshlarStore {
 }
 
 impl AshlarStore {
-    /// The bucket with this name, on behalf of the client's user. Whether it is there shows with the first operation.
+    /// Creates a store for the named bucket that acts on behalf of the client's user.
+    ///
+    /// The existence of the bucket is not checked until the first operation.
     pub fn new(client: &Client, bucket: impl Into<String>) -> Self {
         Self { objects: client.objects(), bucket: bucket.into() }
     }
 
-    /// The objects of the cluster, for what the interface has no words for.
+    /// Returns the client's object API, for operations that [`ObjectStore`] does not offer.
     pub fn objects(&self) -> &Objects {
         &self.objects
     }
 
+    /// Returns the name of the bucket.
     pub fn bucket(&self) -> &str {
         &self.bucket
     }
@@ -162,7 +179,7 @@ impl ObjectStore for AshlarStore {
         Ok(GetResult { payload: GetResultPayload::Stream(bytes), meta, range, attributes })
     }
 
-    /// That nothing is at a location is no error, as with S3.
+    /// Deletes the objects at the given locations. As in S3, a missing object is not an error.
     fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
         let store = self.clone();
         let delete = move |location: Result<Path>| {
@@ -189,7 +206,7 @@ impl ObjectStore for AshlarStore {
         listing::directory(self, prefix).await
     }
 
-    /// Blocks are shared: no byte is copied.
+    /// Copies an object by sharing its blocks, without copying data.
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         let condition = match options.mode {
             CopyMode::Overwrite => None,
@@ -203,7 +220,7 @@ impl ObjectStore for AshlarStore {
         })
     }
 
-    /// One step: at no moment is the object at both places, or at none.
+    /// Renames an object atomically: it is never at both locations or at neither.
     async fn rename_opts(&self, from: &Path, to: &Path, options: RenameOptions) -> Result<()> {
         let to_condition = match options.target_mode {
             RenameTargetMode::Overwrite => None,

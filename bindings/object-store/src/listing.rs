@@ -86,7 +86,7 @@ fn add(result: &mut ListResult, page: KeyPage) {
     }
 }
 
-/// Pages that need not be asked for by one process: a token is where to go on, as hexadecimal digits.
+/// Lists objects in pages. A page token is the hex-encoded cursor, so another process can continue a listing.
 #[async_trait]
 impl PaginatedListStore for AshlarStore {
     async fn list_paginated(&self, prefix: Option<&str>, options: PaginatedListOptions) -> Result<PaginatedListResult> {

@@ -9,7 +9,9 @@ use crate::metadata::{Metadata, Scope};
 use crate::model::error::{Error, Fault};
 
 impl Objects {
-    /// An attribute, if there is one. Those that begin with `trusted.` are for the superuser.
+    /// Returns an extended attribute of an inode, or `None` if it is not set.
+    ///
+    /// Attributes that start with `trusted.` require the superuser.
     pub async fn attribute(&self, inode: InodeId, name: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         match self.read_attribute(inode, name).await {
             Ok(value) => Ok(Some(value)),
@@ -18,7 +20,7 @@ impl Objects {
         }
     }
 
-    /// Gives an attribute a value, or takes it away.
+    /// Sets an extended attribute of an inode, or removes it with `None`.
     pub async fn set_attribute(&self, inode: InodeId, name: &[u8], value: Option<&[u8]>) -> Result<(), Error> {
         let done = self.write_attribute(inode, name, value).await;
         done.map_err(|fault| Error::new("set an attribute of", format!("inode {inode}"), fault))

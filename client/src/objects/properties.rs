@@ -7,54 +7,69 @@ use minicbor::{Decode, Encode};
 
 const VERSION: u8 = 1;
 
-/// What the writer of an object said of it, besides its content.
+/// The HTTP headers, user metadata and checksum that the writer of an object supplied.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Properties {
+    /// The value of the `Content-Type` header.
     #[n(0)]
     pub content_type: Option<String>,
+    /// The value of the `Cache-Control` header.
     #[n(1)]
     pub cache_control: Option<String>,
+    /// The value of the `Content-Disposition` header.
     #[n(2)]
     pub content_disposition: Option<String>,
+    /// The value of the `Content-Encoding` header.
     #[n(3)]
     pub content_encoding: Option<String>,
+    /// The value of the `Content-Language` header.
     #[n(4)]
     pub content_language: Option<String>,
+    /// The value of the `Expires` header.
     #[n(5)]
     pub expires: Option<String>,
-    /// The user's own, by name without the prefix.
+    /// The user-defined metadata, keyed by name without the `x-amz-meta-` prefix.
     #[n(6)]
     pub metadata: BTreeMap<String, String>,
+    /// The checksum of the content, if one was stored.
     #[n(7)]
     pub checksum: Option<Checksum>,
 }
 
-/// A checksum of the content, in base 64.
+/// A checksum of the content of an object.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Checksum {
+    /// The algorithm that produced the checksum.
     #[n(0)]
     pub algorithm: Algorithm,
+    /// The checksum, encoded in base64.
     #[n(1)]
     pub value: String,
 }
 
+/// An S3 checksum algorithm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Algorithm {
+    /// The CRC-32 algorithm.
     #[n(0)]
     Crc32,
+    /// The CRC-32C (Castagnoli) algorithm.
     #[n(1)]
     Crc32c,
+    /// The CRC-64/NVME algorithm.
     #[n(2)]
     Crc64Nvme,
+    /// The SHA-1 algorithm.
     #[n(3)]
     Sha1,
+    /// The SHA-256 algorithm.
     #[n(4)]
     Sha256,
 }
 
 impl Algorithm {
-    /// As headers and answers name it.
+    /// Returns the name used in S3 headers and responses, such as `CRC32C`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Crc32 => "CRC32",
@@ -65,12 +80,13 @@ impl Algorithm {
         }
     }
 
+    /// Returns the algorithm with exactly this [name](Self::name), if there is one.
     pub fn of_name(name: &str) -> Option<Self> {
         let all = [Self::Crc32, Self::Crc32c, Self::Crc64Nvme, Self::Sha1, Self::Sha256];
         all.into_iter().find(|algorithm| algorithm.name() == name)
     }
 
-    /// Bytes of its sums.
+    /// Returns the length of a checksum in bytes.
     pub const fn size(self) -> usize {
         match self {
             Self::Crc32 | Self::Crc32c => 4,
@@ -82,21 +98,24 @@ impl Algorithm {
 }
 
 impl Checksum {
-    /// That of an object which was put together of parts may be made of theirs.
+    /// Returns whether the checksum was computed from the checksums of the parts of a multipart upload.
     pub fn is_composite(&self) -> bool {
         self.value.contains('-')
     }
 }
 
 impl Properties {
-    /// As it is given to [`PutOptions::properties`](super::PutOptions).
+    /// Encodes the properties for [`PutOptions::properties`](super::PutOptions).
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![VERSION];
         minicbor::encode(self, &mut bytes).expect("writing to memory does not fail");
         bytes
     }
 
-    /// Of an object that another interface has written there are none; what does not read counts as none, and is told of.
+    /// Decodes stored properties.
+    ///
+    /// Empty input, as for an object that another interface wrote, yields the default. Malformed input or an unknown
+    /// version also yields the default, and logs a warning.
     pub fn decode(bytes: &[u8]) -> Self {
         match bytes.split_first() {
             None => Self::default(),
@@ -111,7 +130,7 @@ impl Properties {
         }
     }
 
-    /// Bytes of the user's metadata, names and values.
+    /// Returns the total length in bytes of the names and values of the user-defined metadata.
     pub fn metadata_size(&self) -> usize {
         self.metadata.iter().map(|(name, value)| name.len() + value.len()).sum()
     }

@@ -11,7 +11,7 @@ use crate::metadata::{Metadata, Scope};
 use crate::model::error::{Error, Fault};
 use crate::model::{error, wire};
 
-/// An object open for reading.
+/// An object that is open for reading, created by [`Objects::open`](super::Objects::open).
 #[derive(Debug)]
 pub struct ObjectReader {
     found: Found,
@@ -29,17 +29,22 @@ impl ObjectReader {
         opened.await.map_err(|fault| Error::new("open", shown.clone(), fault))
     }
 
+    /// Returns the metadata that the object had when it was opened.
     pub fn found(&self) -> &Found {
         &self.found
     }
 
-    /// Goes on with the bytes from `start` up to `end`, which is at most the length.
+    /// Restricts further reads to the byte range `start..end`. `end` is capped at the length of the object.
     pub fn seek(&mut self, start: u64, end: u64) {
         self.file.limit(end);
         self.file.seek(start);
     }
 
-    /// The next bytes, up to 1 MiB, without copying; none at the end.
+    /// Returns the next bytes, at most 1 MiB, without copying them, or `None` at the end of the range.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`FileReader::read`].
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, Error> {
         self.file.next_chunk().await
     }

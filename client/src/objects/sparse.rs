@@ -10,8 +10,10 @@ use crate::files::unnamed::UnnamedFile;
 use crate::model::error::Error;
 use crate::model::options::CreateOptions;
 
-/// Writes an object in any order; what is never written is a hole. It appears complete or not at all; dropped without
-/// [`SparseObjectWriter::finish`], it goes with the session.
+/// A writer for a sparse object, created by [`Objects::sparse_writer`].
+///
+/// Ranges may be written in any order, and unwritten ranges are holes. The object appears atomically on
+/// [`SparseObjectWriter::finish`]. If the writer is dropped before that, the data is discarded when the session ends.
 #[derive(Debug)]
 pub struct SparseObjectWriter {
     bucket: String,
@@ -20,7 +22,7 @@ pub struct SparseObjectWriter {
 }
 
 impl Objects {
-    /// Begins to write an object with holes. Nothing is seen of it until it is finished.
+    /// Starts writing a sparse object, which stays invisible until it is finished.
     pub async fn sparse_writer(&self, bucket: &str, key: &[u8]) -> Result<SparseObjectWriter, Error> {
         let object = ObjectName { bucket: bucket.to_owned(), key: key::to_path(key) };
         let options = CreateOptions { mode: FILE_MODE, ..CreateOptions::default() };
@@ -32,13 +34,13 @@ impl Objects {
 }
 
 impl SparseObjectWriter {
-    /// Writes `data` at an offset, as blocks of its own: long pieces are cheaper.
+    /// Writes `data` at `offset`. Each call stores its own blocks, so large writes are more efficient.
     pub async fn write_at(&self, offset: u64, data: Bytes) -> Result<(), Error> {
         let written = self.file.write_at(offset, data).await;
         written.map_err(|fault| Error::new("write", show(&self.bucket, &self.key), fault))
     }
 
-    /// Gives the object its length, and puts it at its key.
+    /// Sets the length of the object and publishes it at its key.
     pub async fn finish(self, length: u64, options: PutOptions) -> Result<Stored, Error> {
         let Self { bucket, key, file } = self;
         let stored = match file.end_at(length).await {
@@ -48,7 +50,7 @@ impl SparseObjectWriter {
         stored.and_then(writer::object).map_err(|fault| Error::new("put", show(&bucket, &key), fault))
     }
 
-    /// Gives up; nothing of it is left.
+    /// Discards the object.
     pub async fn abort(self) {
         self.file.abandon().await;
     }

@@ -6,15 +6,20 @@ use super::{ATTEMPTS, Objects, TAGS, show};
 use crate::model::error::Error;
 
 impl Objects {
-    /// The tags of a bucket, as they were set; [`Code::NoAttribute`] if it has none.
+    /// Returns the tags of a bucket as they were stored.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NoAttribute`] if the bucket has no tags.
     pub async fn bucket_tags(&self, bucket: &str) -> Result<Vec<u8>, Error> {
         let directory = self.bucket(bucket).await?.attributes.inode;
         let found = self.read_attribute(directory, TAGS).await;
         found.map_err(|fault| Error::new("read the tags of", bucket, fault))
     }
 
-    /// Gives an object, or the bucket itself, other tags; takes them away if there are none. It takes the right to write
-    /// it.
+    /// Replaces the tags of an object, or of the bucket if `key` is `None`.
+    ///
+    /// Empty `tags` removes them. It requires write permission on the object or bucket.
     pub async fn set_tags(&self, bucket: &str, key: Option<&[u8]>, tags: &[u8]) -> Result<(), Error> {
         let mut attempts = 0;
         loop {

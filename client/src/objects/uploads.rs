@@ -17,7 +17,9 @@ use crate::model::error::{Error, Fault};
 use crate::model::options::CreateOptions;
 use crate::model::{error, wire};
 
-/// Tells an upload from all others. Printed as 16 digits, which other programs may take for any text.
+/// The unique id of a multipart upload.
+///
+/// It is formatted as 16 hexadecimal digits, which other programs may treat as an opaque string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UploadId(u64);
 
@@ -27,7 +29,7 @@ impl fmt::Display for UploadId {
     }
 }
 
-/// Not the id of an upload.
+/// The error returned when a string is not a valid [`UploadId`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not the id of an upload: 16 digits, not all zero")]
 pub struct ParseUploadIdError(String);
@@ -45,11 +47,14 @@ impl FromStr for UploadId {
     }
 }
 
-/// An upload, by what it is found.
+/// The bucket, key and id that identify a multipart upload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UploadName {
+    /// The name of the bucket.
     pub bucket: String,
+    /// The key of the object being uploaded.
     pub key: Vec<u8>,
+    /// The id of the upload.
     pub id: UploadId,
 }
 
@@ -63,63 +68,81 @@ impl UploadName {
     }
 }
 
-/// An upload under way.
+/// A multipart upload in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Upload {
+    /// The key of the object being uploaded.
     pub key: Vec<u8>,
+    /// The id of the upload.
     pub id: UploadId,
+    /// The time at which the upload was created.
     pub initiated: Timestamp,
-    /// Who began it.
+    /// The uid of the user who created the upload.
     pub uid: u32,
+    /// The gid of the user who created the upload.
     pub gid: u32,
-    /// What was said when it was begun.
+    /// The opaque properties that were passed to [`Objects::create_upload`].
     pub properties: Vec<u8>,
 }
 
-/// A part that is there.
+/// A stored part of a multipart upload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
+    /// The part number, from 1 to 10,000.
     pub number: u16,
-    /// Tells it from others that had the number before or have it since.
+    /// The inode, which distinguishes this part from earlier and later parts with the same number.
     pub inode: InodeId,
+    /// The length in bytes.
     pub length: u64,
+    /// The time at which the part was stored.
     pub modified: Timestamp,
+    /// The etag that was stored with the part.
     pub etag: String,
+    /// The opaque properties that were stored with the part.
     pub properties: Vec<u8>,
 }
 
-/// An upload, and some of its parts in the order of their numbers.
+/// A multipart upload and one page of its parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartPage {
+    /// The upload that the parts belong to.
     pub upload: Upload,
+    /// The parts, ordered by number.
     pub parts: Vec<Part>,
+    /// Whether more parts follow this page.
     pub more: bool,
 }
 
-/// Which uploads to list. What is empty does not count.
+/// The parameters of [`Objects::uploads`]. Empty byte strings are ignored.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ListUploads {
+    /// The prefix that the keys of listed uploads must start with.
     pub prefix: Vec<u8>,
-    /// Uploads to keys with this behind the prefix are told as one prefix.
+    /// The delimiter: uploads whose keys contain it after `prefix` are grouped into one common prefix.
     pub delimiter: Vec<u8>,
-    /// Leaves out keys up to this,
+    /// The cursor: keys up to and including this value are skipped, except as `after_id` specifies.
     pub after: Vec<u8>,
-    /// but for uploads to this very key with higher ids.
+    /// The cursor within the key `after`: if set, uploads to that key with higher ids are listed.
     pub after_id: Option<UploadId>,
-    /// At most this many; no more than [`super::MAX_KEYS`] in any case.
+    /// The maximum number of items, capped at [`super::MAX_KEYS`].
     pub max: u32,
 }
 
-/// In the byte order of keys; uploads to one key are in that of their beginning.
+/// One page of a listing of multipart uploads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UploadPage {
+    /// The items in byte order of their keys; uploads to the same key are in order of creation.
     pub items: Vec<UploadItem>,
+    /// Whether more items follow this page.
     pub more: bool,
 }
 
+/// One item of a listing of multipart uploads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum UploadItem {
+    /// An upload in progress.
     Upload(Upload),
+    /// A common prefix that stands for a group of uploads.
     Prefix(Vec<u8>),
 }
 
@@ -132,21 +155,24 @@ impl UploadItem {
     }
 }
 
-/// An object to put together.
+/// The parts and metadata from which [`Objects::complete_upload`] assembles an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Completion {
-    /// Number and inode of each, in the order of the numbers.
+    /// The number and inode of each part, in ascending order of numbers.
     pub parts: Vec<(u16, InodeId)>,
+    /// The etag of the object.
     pub etag: String,
-    /// As in [`super::PutOptions`].
+    /// The opaque properties of the object, as in [`super::PutOptions`].
     pub properties: Vec<u8>,
+    /// The extended attributes to set, as pairs of name and value.
     pub attributes: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The condition on the current object at the key; `None` overwrites unconditionally.
     pub condition: Option<Condition>,
-    /// Kept with the object, and given back when it is asked for; at most 1 MiB.
+    /// An opaque description of the parts, at most 1 MiB, that is stored with the object and returned on request.
     pub part_list: Vec<u8>,
 }
 
-/// A part being written. Dropped without [`PartWriter::finish`], nothing of it is left.
+/// A writer for one part of a multipart upload. Dropping it without [`PartWriter::finish`] discards the part.
 #[derive(Debug)]
 pub struct PartWriter {
     upload: UploadName,
@@ -155,17 +181,23 @@ pub struct PartWriter {
 }
 
 impl PartWriter {
-    /// Appends `data`. Waits while too much is on its way.
+    /// Appends `data` to the part, waiting while too much data is in flight.
     pub async fn write(&mut self, data: Bytes) -> Result<(), Error> {
         self.file.write(data).await
     }
 
-    /// Bytes written so far.
+    /// Returns the number of bytes written so far.
     pub fn position(&self) -> u64 {
         self.file.position()
     }
 
-    /// Adds the part to its upload, as durable as the cluster wants it, in place of one with the same number.
+    /// Adds the part to its upload at the cluster's durability level, replacing any part with the same number.
+    ///
+    /// # Errors
+    ///
+    /// - `Code::NoSuchUpload` if the upload was completed or aborted, or has expired.
+    /// - `Code::InvalidArgument` if the part number is out of range.
+    /// - The errors of [`FileWriter::write`].
     pub async fn finish(self, etag: String, properties: Vec<u8>) -> Result<StoredPart, Error> {
         let Self { upload, number, file } = self;
         let put = v1::PutPart { upload: upload.wire(), number: number.into(), content: None, etag, properties };
@@ -174,8 +206,9 @@ impl PartWriter {
 }
 
 impl Objects {
-    /// Begins an object that arrives in parts. Nothing is seen of it until it is completed. The properties are given back with
-    /// the upload, and not looked into; at most 64 KiB.
+    /// Starts a multipart upload. The object stays invisible until the upload is completed.
+    ///
+    /// `properties` are opaque bytes, at most 64 KiB, that are returned with the upload.
     pub async fn create_upload(&self, bucket: &str, key: &[u8], properties: Vec<u8>) -> Result<UploadName, Error> {
         let op = v1::CreateUpload { bucket: bucket.to_owned(), key: key::to_path(key), properties };
         let id = match self.client().0.metadata.call(Op::CreateUpload(op), Scope::Update).await {
@@ -187,7 +220,7 @@ impl Objects {
         Ok(UploadName { bucket: bucket.to_owned(), key: key.to_vec(), id })
     }
 
-    /// Begins to write a part, with a number from 1 to 10,000.
+    /// Starts writing a part. Part numbers range from 1 to 10,000.
     pub async fn part_writer(&self, upload: &UploadName, number: u16) -> Result<PartWriter, Error> {
         // A part is always of blocks: bytes that live with an inode could not be put behind those of other parts.
         let options = CreateOptions { mode: FILE_MODE, size_hint: Some(u64::MAX), ..CreateOptions::default() };
@@ -196,7 +229,13 @@ impl Objects {
         Ok(PartWriter { upload: upload.clone(), number, file })
     }
 
-    /// Adds a part that shares a range of an object, which is stored in blocks: [`types::Code::StoredOtherwise`] else.
+    /// Adds a part that shares a byte range of an existing object without copying it.
+    ///
+    /// # Errors
+    ///
+    /// - `Code::StoredOtherwise` if the source is stored inline rather than in blocks.
+    /// - `Code::SourceChanged` if the object no longer matches `source`.
+    /// - `Code::NoSuchUpload` if the upload does not exist.
     pub async fn share_part(
         &self,
         upload: &UploadName,
@@ -217,8 +256,16 @@ impl Objects {
         stored.map_err(|fault| Error::new("copy a part of", upload.show(), fault))
     }
 
-    /// Puts the object at its key, of parts that are there; the others go. Done again, it answers as before, as long as the
-    /// object is there as it was made.
+    /// Assembles the listed parts into the object at the upload's key and discards all other parts.
+    ///
+    /// Repeating the call returns the same result as long as the object is unchanged.
+    ///
+    /// # Errors
+    ///
+    /// - `Code::NoSuchUpload` if the upload does not exist.
+    /// - `Code::NoSuchPart` if a listed part does not exist or was replaced.
+    /// - `Code::InvalidArgument` if the list of parts is empty or not in ascending order.
+    /// - `Code::PreconditionFailed` or `Code::NotFound` if the [`Condition`] does not hold.
     pub async fn complete_upload(&self, upload: &UploadName, completion: Completion) -> Result<Stored, Error> {
         let client = self.client();
         let Completion { parts, etag, properties, attributes, condition, part_list } = completion;
@@ -238,14 +285,16 @@ impl Objects {
         stored.map_err(|fault| Error::new("complete", upload.show(), fault))
     }
 
-    /// Gives an upload up; its parts go.
+    /// Aborts a multipart upload and discards its parts.
     pub async fn abort_upload(&self, upload: &UploadName) -> Result<(), Error> {
         let op = Op::AbortUpload(v1::AbortUpload { upload: upload.wire() });
         let done = self.client().0.metadata.call(op, Scope::Update).await;
         done.map(drop).map_err(|fault| Error::new("abort", upload.show(), fault))
     }
 
-    /// An upload, and at most `max` of its parts that follow the number `after`; no more than [`super::MAX_KEYS`] at a time.
+    /// Returns an upload and up to `max` of its parts with numbers above `after`.
+    ///
+    /// `max` is capped at [`super::MAX_KEYS`].
     pub async fn parts(&self, upload: &UploadName, after: u16, max: u32) -> Result<PartPage, Error> {
         let query = v1::PartQuery { upload: upload.wire(), after: after.into(), max };
         let found = find(self.client(), v1::find_uploads::Kind::Parts(query)).await.and_then(|found| {
@@ -256,7 +305,9 @@ impl Objects {
         found.map_err(|fault| Error::new("list the parts of", upload.show(), fault))
     }
 
-    /// One page of the uploads of a bucket. It may be short where much was said of the uploads, and more follow.
+    /// Returns one page of the multipart uploads of a bucket.
+    ///
+    /// If the uploads have large properties, a page may be short even though more follow.
     pub async fn uploads(&self, bucket: &str, list: ListUploads) -> Result<UploadPage, Error> {
         let ListUploads { prefix, delimiter, after, after_id, max } = list;
         let after_id = after_id.map_or(0, |id| id.0);

@@ -16,7 +16,7 @@ use crate::model::{error, wire};
 pub(super) const FILE_MODE: u32 = 0o644;
 pub(super) const DIRECTORY_MODE: u32 = 0o755;
 
-/// An object being written. Dropped without [`ObjectWriter::finish`], nothing of it is left.
+/// A writer for an object. Dropping it without [`ObjectWriter::finish`] discards the data.
 #[derive(Debug)]
 pub struct ObjectWriter {
     bucket: String,
@@ -37,17 +37,25 @@ impl ObjectWriter {
         Ok(Self { bucket: bucket.to_owned(), key: key.to_vec(), file })
     }
 
-    /// Appends `data`. Waits while too much is on its way.
+    /// Appends `data` to the object, waiting while too much data is in flight.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Objects::put`](super::Objects::put), except those of the condition.
     pub async fn write(&mut self, data: Bytes) -> Result<(), Error> {
         self.file.write(data).await
     }
 
-    /// Bytes written so far.
+    /// Returns the number of bytes written so far.
     pub fn position(&self) -> u64 {
         self.file.position()
     }
 
-    /// Puts the object at its key, as durable as the cluster wants it.
+    /// Publishes the object at its key, at the cluster's durability level.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Objects::put`](super::Objects::put).
     pub async fn finish(self, options: PutOptions) -> Result<Stored, Error> {
         let Self { bucket, key, file } = self;
         let stored = match file.close_as(publish(&bucket, &key, None, options)).await {
@@ -58,7 +66,7 @@ impl ObjectWriter {
         stored.map_err(|fault| Error::new("put", show(&bucket, &key), fault))
     }
 
-    /// Gives up; nothing of it is left.
+    /// Discards the object.
     pub async fn abort(self) -> Result<(), Error> {
         self.file.abort().await
     }
