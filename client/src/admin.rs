@@ -47,7 +47,16 @@ const ELECTION: Duration = Duration::from_secs(5);
 /// Between two attempts to make one.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
-/// Questions about the cluster itself.
+/// The administration API of a cluster, created by [`Client::admin`] or [`Admin::unconnected`].
+///
+/// # Errors
+///
+/// Unless a method documents otherwise, it can fail with:
+///
+/// - [`Code::Io`] if no namenode is reachable or the namenode rejects the request. The message has the reason.
+/// - [`Code::NotLeader`] if the request needs a leader and none is elected.
+/// - [`Code::TimedOut`] if the namenode does not reply in time.
+/// - [`Code::NotSupported`] if the namenode runs an older version that lacks the operation.
 #[derive(Debug, Clone)]
 pub struct Admin {
     config: Config,
@@ -65,13 +74,15 @@ impl Admin {
         Self { config, client: Some(client), by, connector }
     }
 
-    /// Asks the configured namenodes without being connected to a leader: also while there is none.
+    /// Creates an administration API that contacts the configured namenodes directly.
+    ///
+    /// It needs no connection to a leader, so it also works while there is none.
     pub fn unconnected(config: &Config) -> Self {
         let (by, connector) = (user(config), NamenodeConnector::of_process());
         Self { config: config.clone(), client: None, by, connector }
     }
 
-    /// Names who asks, for those who look at the jobs later; else it is the number of the configured user.
+    /// Sets the operator name that is recorded with jobs and other changes. Defaults to the configured uid.
     pub fn on_behalf_of(self, who: impl Into<String>) -> Self {
         Self { by: who.into(), ..self }
     }
@@ -80,7 +91,7 @@ impl Admin {
         &self.by
     }
 
-    /// Every configured namenode, by its address, with what it says of itself or why it does not.
+    /// Returns the address of each configured namenode, with its status or the error of the request.
     pub async fn status(&self) -> Vec<(String, Result<MemberStatus, Error>)> {
         let asked = self.config.namenodes.iter().map(|address| async move {
             let answer = within(self.patience(), while_reachable(address, self.member_status(address))).await;
@@ -138,8 +149,9 @@ impl Admin {
         Err(unanswered)
     }
 
-    /// Has another namenode take over the lead: `node`, or the one that has most of the log. Answers the leader and its
-    /// term.
+    /// Transfers leadership to `node`, or with `None` to the member with the most complete log.
+    ///
+    /// Returns the new leader and its term.
     pub async fn transfer(&self, node: Option<NodeId>) -> Result<(NodeId, u64), Error> {
         let statuses = self.status().await;
         let known = statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
@@ -154,8 +166,9 @@ impl Admin {
         answer.map_err(|fault| Error::new("hand over", "the lead", fault))
     }
 
-    /// Makes the namenode at `address`, which must be running, a member: its number. It gets the log first, and a vote
-    /// once it has it; see [`status`](Self::status).
+    /// Adds the running namenode at `address` as a member and returns its node id.
+    ///
+    /// It starts as a learner and becomes a voter once it has caught up with the log; see [`status`](Self::status).
     pub async fn add_member(&self, address: &str) -> Result<NodeId, Error> {
         let request = v1::RaftAddRequest { address: address.to_owned() };
         let answer = self.ask_leader(|mut leader| {
@@ -166,7 +179,7 @@ impl Admin {
         Ok(NodeId::new(answer.into_inner().node))
     }
 
-    /// Removes a member for good. One that leads hands over the lead first.
+    /// Permanently removes a member. If it is the leader, leadership is transferred first.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), Error> {
         let statuses = self.status().await;
         if statuses.iter().any(|(_, status)| status.as_ref().is_ok_and(|s| s.node == node && s.leader == Some(node))) {
@@ -177,8 +190,10 @@ impl Admin {
         answer.await.map(drop).map_err(|fault| Error::new("remove", format!("namenode {}", node.get()), fault))
     }
 
-    /// Has datanodes read and check everything that they have: `node`, or all. How far they are is in the
-    /// [`report`](Self::report). `pass` is a number that was not used before; the same one may be asked for twice.
+    /// Starts a scrub of the datanode `node`, or of all datanodes with `None`, and returns their ids.
+    ///
+    /// A scrub reads and verifies all replicas; [`report`](Self::report) shows its progress. `pass` must be a
+    /// previously unused number, and repeating a request with the same number is safe.
     pub async fn scrub(&self, node: Option<NodeId>, pass: u64) -> Result<Vec<NodeId>, Error> {
         let request = v1::ScrubRequest { node: node.map_or(0, NodeId::get), pass, by: self.by.clone() };
         let answer = self.ask_leader(|mut leader| {
@@ -189,7 +204,7 @@ impl Admin {
         Ok(answer.into_inner().nodes.into_iter().map(NodeId::new).collect())
     }
 
-    /// Has the namenode at `address` bring its state to disk and cut its log: the log index that the state is at.
+    /// Makes the namenode at `address` persist its state and truncate its log, and returns the log index of that state.
     pub async fn snapshot_member(&self, address: &str) -> Result<u64, Error> {
         let asked = async {
             let request = v1::RaftSnapshotRequest {};
@@ -199,20 +214,22 @@ impl Admin {
         within(CHANGE, asked).await.map_err(|fault| Error::new("make a snapshot of", address, fault))
     }
 
-    /// Has a datanode leave: it gets nothing new, and what it has is copied to others. When nothing needs it any more the
-    /// leader says so, see [`report`](Self::report). Asked of one that has left, this changes nothing.
+    /// Starts decommissioning a datanode: it receives no new blocks, and its replicas are copied to others.
+    ///
+    /// [`report`](Self::report) shows it as decommissioned once no block needs it. The call has no effect on a datanode
+    /// that is already decommissioned.
     pub async fn decommission(&self, node: NodeId) -> Result<(), Error> {
         let changed = self.set_service(node, v1::Service::Decommissioning, Duration::ZERO).await;
         changed.map_err(|fault| Error::new("decommission", format!("datanode {}", node.get()), fault))
     }
 
-    /// Has a datanode take part again, whatever it was set to.
+    /// Returns a datanode to service, regardless of its current service state.
     pub async fn recommission(&self, node: NodeId) -> Result<(), Error> {
         let changed = self.set_service(node, v1::Service::InService, Duration::ZERO).await;
         changed.map_err(|fault| Error::new("recommission", format!("datanode {}", node.get()), fault))
     }
 
-    /// Removes a decommissioned datanode that was stopped from the lists. The cluster must have level 2.
+    /// Removes a stopped, decommissioned datanode from the cluster's records. Requires cluster level 2.
     pub async fn forget(&self, node: NodeId) -> Result<(), Error> {
         let request = v1::ForgetDatanodeRequest { node: node.get(), by: self.by.clone() };
         let answer = self.ask_leader(|mut leader| {
@@ -222,8 +239,9 @@ impl Admin {
         answer.await.map(drop).map_err(|fault| Error::new("forget", format!("datanode {}", node.get()), fault))
     }
 
-    /// Announces that a datanode may be away for a while, at most 30 days. It gets nothing new, and nothing is copied because
-    /// it is away.
+    /// Puts a datanode into maintenance for the given time, at most 30 days.
+    ///
+    /// It receives no new blocks, and its absence does not trigger repair.
     pub async fn maintenance(&self, node: NodeId, time: Duration) -> Result<(), Error> {
         let changed = self.set_service(node, v1::Service::Maintenance, time).await;
         changed.map_err(|fault| Error::new("announce maintenance of", format!("datanode {}", node.get()), fault))
@@ -390,7 +408,7 @@ fn user(config: &Config) -> String {
 }
 
 impl Client {
-    /// What an administrator asks.
+    /// Returns the administration API.
     pub fn admin(&self) -> Admin {
         Admin::new(self.clone())
     }

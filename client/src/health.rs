@@ -1,7 +1,7 @@
 //! The health of a cluster.
 //!
-//! [`Assessment::ask`] collects the facts, and one pure function derives the [findings](Assessment::findings) and the [health](Assessment::health)
-//! from them. The command line, the web page and the metrics all show its result.
+//! [`Assessment::ask`] collects the facts, and one pure function derives the [findings](Assessment::findings) and the
+//! [health](Assessment::health) from them. The command line, the web page and the metrics all show its result.
 
 mod assessment;
 mod finding;
@@ -31,19 +31,20 @@ pub use look::leader_first;
 pub use occupancy::{DetailedOverview, Occupancy};
 pub use overview::{Blocks, Datanodes, MemberLine, Overview, Space};
 
+/// The overall health of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// It has its full function and redundancy.
+    /// The cluster is fully functional and has its full redundancy.
     Healthy,
-    /// It serves, with less redundancy or room than it should have, or does less than it should because an operator said so.
+    /// The cluster serves requests, but lacks redundancy or space, or an operator has restricted it.
     Degraded,
-    /// It cannot take writes, or nobody can tell.
+    /// The cluster cannot accept writes, or its state cannot be determined.
     Unavailable,
 }
 
 impl Health {
-    /// As it is told everywhere.
+    /// Returns the lowercase word that all interfaces use for this health.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -53,25 +54,28 @@ impl Health {
     }
 }
 
-/// What one namenode says, or why it says nothing.
+/// The result of a status request to one namenode.
 #[derive(Debug, Clone)]
 pub struct Answer {
+    /// The address that was queried.
     pub address: String,
-    /// Or the reason, which does not name the address again.
+    /// The status, or the reason for the failure, which does not repeat the address.
     pub status: Result<MemberStatus, String>,
 }
 
-/// All that is known.
+/// The basic facts collected about a cluster.
 #[derive(Debug, Clone)]
 pub struct Facts {
+    /// The result of the status request to each namenode.
     pub namenodes: Vec<Answer>,
+    /// The reports on all datanodes, or the reason why they are unavailable.
     pub datanodes: Result<Vec<DatanodeReport>, String>,
-    /// Copies of a block that the cluster keeps by default, if a leader told.
+    /// The cluster's default replication, if a leader reported it.
     pub replication: Option<u8>,
 }
 
 impl Facts {
-    /// The member that leads, as a majority of the members agrees.
+    /// Returns the status of the leader, if a majority of the members agrees on one.
     pub fn leader(&self) -> Option<&MemberStatus> {
         let answers = || self.namenodes.iter().filter_map(|answer| answer.status.as_ref().ok());
         let leader = answers().filter(|member| member.leader == Some(member.node)).max_by_key(|member| member.term)?;
@@ -80,20 +84,20 @@ impl Facts {
         (agree > voters / 2).then_some(leader)
     }
 
-    /// Where it listens, as it was asked.
+    /// Returns the address at which the leader was queried.
     pub fn leader_address(&self) -> Option<String> {
         let leader = self.leader()?.node;
         let leads = |answer: &&Answer| answer.status.as_ref().is_ok_and(|status| status.node == leader);
         self.namenodes.iter().find(leads).map(|answer| answer.address.clone())
     }
 
-    /// The member that speaks for the state: the leader, or without one whoever has seen most of it.
+    /// Returns the most authoritative status: that of the leader, or else of the member with the highest applied index.
     pub fn state(&self) -> Option<&MemberStatus> {
         let answers = || self.namenodes.iter().filter_map(|answer| answer.status.as_ref().ok());
         self.leader().or_else(|| answers().max_by_key(|member| member.applied))
     }
 
-    /// The word, and every reason for it, the worst first. An [`Assessment`] knows more reasons.
+    /// Returns the health and all reasons for it, most severe first. An [`Assessment`] detects more problems.
     pub fn health(&self) -> (Health, Vec<String>) {
         Assessment::from(self.clone()).health()
     }

@@ -8,26 +8,28 @@ use types::{Code, Timestamp};
 use crate::admin::{self, Admin};
 use crate::model::error::{Error, Fault};
 
-/// One thing that somebody did, or was not allowed to.
+/// An entry of the audit log: a change or a denied request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct AuditEntry {
+    /// The time of the operation.
     pub time: Timestamp,
-    /// The name of a command or a query, such as `Rename`.
+    /// The name of the command or query, such as `Rename`.
     pub operation: String,
-    /// Why it was not done, if it was not.
+    /// The error code if the operation was refused.
     #[serde(serialize_with = "code_name")]
     pub refused: Option<Code>,
-    /// On whose behalf; none for an operator.
+    /// The uid of the principal; `None` for an operator's request.
     pub uid: Option<u32>,
+    /// The gid of the principal; `None` for an operator's request.
     pub gid: Option<u32>,
-    /// What an operator calls itself; else empty.
+    /// The name that the operator supplied; empty for other requests.
     pub by: String,
-    /// The address of the client of the namenode: of a gateway, for what comes through one.
+    /// The address of the namenode's client, which is the gateway for requests that pass through one.
     pub from: String,
-    /// A path, mostly: any bytes.
+    /// The subject of the operation, usually a path. It may contain arbitrary bytes.
     #[serde(serialize_with = "text")]
     pub path: Vec<u8>,
-    /// The second path of those that have two.
+    /// The second path, for operations that have two.
     #[serde(serialize_with = "text")]
     pub to: Vec<u8>,
 }
@@ -59,8 +61,10 @@ impl From<v1::AuditEntry> for AuditEntry {
 }
 
 impl Admin {
-    /// At most `most` entries, the newest first, of all members that answer, configured or not: what was done is in the log
-    /// of the one that led then.
+    /// Returns up to `most` audit entries, newest first.
+    ///
+    /// An operation is logged by the member that led at the time, so this merges the entries of all members that reply,
+    /// including those missing from the configuration. It fails only if no member replies.
     pub async fn recent_audit(&self, most: usize) -> Result<Vec<AuditEntry>, Error> {
         let limit = u32::try_from(most).unwrap_or(u32::MAX);
         let namenodes = self.status_of_all_members().await;

@@ -12,12 +12,14 @@ use crate::model::error::{Error, Fault};
 /// The leader reads its whole state before it sends the first byte.
 const SILENCE: Duration = Duration::from_secs(600);
 
-/// A backup that is being received; see [`Admin::backup`].
+/// The stream of a metadata backup, created by [`Admin::backup`].
 #[derive(Debug)]
 pub struct Backup(Streaming<v1::BackupChunk>);
 
 impl Admin {
-    /// All metadata as of one moment, which is not before this call: what `ashlar restore` makes a cluster from.
+    /// Starts a backup of all metadata, from which `ashlar restore` can rebuild a cluster.
+    ///
+    /// The backup reflects a single point in time, no earlier than this call.
     pub async fn backup(&self) -> Result<Backup, Error> {
         let request = v1::BackupRequest { by: self.by().to_owned(), any_member: false };
         let answer = self.ask_leader(|mut leader| {
@@ -27,8 +29,10 @@ impl Admin {
         answer.await.map(|stream| Backup(stream.into_inner())).map_err(error)
     }
 
-    /// All metadata of the namenode that has most of the log, for a cluster that has lost the majority of its namenodes for good. The
-    /// changes of the last moments may be missing.
+    /// Starts a backup from the namenode that has applied the most log entries.
+    ///
+    /// This is for a cluster that has permanently lost the majority of its namenodes. The most recent changes may be
+    /// missing.
     pub async fn backup_without_leader(&self) -> Result<Backup, Error> {
         let running = self.status().await.into_iter().filter_map(|(address, status)| Some((address, status.ok()?)));
         let Some((address, _)) = running.max_by_key(|(_, status)| status.applied) else {
@@ -41,10 +45,12 @@ impl Admin {
 }
 
 impl Backup {
-    /// The next bytes of the file; nothing at its end.
+    /// Returns the next bytes of the backup file, or `None` at its end.
     ///
     /// # Errors
-    /// The leader is gone or stops: what was received is not complete.
+    ///
+    /// Returns [`Code::Io`] or [`Code::TimedOut`] if the namenode fails or stops. The data received so far is
+    /// incomplete.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let chunk = match tokio::time::timeout(SILENCE, self.0.message()).await {
             Ok(chunk) => chunk.map_err(|status| failed(&status)),

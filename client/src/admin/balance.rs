@@ -10,12 +10,12 @@ use crate::admin::Admin;
 use crate::model::error::broken;
 use crate::model::error::{Error, Fault};
 
-/// How even the volumes are to be, and how fast.
+/// The threshold and the bandwidth limit of a balance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BalanceOptions {
-    /// Parts of a thousand of its capacity that a volume may be away from the mean.
+    /// The allowed deviation of a volume from the mean usage, in thousandths of its capacity. Defaults to 50.
     pub threshold_permille: u32,
-    /// What a datanode takes in, or gives away, in a second at most.
+    /// The maximum amount that a datanode sends or receives per second. Defaults to 100 MiB.
     pub bandwidth: ByteSize,
 }
 
@@ -25,40 +25,49 @@ impl Default for BalanceOptions {
     }
 }
 
-/// What a balance would do.
+/// The predicted effect of a balance, as returned by [`Admin::plan_balance`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BalanceOutline {
+    /// The number of replicas to move.
     pub moves: u64,
+    /// The total size of the replicas to move.
     pub bytes: ByteSize,
-    /// At the full bandwidth of the busiest datanode.
+    /// The estimated duration if the busiest datanode uses its full bandwidth.
     pub eta: Duration,
-    /// How full all volumes are together, in parts of a million.
+    /// The used share of the capacity of all volumes together, in millionths.
     pub mean_millionths: u64,
+    /// The effect on each volume.
     pub volumes: Vec<BalanceVolume>,
 }
 
+/// The predicted effect of a balance on one volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BalanceVolume {
+    /// The datanode that has the volume.
     pub node: NodeId,
+    /// The storage id of the volume.
     pub storage: StorageId,
+    /// The capacity of the volume.
     pub capacity: ByteSize,
-    /// By replicas.
+    /// The space that replicas use before the balance.
     pub used: ByteSize,
+    /// The space that replicas would use after the balance.
     pub used_after: ByteSize,
-    /// Still further away than the threshold afterwards.
+    /// Whether the volume would still deviate from the mean by more than the threshold.
     pub outside: bool,
 }
 
 impl Admin {
-    /// What [`balance`](Self::balance) would do now.
+    /// Returns the plan that [`balance`](Self::balance) would follow now, without moving anything.
     pub async fn plan_balance(&self, options: BalanceOptions) -> Result<BalanceOutline, Error> {
         let answer = self.ask_balance(self.balance_request(options, true, 0)).await;
         let read = answer.and_then(|reply| outline(reply.outline.ok_or_else(|| broken("a plan is missing"))?));
         read.map_err(|fault| Error::new("plan", "a balance", fault))
     }
 
-    /// Has replicas moved until no volume is further from the mean than the threshold. `token` is a number that was not used
-    /// before; the same one may be asked for twice, and is one job.
+    /// Starts a job that moves replicas until every volume is within the threshold of the mean usage.
+    ///
+    /// `token` must be a previously unused number. Repeating a request with the same token yields the same job.
     pub async fn balance(&self, options: BalanceOptions, token: u64) -> Result<JobId, Error> {
         let answer = self.ask_balance(self.balance_request(options, false, token)).await;
         answer.map(|reply| JobId::new(reply.job)).map_err(|fault| Error::new("begin", "a balance", fault))

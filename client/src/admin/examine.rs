@@ -12,59 +12,67 @@ use crate::admin::Admin;
 use crate::admin::incidents::{self, Incident};
 use crate::model::error::Error;
 
-/// What one namenode sees.
+/// The diagnostics of one namenode, as returned by [`Admin::examine`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Examined {
-    /// Its clock minus that of whoever asks, in nanoseconds, give or take half the time that the answer took.
+    /// The namenode's clock minus the caller's, in nanoseconds, accurate to half of `took`.
     pub skew: i64,
+    /// The round-trip time of the request.
     pub took: Duration,
+    /// The software version of the namenode.
     pub version: String,
+    /// The namenode's observations of each datanode.
     pub datanodes: Vec<DatanodeSigns>,
-    /// Told by the leader.
+    /// The stuck files, which only the leader reports.
     pub stuck: Vec<StuckFile>,
 }
 
-/// What a namenode sees of a datanode.
+/// The observations of one namenode about a datanode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DatanodeSigns {
+    /// The id of the datanode.
     pub node: NodeId,
-    /// Its clock minus that of the namenode, in nanoseconds.
+    /// The datanode's clock minus the namenode's, in nanoseconds, if known.
     pub skew: Option<i64>,
-    /// Empty of a version that does not say.
+    /// The software version of the datanode; empty if that version does not report it.
     pub version: String,
-    /// The longest between two heartbeats in the last minute that was no silence.
+    /// The longest interval between two heartbeats in the last minute, excluding those that counted as an outage.
     pub pause: Duration,
-    /// In the last ten minutes, after a silence or as another process.
+    /// The number of times the datanode came back after an outage or a restart in the last ten minutes.
     pub returns: u32,
 }
 
-/// A file that nobody else can write, and whose writer does not go on.
+/// A file whose writer makes no progress, and that no other client can write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StuckFile {
+    /// The inode of the file.
     pub inode: InodeId,
-    /// Empty if it has no name.
+    /// The path of the file; empty if it has no name.
     pub path: Vec<u8>,
-    /// For people; empty if it is not known.
+    /// A human-readable description of the writer; empty if unknown.
     pub writer: String,
-    /// How long the writer is silent, or the recovery goes on.
+    /// The time for which the writer has been unresponsive, or recovery has been running.
     pub since: Duration,
-    /// The writer is lost, and what it left cannot be ended yet.
+    /// Whether the writer is lost and recovery cannot complete yet.
     pub recovering: bool,
-    /// Of a recovery: the datanodes that may have what is missing.
+    /// The datanodes that may hold the data that recovery needs.
     pub nodes: Vec<NodeId>,
 }
 
-/// A datanode that cannot be connected to from where it should be.
+/// A failed connection to a datanode that should be reachable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BrokenLink {
-    /// The datanode that cannot; none is this machine.
+    /// The datanode that cannot connect; `None` means this machine.
     pub from: Option<NodeId>,
+    /// The address that is unreachable.
     pub to: SocketAddr,
+    /// The reason for the failure.
     pub reason: String,
 }
 
 impl BrokenLink {
+    /// Creates a record of a failed connection.
     pub fn new(from: Option<NodeId>, to: SocketAddr, reason: String) -> Self {
         Self { from, to, reason }
     }
@@ -97,7 +105,10 @@ fn links(wire: Vec<v1::BrokenLink>) -> Vec<BrokenLink> {
 }
 
 impl Admin {
-    /// Connections to datanodes that cannot be made: from other datanodes as far as a namenode knows, and from here.
+    /// Returns the failed connections to datanodes.
+    ///
+    /// The result has the failures between datanodes that a namenode knows of, and those from this machine to the
+    /// addresses in `datanodes`.
     pub async fn broken_links(&self, datanodes: &[SocketAddr]) -> Result<Vec<BrokenLink>, Error> {
         let question =
             |mut member: v1::admin_client::AdminClient<_>| async move { member.examine(v1::ExamineRequest {}).await };
@@ -106,7 +117,7 @@ impl Admin {
         Ok([links(reply.broken_links), from_here].concat())
     }
 
-    /// What each configured namenode sees, by its address, or why it does not say.
+    /// Returns the address of each configured namenode, with its diagnostics or the error of the request.
     pub async fn examine(&self) -> Vec<(String, Result<Examined, Error>)> {
         let examinations = self.examinations().await.into_iter();
         examinations.map(|(address, answer)| (address, answer.map(|answer| answer.examined))).collect()

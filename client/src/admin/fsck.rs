@@ -13,66 +13,80 @@ use crate::model::error::{Error, Fault};
 /// The leader tells how far it is several times a second; one that is silent for so long is gone.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// Something found, and where.
+/// One result of a file system check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
+    /// The path of the affected entry.
     pub path: Vec<u8>,
-    /// Not known of an entry that cannot be read.
+    /// The affected inode; `None` if the entry cannot be read.
     pub inode: Option<InodeId>,
+    /// The problem or block that is reported.
     pub what: Found,
 }
 
+/// The content of a [`Finding`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found {
-    /// An invariant of the namespace that does not hold, in words.
+    /// A violated namespace invariant, with its description.
     Broken(String),
+    /// The state of one block.
     Block(CheckedBlock),
 }
 
-/// How one block of a file stands.
+/// The state of one block of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckedBlock {
+    /// The id of the block.
     pub block: BlockId,
+    /// The current generation of the block.
     pub generation: GenStamp,
-    /// In the file.
+    /// The offset in the file, in bytes.
     pub offset: u64,
-    /// Of the file's bytes in it.
+    /// The number of the file's bytes in the block.
     pub length: ByteSize,
-    /// It is not committed: nothing is wanted of it yet.
+    /// Whether the block is not committed yet, so that no replication target applies.
     pub writing: bool,
+    /// The target number of replicas.
     pub wanted: u32,
-    /// Good replicas on datanodes that are not dead.
+    /// The number of good replicas on datanodes that are not dead.
     pub live: u32,
-    /// Good ones on others.
+    /// The number of good replicas on the remaining datanodes.
     pub unreachable: u32,
+    /// The locations of the replicas.
     pub replicas: Vec<ReplicaPlace>,
-    /// The damaged ones.
+    /// The replicas that are known to be damaged.
     pub bad: Vec<ReplicaPlace>,
-    /// When datanodes were to read them: those whose bytes are damaged or gone, which is news,
+    /// The replicas that verification has newly found to be damaged or missing.
     pub found_bad: Vec<ReplicaPlace>,
-    /// and those that could not be read just now.
+    /// The replicas that verification could not read at this time.
     pub unverified: Vec<ReplicaPlace>,
 }
 
-/// The datanode of a replica.
+/// The datanode that holds a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaPlace {
+    /// The id of the datanode.
     pub node: NodeId,
+    /// The host name of the datanode.
     pub host: String,
-    /// `ip:port` of its transfer server.
+    /// The address of the datanode's transfer server, as `ip:port`.
     pub address: String,
 }
 
-/// What has been looked at so far. A block that two files share counts with each.
+/// The progress counters of a file system check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Looked {
+    /// The number of files checked so far.
     pub files: u64,
+    /// The number of directories checked so far.
     pub directories: u64,
+    /// The number of blocks checked so far. A shared block counts once for each file.
     pub blocks: u64,
+    /// The number of bytes covered so far.
     pub bytes: u64,
 }
 
-/// A check under way; see [`Admin::fsck`](crate::Admin::fsck).
+/// A file system check in progress, created by [`Admin::fsck`].
 #[derive(Debug)]
 pub struct Fsck {
     path: Path,
@@ -85,10 +99,12 @@ impl Fsck {
         Self { path, stream, done: false }
     }
 
-    /// What was found since, and how far the check is; nothing at its end.
+    /// Returns the findings since the last call and the current progress, or `None` when the check is complete.
     ///
     /// # Errors
-    /// The leader is gone, or does not lead any more: what was told so far is true, and not all there is to tell.
+    ///
+    /// Fails if the leader becomes unreachable or loses leadership. The findings returned so far are valid but
+    /// incomplete.
     pub async fn next(&mut self) -> Result<Option<(Vec<Finding>, Looked)>, Error> {
         if self.done {
             return Ok(None);
@@ -138,9 +154,10 @@ fn place(wire: v1::Location) -> ReplicaPlace {
 }
 
 impl Admin {
-    /// Checks what is at `path` and below: the invariants of the namespace, and each block against its replicas. `blocks`
-    /// tells of every block, not only of those that are not well. `verify` has datanodes read every replica: damage that they find
-    /// is repaired. Nothing else is changed, and the check sees one state.
+    /// Starts a check of the subtree at `path`: the namespace invariants, and each block against its replicas.
+    ///
+    /// With `blocks`, every block is reported, not only the unhealthy ones. With `verify`, datanodes read every
+    /// replica, and any damage they find is repaired. The check changes nothing else and sees one consistent state.
     pub async fn fsck(&self, path: &Path, blocks: bool, verify: bool) -> Result<Fsck, Error> {
         let request = v1::FsckRequest { path: path.to_bytes(), blocks, verify };
         let answer = self.ask_leader(|mut leader| {

@@ -23,40 +23,45 @@ use crate::model::wire;
 /// The leader looks at all blocks before it expels a node.
 const EXPULSION: Duration = Duration::from_secs(600);
 
-/// The right to register the key of a node, once and for a day. Whoever has the text has the right.
+/// A single-use permission to register the key of a node, valid for one day.
+///
+/// Its text form is a secret: anyone who has it can use the invitation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invitation {
-    /// The key that every namenode of the cluster has.
+    /// The public key that all namenodes of the cluster share.
     pub cluster_key: PublicKey,
-    /// With this one the node connects to register its own.
+    /// The key pair with which the node connects to register its own key.
     pub key_pair: KeyPair,
 }
 
-/// A text that is no invitation. The error does not repeat it.
+/// The error returned when a string is not a valid [`Invitation`]. The message does not include the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this is not an invitation, which ashlar admin invite prints as one line of 117 characters; was it cut off?")]
 pub struct ParseInvitationError;
 
 impl Invitation {
-    /// The text to give to the node.
+    /// Returns the text form to pass to the node.
     pub fn to_text(&self) -> String {
         format!("{}.{}", self.cluster_key, *self.key_pair.to_base64())
     }
 }
 
-/// What a node must know that has joined.
+/// The information that a node receives when it joins a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JoinedNode {
+    /// The name under which the node was invited.
     pub name: String,
+    /// The id of the cluster.
     pub cluster: ClusterId,
     /// The addresses of all namenodes.
     pub namenodes: Vec<String>,
 }
 
 impl Invitation {
-    /// Registers the public key of the node, at the namenode that listens at `seed` or the leader that it names. The same key may be
-    /// registered again.
+    /// Registers the public key of a node with the namenode at `seed`, or with the leader that it redirects to.
+    ///
+    /// Registering the same key again succeeds.
     pub async fn join(&self, seed: &str, key: PublicKey) -> Result<JoinedNode, Error> {
         let Self { cluster_key, key_pair } = self.clone();
         let connector = NamenodeConnector::new(&Credentials { cluster_key, key_pair });
@@ -96,11 +101,12 @@ impl FromStr for Invitation {
     }
 }
 
-/// Whom an access key and its key pair act for.
+/// The principal for which an access key and its key pair act.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyOwner {
-    /// A user of the cluster, whose changes they follow.
+    /// A named user of the cluster. The key follows changes to that user.
     Named(String),
+    /// A fixed uid and fixed groups.
     Fixed(User),
 }
 
@@ -113,18 +119,21 @@ impl fmt::Display for KeyOwner {
     }
 }
 
-/// The node that was expelled.
+/// The result of [`Admin::expel_node`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExpelledNode {
+    /// The name of the expelled node.
     pub name: String,
-    /// None if no datanode has registered with its key.
+    /// The id of its datanode; `None` if no datanode has registered with its key.
     pub datanode: Option<NodeId>,
 }
 
 impl Client {
-    /// Stores an access key together with the public half of a key pair, which connects to the namenodes as the same user, and
-    /// may act for other users. Only the superuser does. The cluster must have level 2.
+    /// Stores an access key together with the public key of a key pair.
+    ///
+    /// The key pair connects to the namenodes as the same user, and may also act for the uids in `acts_for`. Requires
+    /// the superuser and cluster level 2.
     pub async fn put_key_pair(
         &self,
         id: &str,
@@ -154,8 +163,10 @@ impl Client {
 }
 
 impl Admin {
-    /// Invites a node to register its key: until when. With `replace`, the new key ends the one that the node has. Another
-    /// invitation of the same name ends. The cluster must have level 2.
+    /// Invites a node to register its key, and returns the time at which the invitation expires.
+    ///
+    /// With `replace`, the new key revokes the node's current key. Any other invitation with the same name is
+    /// cancelled. Requires cluster level 2.
     pub async fn invite_node(&self, name: &str, invitation: &Invitation, replace: bool) -> Result<Timestamp, Error> {
         let key = invitation.key_pair.public().as_bytes().to_vec();
         let request = v1::InviteNodeRequest { name: name.to_owned(), key, replace, by: self.by().to_owned() };
@@ -167,8 +178,10 @@ impl Admin {
         Ok(Timestamp::from_nanos(reply.into_inner().expires))
     }
 
-    /// Revokes the key of a node, which is named as in its invitation, or by the number of its datanode. What it has is copied to
-    /// others, from other replicas. Without `force`, a node with the only replica of a block is not expelled.
+    /// Revokes the key of a node, given by the name in its invitation or by its datanode id.
+    ///
+    /// Its blocks are replicated again from other replicas. Without `force`, a node that holds the only replica of a
+    /// block is not expelled.
     pub async fn expel_node(&self, node: &str, force: bool) -> Result<ExpelledNode, Error> {
         let request = v1::ExpelNodeRequest { name: node.to_owned(), force, by: self.by().to_owned() };
         let answer = self.ask_leader_within(EXPULSION, |mut leader| {

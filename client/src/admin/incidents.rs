@@ -11,23 +11,29 @@ use crate::model::error::Error;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum IncidentKind {
-    /// Replicas were damaged or gone. The subject is the id of their storage.
+    /// Replicas were damaged or missing. The subject is their storage id.
     LostReplicas,
-    /// A client lost writes that it had acknowledged. The subject describes the client, and the detail has paths.
+    /// A client lost writes that it had acknowledged. The subject describes the client, and the detail lists paths.
     LostWrites,
     /// The metadata was restored. `first` is the time of the backup.
     Restore,
 }
 
-/// Events of one kind and subject.
+/// A record of past events with the same kind and subject, kept until an operator acknowledges it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Incident {
+    /// The kind of the events.
     pub kind: IncidentKind,
+    /// The affected component, as defined by [`IncidentKind`].
     pub subject: String,
+    /// Additional information, depending on the kind.
     pub detail: String,
+    /// The number of events.
     pub count: u64,
+    /// The time of the first event.
     pub first: Timestamp,
+    /// The time of the latest event.
     pub last: Timestamp,
 }
 
@@ -47,7 +53,7 @@ pub(crate) fn from_wire(incidents: Vec<v1::Incident>) -> Vec<Incident> {
 }
 
 impl Admin {
-    /// Returns the incidents that are not acknowledged, in the order of their last events.
+    /// Returns the unacknowledged incidents, ordered by their latest event.
     pub async fn incidents(&self) -> Result<Vec<Incident>, Error> {
         let reply = self.ask_leader(|mut leader| async move { leader.examine(v1::ExamineRequest {}).await }).await;
         reply
@@ -55,7 +61,7 @@ impl Admin {
             .map_err(|fault| Error::new("list", "the incidents", fault))
     }
 
-    /// Removes the incidents that have no event after `until`.
+    /// Acknowledges and removes the incidents that have no event after `until`.
     pub async fn acknowledge(&self, until: Timestamp) -> Result<(), Error> {
         let request = v1::AcknowledgeRequest { until: until.nanos(), by: self.by().to_owned() };
         let reply = self.ask_leader(|mut leader| {
@@ -65,7 +71,7 @@ impl Admin {
         reply.await.map(drop).map_err(|fault| Error::new("acknowledge", "the incidents", fault))
     }
 
-    /// Records that `client` has lost `count` writes which it had acknowledged to programs, in these files or directories.
+    /// Records that `client` has lost `count` acknowledged writes in the given files or directories.
     pub async fn report_lost_writes(&self, client: &str, count: u64, inodes: &[InodeId]) -> Result<(), Error> {
         let inodes = inodes.iter().map(|inode| inode.get()).collect();
         let request = v1::ReportLostWritesRequest { client: client.to_owned(), count, inodes };

@@ -10,25 +10,40 @@ use crate::admin::Admin;
 use crate::model::error::broken;
 use crate::model::error::{Error, Fault};
 
-/// What a job does.
+/// The kind and parameters of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase", tag = "kind")]
 pub enum JobPlan {
-    /// Moves replicas until no volume is fuller or emptier than all together by more than the threshold.
+    /// Moves replicas until every volume is within the threshold of the mean usage.
     Balance {
+        /// The allowed deviation of a volume from the mean usage, in thousandths of its capacity.
         threshold_permille: u32,
-        /// Of each datanode, in a second.
+        /// The bandwidth limit of each datanode, per second.
         bandwidth: ByteSize,
     },
-    /// Has a datanode leave.
-    Decommission { node: NodeId },
-    /// A datanode may be away until then.
-    Maintenance { node: NodeId, until: Timestamp },
-    /// Has every replica of a datanode, or of all, read and checked.
-    Scrub { node: Option<NodeId>, pass: u64 },
+    /// Decommissions a datanode.
+    Decommission {
+        /// The datanode to decommission.
+        node: NodeId,
+    },
+    /// Allows a datanode to be absent for a limited time.
+    Maintenance {
+        /// The datanode in maintenance.
+        node: NodeId,
+        /// The time at which maintenance ends.
+        until: Timestamp,
+    },
+    /// Reads and verifies every replica of one datanode or of all datanodes.
+    Scrub {
+        /// The datanode to scrub; `None` means all.
+        node: Option<NodeId>,
+        /// The number that identifies the scrub pass.
+        pass: u64,
+    },
 }
 
 impl JobPlan {
+    /// Returns the kind of the job as a lowercase word, such as `balance`.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Balance { .. } => "balance",
@@ -39,17 +54,24 @@ impl JobPlan {
     }
 }
 
+/// The state of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JobState {
+    /// The job is in progress.
     Running,
+    /// The job is paused and can be resumed.
     Paused,
+    /// The job has completed successfully.
     Done,
+    /// The job has ended with a failure.
     Failed,
+    /// The job was cancelled.
     Cancelled,
 }
 
 impl JobState {
+    /// Returns whether the job is done, has failed or was cancelled.
     pub const fn has_ended(self) -> bool {
         match self {
             Self::Running | Self::Paused => false,
@@ -57,6 +79,7 @@ impl JobState {
         }
     }
 
+    /// Returns the state as a lowercase word, such as `running`.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -68,70 +91,80 @@ impl JobState {
     }
 }
 
+/// Background work that an operator started, with its progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Job {
+    /// The id of the job.
     pub id: JobId,
+    /// The kind and parameters of the job.
     pub plan: JobPlan,
-    /// Who asked for it, for people.
+    /// The human-readable name of the operator who started the job.
     pub owner: String,
-    /// Why, for people.
+    /// The human-readable reason for the job.
     pub reason: String,
+    /// The current state.
     pub state: JobState,
+    /// The time at which the job started.
     pub started: Timestamp,
-    /// When the state became what it is.
+    /// The time of the last change of state.
     pub changed: Timestamp,
-    /// So much is done of so much: bytes of a balance or of a pass of the scrubber, blocks of a datanode that leaves. A
-    /// total of 0 is not known yet.
+    /// The completed work: bytes for a balance or a scrub, and blocks for a decommission.
     pub done: u64,
+    /// The total work, in the unit of `done`; 0 if not known yet.
     pub total: u64,
-    /// By the pace so far.
+    /// The estimated remaining time at the rate so far.
     pub eta: Option<Duration>,
-    /// What it is at, or waits for.
+    /// A description of the current activity, or of the condition that the job waits for.
     pub note: String,
-    /// How it ended.
+    /// A description of the outcome, once the job has ended.
     pub result: Option<String>,
-    /// Of a datanode that leaves, some of the blocks that hold it back, what does not end by itself first; `held_total` is
-    /// how many do.
+    /// A sample of the blocks that delay a decommission. Those that need intervention come first.
     pub held: Vec<HeldBlock>,
+    /// The total number of blocks that delay the decommission.
     pub held_total: u64,
 }
 
-/// A block that holds back a datanode that is to leave.
+/// A block that delays the decommissioning of a datanode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct HeldBlock {
+    /// The id of the block.
     pub block: BlockId,
-    /// Of the file, by one of its names; what is not UTF-8 in it is replaced.
+    /// One path of the block's file, if any, with invalid UTF-8 replaced.
     pub path: Option<String>,
+    /// The length of the block.
     pub length: ByteSize,
+    /// The reason why the block still needs the datanode.
     pub reason: HoldReason,
-    /// No other datanode has a good copy that can be read.
+    /// Whether no other datanode has a good, readable replica.
     pub last: bool,
-    /// Who writes it, and what that client says that it is.
+    /// The session that is writing the block, if any.
     pub session: Option<SessionId>,
+    /// The description that the writing client gave of itself.
     pub client: Option<String>,
-    /// Where no copy can be read: datanodes that had good ones when they were heard last.
+    /// The datanodes that had good replicas at their last contact, if no replica is readable.
     pub silent: Vec<NodeId>,
 }
 
+/// The reason why a block delays the decommissioning of a datanode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HoldReason {
-    /// It is being written.
+    /// The block is being written.
     Written,
-    /// It is allocated for a writer, and of no file yet.
+    /// The block is preallocated for a writer and does not belong to a file yet.
     Allocated,
-    /// It is copied, or waits for its turn.
+    /// The block is being copied or is queued for copying.
     Waiting,
-    /// Every host in service has a copy.
+    /// Every host in service already has a replica.
     NoHost,
-    /// Datanodes without a copy have too little room.
+    /// The datanodes without a replica have too little free space.
     NoRoom,
-    /// No copy can be read.
+    /// No replica is readable.
     NoSource,
 }
 
 impl HoldReason {
-    /// Whether it ends without anybody's doing.
+    /// Returns whether the condition resolves without intervention.
     pub const fn passes(self) -> bool {
         match self {
             Self::Waiting => true,
@@ -141,7 +174,7 @@ impl HoldReason {
 }
 
 impl HeldBlock {
-    /// Why it holds the datanode back, and what would help.
+    /// Returns a human-readable explanation of the delay and its remedy.
     pub fn why(&self) -> String {
         let mut why = match self.reason {
             HoldReason::Written => match self.session {
@@ -173,7 +206,7 @@ impl HeldBlock {
         why
     }
 
-    /// The block and its file, if it is in one.
+    /// Returns the block id for display, with the path of its file if it has one.
     pub fn name(&self) -> String {
         match &self.path {
             Some(path) => format!("{path} ({})", self.block),
@@ -182,51 +215,58 @@ impl HeldBlock {
     }
 }
 
-/// What the leader does unasked, in numbers.
+/// The counters of a background task of the leader. [`BackgroundTask`] also has the pause state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct StandingJob {
+    /// The name of the task.
     pub name: String,
-    /// What is counted, in words.
+    /// The human-readable unit of the counters.
     pub unit: String,
+    /// The number of units completed.
     pub done: u64,
-    /// And tried again.
+    /// The number of failed attempts, which are retried.
     pub failed: u64,
+    /// The number of units remaining.
     pub left: u64,
 }
 
-/// Everything that is done in the background.
+/// All jobs and background tasks of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Background {
-    /// The jobs that are kept, the oldest first.
+    /// The retained jobs, oldest first.
     pub jobs: Vec<Job>,
-    /// Empty while nobody leads.
+    /// The background tasks; empty while there is no leader.
     pub standing: Vec<StandingJob>,
-    /// For how long the leader has counted.
+    /// The period that the counters of the tasks cover.
     pub standing_for: Duration,
 }
 
-/// A background task of the leader, which never ends.
+/// A background task, which the leader runs continuously.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct BackgroundTask {
+    /// The name of the task.
     pub name: String,
-    /// What is counted, in words.
+    /// The human-readable unit of the counters.
     pub unit: String,
+    /// The number of units completed.
     pub done: u64,
-    /// Failures, which are tried again.
+    /// The number of failed attempts, which are retried.
     pub failed: u64,
+    /// The number of units remaining.
     pub left: u64,
-    /// Absent while it runs.
+    /// The details of the pause; `None` while the task runs.
     pub pause: Option<TaskPause>,
 }
 
-/// Since when a task is paused, and by whom.
+/// The start time and the operator of a pause of a background task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct TaskPause {
+    /// The time at which the task was paused.
     #[serde(serialize_with = "rfc3339")]
     pub since: Timestamp,
-    /// The name of the operator, for people.
+    /// The human-readable name of the operator.
     pub by: String,
 }
 
@@ -234,28 +274,35 @@ fn rfc3339<S: Serializer>(time: &Timestamp, serializer: S) -> Result<S::Ok, S::E
     serializer.collect_str(&humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_nanos(time.nanos())))
 }
 
-/// What is asked of a job that is under way.
+/// An action on a job that has not ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JobAction {
+    /// Pauses the job.
     Pause,
+    /// Resumes a paused job.
     Resume,
-    /// For good. A datanode that was to leave, or to be away, is in service again.
+    /// Ends the job permanently. A datanode in decommissioning or maintenance returns to service.
     Cancel,
 }
 
 impl Admin {
-    /// The jobs that are kept, the oldest first. The leader knows how far those are that run; while there is none, what a
-    /// member has is answered.
+    /// Returns the retained jobs, oldest first.
+    ///
+    /// Only the leader knows the progress of running jobs. Without a leader, another member's view is returned.
     pub async fn jobs(&self) -> Result<Vec<Job>, Error> {
         Ok(self.background().await?.jobs)
     }
 
-    /// As [`jobs`](Self::jobs), with what the leader does unasked.
+    /// Returns the [`jobs`](Self::jobs) together with the leader's background tasks.
     pub async fn background(&self) -> Result<Background, Error> {
         self.jobs_reply().await.and_then(background).map_err(|fault| Error::new("list", "the jobs", fault))
     }
 
-    /// One job.
+    /// Returns a job by its id.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if no retained job has this id.
     pub async fn job(&self, job: JobId) -> Result<Job, Error> {
         let found = self.jobs().await?.into_iter().find(|known| known.id == job);
         found.ok_or_else(|| {
@@ -264,7 +311,7 @@ impl Admin {
         })
     }
 
-    /// Pauses a job, has it go on, or ends it for good.
+    /// Pauses, resumes or cancels a job.
     pub async fn control_job(&self, job: JobId, action: JobAction) -> Result<(), Error> {
         let (action, what) = match action {
             JobAction::Pause => (v1::JobAction::Pause, "pause"),
@@ -274,7 +321,9 @@ impl Admin {
         self.control(job.get(), String::new(), action).await.map_err(|fault| Error::new(what, job, fault))
     }
 
-    /// The background tasks, with what each has done since this leader began. Empty while nobody leads.
+    /// Returns the period that the counters cover, and the background tasks.
+    ///
+    /// The counters start when the current leader takes over. The list is empty while there is no leader.
     pub async fn background_tasks(&self) -> Result<(Duration, Vec<BackgroundTask>), Error> {
         let reply = self.jobs_reply().await.map_err(|fault| Error::new("list", "the background tasks", fault))?;
         let tasks = reply.standing.into_iter().map(|wire| BackgroundTask {
@@ -290,7 +339,7 @@ impl Admin {
         Ok((Duration::from_millis(reply.standing_ms), tasks.collect()))
     }
 
-    /// Pauses a background task, or resumes it. A pause holds whoever leads.
+    /// Pauses or resumes a background task. A pause persists across changes of leader.
     pub async fn pause_task(&self, name: &str, pause: bool) -> Result<(), Error> {
         let (action, what) = if pause { (v1::JobAction::Pause, "pause") } else { (v1::JobAction::Resume, "resume") };
         self.control(0, name.to_owned(), action).await.map_err(|fault| Error::new(what, name, fault))

@@ -11,32 +11,37 @@ use types::{ByteSize, NodeId};
 use crate::admin::Admin;
 use crate::model::error::Error;
 
+/// The details that a namenode reports in addition to its status.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct NamenodeDetails {
-    /// As far as all namenodes should have the same: TOML values by their names in `[namenode]`.
+    /// The settings that should be equal on all namenodes, as TOML values keyed by their names in `[namenode]`.
     pub settings: BTreeMap<String, String>,
-    /// Of the file system that has its log and its state; zero if it is not known.
+    /// The capacity of the file system that holds the log and the state; zero if unknown.
     pub capacity: ByteSize,
+    /// The free space of that file system; zero if unknown.
     pub free: ByteSize,
-    /// Why the present rack map is not used, if it is not.
+    /// The reason why the current rack map is not in use, if any.
     pub rack_map_problem: Option<String>,
-    /// Other members that announced why they stop, and were not heard since.
+    /// The stop notices of other members that have had no contact since.
     pub stopped: Vec<StopNotice>,
-    /// Of the leader: blocks with all their replicas, in fewer racks than their policy says.
+    /// The number of fully replicated blocks that span fewer racks than their policy requires (leader only).
     pub crowded_blocks: u64,
-    /// Of the leader: replicated blocks with at most one replica outside of maintenance.
+    /// The number of replicated blocks with at most one replica outside of maintenance (leader only).
     pub exposed_blocks: u64,
-    /// Of the leader: members that do not answer its Raft messages.
+    /// The members that do not respond to Raft messages (leader only).
     pub silent_members: Vec<NodeId>,
 }
 
-/// Why a namenode stopped, as it announced to the others.
+/// The notice that a stopping namenode sent to the other members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StopNotice {
+    /// The namenode that stopped.
     pub node: NodeId,
+    /// The reason why it stopped.
     pub reason: String,
+    /// The time since the notice.
     pub age: Duration,
 }
 
@@ -48,7 +53,9 @@ impl fmt::Display for StopNotice {
 }
 
 impl Admin {
-    /// What each configured namenode says, by its address. Namenodes before version 0.2.0 refuse.
+    /// Returns the address of each configured namenode, with its details or the error of the request.
+    ///
+    /// Namenodes before version 0.2.0 do not support this request.
     pub async fn describe(&self) -> Vec<(String, Result<NamenodeDetails, Error>)> {
         let asked = self.namenodes().iter().map(|address| async move {
             let question = |mut member: v1::admin_client::AdminClient<_>| async move {

@@ -12,37 +12,39 @@ use types::NodeId;
 use crate::admin::Admin;
 use crate::model::error::Error;
 
-/// What one namenode knows of the network.
+/// One namenode's view of the network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NetworkReport {
-    /// Addresses of other namenodes that do not answer its attempt to connect.
+    /// The addresses of other namenodes to which it cannot connect.
     pub unreachable_members: Vec<String>,
-    /// Datanodes whose heartbeats arrive.
+    /// The datanodes whose heartbeats arrive.
     pub heard_datanodes: Vec<NodeId>,
-    /// Datanodes whose heartbeats have not arrived for `suspect_after`.
+    /// The datanodes whose heartbeats have not arrived for `suspect_after`.
     pub silent_datanodes: Vec<NodeId>,
-    /// What is wrong with certificates, by their servers.
+    /// The problems with certificates, keyed by server.
     pub certificates: BTreeMap<String, String>,
-    /// The gateways that have registered in the last 15 seconds, each with the problem that its own check has found.
+    /// The gateways that registered in the last 15 seconds, each with the problem that its self-check found, if any.
     pub gateways: BTreeMap<String, Option<String>>,
+    /// The current public key of the cluster, if it uses keys.
     pub cluster_key: Option<PublicKey>,
-    /// The key that it also accepts, while that is being replaced.
+    /// The previous cluster key, which the namenode also accepts while it is being replaced.
     pub old_cluster_key: Option<PublicKey>,
+    /// The peers that have connected with the old cluster key.
     pub old_key_peers: Vec<OldKeyPeer>,
 }
 
-/// A node or a client that has connected with the old key of the cluster since the namenode started.
+/// A node or client that has connected with the old cluster key since the namenode started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OldKeyPeer {
-    /// Its IP address.
+    /// The IP address of the peer.
     pub host: String,
-    /// Who it is, for people.
+    /// A human-readable description of the peer.
     pub holder: String,
     /// Whether such a connection is still open.
     pub connected: bool,
-    /// Of the newest one.
+    /// The age of the most recent such connection.
     pub age: Duration,
 }
 
@@ -70,7 +72,9 @@ fn report(reply: v1::ExamineNetworkReply) -> NetworkReport {
 }
 
 impl Admin {
-    /// Returns the report of each configured namenode, by its address. Namenodes before version 0.2.0 refuse.
+    /// Returns the address of each configured namenode, with its network report or the error of the request.
+    ///
+    /// Namenodes before version 0.2.0 do not support this request.
     pub async fn examine_network(&self) -> Vec<(String, Result<NetworkReport, Error>)> {
         self.network_reports(false).await
     }
@@ -87,7 +91,7 @@ impl Admin {
         join_all(reports).await
     }
 
-    /// Registers a gateway, with the problem that its own check has found. A namenode keeps that for 15 seconds.
+    /// Registers a gateway, with any problem that its self-check found. The namenode keeps the entry for 15 seconds.
     pub async fn report_gateway(&self, server: &str, problem: Option<&str>) -> Result<(), Error> {
         let call = |mut member: AdminClient<_>| {
             let report =

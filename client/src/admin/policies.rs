@@ -6,19 +6,21 @@ use serde::Serialize;
 use crate::admin::Admin;
 use crate::model::error::Error;
 
-/// A value that may be set for the whole cluster. Sizes are in bytes, times in nanoseconds.
+/// A setting that can be set for the whole cluster. Sizes are in bytes, and durations in nanoseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct PolicyState {
-    /// As it is called in configurations.
+    /// The name of the setting in configuration files.
     pub name: String,
-    /// For the whole cluster.
+    /// The cluster-wide value, if one is set.
     pub set: Option<u64>,
-    /// Of the namenode that was asked, the leader if there is one; this holds if nothing is set.
+    /// The value in the configuration of the queried namenode, which is the leader if there is one.
+    ///
+    /// It applies if `set` is `None`.
     pub configured: u64,
 }
 
 impl Admin {
-    /// All policies.
+    /// Returns all cluster-wide policies.
     pub async fn policies(&self) -> Result<Vec<PolicyState>, Error> {
         let asked =
             |mut member: v1::admin_client::AdminClient<_>| async move { member.policies(v1::PoliciesRequest {}).await };
@@ -27,8 +29,9 @@ impl Admin {
         Ok(policies.map(|v1::PolicyState { name, set, configured }| PolicyState { name, set, configured }).collect())
     }
 
-    /// Sets a value for the whole cluster, at once and for what is made from then on; none leaves it to the configuration
-    /// of the namenode that leads.
+    /// Sets a cluster-wide policy, which applies immediately and to data created from then on.
+    ///
+    /// `None` clears it, so that the leader's configuration applies.
     pub async fn set_policy(&self, name: &str, value: Option<u64>) -> Result<(), Error> {
         let request = v1::SetPolicyRequest { name: name.to_owned(), value, by: self.by().to_owned() };
         let answer = self.ask_leader(|mut leader| {

@@ -14,12 +14,15 @@ use crate::admin::status::DatanodeReport;
 use crate::admin::volumes::{self, VolumeDetails};
 use crate::model::error::{Error, Fault};
 
-/// A process with the identity of a datanode that runs elsewhere: one of the two has a copy of the other's disk.
+/// A process that claims the identity of a datanode running elsewhere.
+///
+/// One of the two has a copy of the other's disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Duplicate {
+    /// The id of the datanode that both processes claim.
     pub node: NodeId,
-    /// Where it listens.
+    /// The address on which the duplicate listens.
     pub address: String,
 }
 
@@ -41,7 +44,9 @@ pub(crate) struct DetailedReport {
 }
 
 impl Admin {
-    /// The datanodes, as the leader sees them; as the first of the other members that answers while none is known.
+    /// Returns the leader's view of all datanodes.
+    ///
+    /// If no leader is known, it returns the view of the first member that replies.
     pub async fn report(&self) -> Result<Vec<DatanodeReport>, Error> {
         let report = self.report_with_details().await;
         report.map(|report| report.datanodes).map_err(|fault| Error::new("get the report on", "the datanodes", fault))
@@ -70,7 +75,7 @@ impl Admin {
 }
 
 impl Admin {
-    /// The volumes of all datanodes that say where they are. Datanodes before version 0.2.0 do not.
+    /// Returns the volumes of all datanodes with their paths. Datanodes before version 0.2.0 do not report them.
     pub async fn volumes(&self) -> Result<Vec<VolumeDetails>, Error> {
         let report = self.report_with_details().await;
         report.map(|report| report.volumes).map_err(|fault| Error::new("get the volumes of", "the datanodes", fault))

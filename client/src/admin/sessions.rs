@@ -8,20 +8,23 @@ use types::{SessionId, Timestamp};
 use crate::admin::Admin;
 use crate::model::error::Error;
 
-/// The session of a client, and its resources.
+/// The session of a client and the resources that it holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientSession {
+    /// The id of the session.
     pub id: SessionId,
     /// The client's description of itself.
     pub client: String,
+    /// The time at which the session was opened.
     pub opened: Timestamp,
-    /// The time since the leader last received anything from it.
+    /// The time since the leader last received a message from the client.
     pub silent: Duration,
+    /// The number of open files.
     pub open_files: u32,
     /// The number of locked ranges.
     pub locks: u32,
-    /// The paths of the first 20 files with such ranges.
+    /// The paths of the first 20 files with locked ranges.
     pub locked: Vec<Vec<u8>>,
 }
 
@@ -48,7 +51,9 @@ impl Admin {
         }
     }
 
-    /// Ends a session as its timeout would: its locks, leases and delegations are released. A client that still runs loses its uncommitted changes.
+    /// Ends a session as its timeout would, releasing its locks, leases and delegations.
+    ///
+    /// A client that is still running loses its uncommitted changes.
     pub async fn end_session(&self, session: SessionId) -> Result<(), Error> {
         let request = v1::EndSessionRequest { session: session.get(), by: self.by().to_owned() };
         let reply = self.ask_leader(|mut leader| {

@@ -8,45 +8,47 @@ use types::{ByteSize, Timestamp};
 use crate::admin::Admin;
 use crate::model::error::Error;
 
-/// What removed files still take on all datanodes together, with all replicas.
+/// The space that removed files still occupy on all datanodes, counting all replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct RemovedSpace {
-    /// What can be had back: the trash of all users, and what [`BURIED`](crate::BURIED) has.
+    /// The space of restorable files: the trash of all users, including [`BURIED`](crate::BURIED).
     pub trash: ByteSize,
-    /// Replicas that stay for their grace period. Before cluster level 2 these are not counted.
+    /// The space of replicas in their grace period. It is not counted below cluster level 2.
     pub deleted: ByteSize,
-    /// When the last of these go.
+    /// The time at which the last grace period ends.
     pub until: Option<Timestamp>,
-    /// The parts of incomplete uploads, which no directory shows either.
+    /// The space of the parts of incomplete uploads, which also appear in no directory.
     pub uploads: ByteSize,
 }
 
-/// How far [`Admin::reclaim`] is.
+/// The progress of [`Admin::reclaim`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reclaimed {
-    /// Replicas that running datanodes have still to delete, or some of them.
+    /// A lower bound on the number of replicas that running datanodes still have to delete.
     pub left: u64,
-    /// A new leader deletes nothing for so long.
+    /// The time for which a newly elected leader postpones deletions.
     pub pause: Duration,
-    /// Replicas that were deleted since the leader began.
+    /// The number of replicas deleted since the leader took over.
     pub deleted: u64,
-    /// The space of the replicas that the first request lets go.
+    /// The space of the replicas that the first request releases.
     pub space: ByteSize,
     until: u64,
 }
 
 impl Admin {
-    /// What removed files still take.
+    /// Returns the space that removed files still occupy.
     pub async fn removed_space(&self) -> Result<RemovedSpace, Error> {
         let report = self.report_with_details().await;
         let removed = report.map(|report| report.removed.unwrap_or_default());
         removed.map_err(|fault| Error::new("get the space of", "removed files", fault))
     }
 
-    /// Has the replicas deleted that only wait for their grace period: those of all that was removed before. Programs that
-    /// still read removed files get errors from then on. Given what it returned last, it returns how far that is.
+    /// Deletes the replicas of all previously removed files without waiting for their grace period.
+    ///
+    /// Programs that still read removed files get errors from then on. Pass `None` to start, and the previous result to
+    /// poll the progress.
     pub async fn reclaim(&self, last: Option<Reclaimed>) -> Result<Reclaimed, Error> {
         let request = v1::ReclaimRequest { until: last.map_or(0, |last| last.until), by: self.by().to_owned() };
         let answer = self.ask_leader(|mut leader| {

@@ -9,180 +9,231 @@ use types::{ByteSize, ClusterId, DiskId, NodeId, StorageId, Timestamp};
 use crate::model::error::Fault;
 use crate::model::error::broken;
 
-/// What one namenode says of itself.
+/// The status that one namenode reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct MemberStatus {
-    /// None before the cluster is formatted.
+    /// The id of the cluster; `None` before the cluster is formatted.
     pub cluster: Option<ClusterId>,
+    /// The id of this member.
     pub node: NodeId,
+    /// The current Raft term.
     pub term: u64,
-    /// The leader as this member knows it.
+    /// The leader, if this member knows one.
     pub leader: Option<NodeId>,
+    /// The index of the last log entry known to be committed.
     pub commit: u64,
+    /// The applied index.
     pub applied: u64,
+    /// The index of the last entry in this member's log.
     pub last_index: u64,
+    /// The members of the Raft group.
     pub members: Vec<Member>,
+    /// The number of files in the namespace.
     pub files: u64,
+    /// The number of directories in the namespace.
     pub directories: u64,
+    /// The total length of all files, in bytes.
     pub bytes: u64,
+    /// The number of blocks.
     pub blocks: u64,
+    /// The number of open sessions.
     pub sessions: u64,
-    /// Known by the leader only, as of its last whole scan.
+    /// The replication state of all blocks as of the last full scan (leader only).
     pub redundancy: Option<Redundancy>,
+    /// The counters of the Raft log.
     pub log: LogStatistics,
+    /// The number of datanodes that are alive.
     pub datanodes_alive: u32,
+    /// The number of datanodes that are suspect.
     pub datanodes_suspect: u32,
+    /// The number of datanodes that are dead.
     pub datanodes_dead: u32,
-    /// Of the member's directory; none for one that was made by an older program.
+    /// The id of this member's directory; `None` if an older version created it.
     pub disk: Option<DiskId>,
-    /// The members that the cluster began with.
+    /// The initial members of the cluster, each with the id of its directory.
     pub founders: Vec<(NodeId, DiskId)>,
-    /// Numbers that are not used again.
+    /// The ids of removed members, which are never reused.
     pub removed: Vec<NodeId>,
-    /// The member's disk does not finish a write.
+    /// Whether a write to this member's disk is stalled.
     pub stalled: bool,
-    /// Nothing is changed in the cluster, as this member's state has it.
+    /// The details of safe mode, if it is on according to this member's state.
     pub safe_mode: Option<SafeMode>,
 }
 
-/// An operator's word that nothing is to be changed.
+/// The details of safe mode, in which an operator has made the cluster read-only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SafeMode {
-    /// Not known of one that an older program began.
+    /// The time at which safe mode was entered; `None` if an older version entered it.
     pub since: Option<Timestamp>,
-    /// Who said so, for people.
+    /// The human-readable name of the operator who entered safe mode, if known.
     pub by: Option<String>,
 }
 
+/// A member of the Raft group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Member {
+    /// The id of the member.
     pub node: NodeId,
+    /// The RPC address of the member.
     pub address: String,
-    /// The log index known to be there; told by the leader only.
+    /// The highest log index known to be replicated to the member. Only the leader reports it.
     pub matched: u64,
+    /// Whether the member is a voter rather than a learner.
     pub voter: bool,
 }
 
+/// The replication state of all blocks, from the leader's last full scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Redundancy {
+    /// The number of blocks scanned.
     pub scanned_blocks: u64,
+    /// The number of blocks with too few replicas.
     pub under_replicated: u64,
+    /// The number of replicas known to be damaged.
     pub corrupt_replicas: u64,
-    /// Blocks without a live good replica.
+    /// The number of blocks without a live good replica.
     pub missing: u64,
+    /// The number of pending replica copies.
     pub pending_copies: u64,
+    /// The time since the scan.
     pub scan_age: Duration,
 }
 
-/// Counters since the process started.
+/// The counters of a member's Raft log since its process started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct LogStatistics {
+    /// The number of syncs to disk.
     pub syncs: u64,
+    /// The number of entries written.
     pub entries: u64,
+    /// The number of commands in those entries.
     pub commands: u64,
+    /// The number of bytes written.
     pub bytes: u64,
 }
 
+/// The liveness of a datanode, derived from its heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Liveness {
+    /// Heartbeats are arriving.
     Alive,
+    /// Heartbeats have stopped, but the datanode does not count as dead yet.
     Suspect,
+    /// Heartbeats have been missing for so long that the datanode counts as lost.
     Dead,
 }
 
+/// A namenode's view of one datanode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct DatanodeReport {
+    /// The id of the datanode.
     pub node: NodeId,
+    /// The host name of the datanode.
     pub host: String,
+    /// The rack of the datanode.
     pub rack: String,
-    /// Where its transfer server listens.
+    /// The address of the datanode's transfer server.
     pub transfer: String,
+    /// The liveness of the datanode.
     pub liveness: Liveness,
-    /// How long ago.
+    /// The time since the last heartbeat.
     pub last_heartbeat: Duration,
+    /// The state of each volume.
     pub storages: Vec<StorageReport>,
+    /// The number of writes in progress.
     pub writers: u32,
+    /// The service state of the datanode.
     pub service: Service,
-    /// Told by the leader, once it has looked at all blocks.
+    /// The block counts, which the leader reports once it has scanned all blocks.
     pub tally: Option<Tally>,
-    /// It came and went: it gets nothing new for a while.
+    /// The placement hold, if the datanode has repeatedly disappeared and returned.
     pub held: Option<Held>,
 }
 
-/// Why a datanode gets nothing new, as long as there are others.
+/// A temporary hold on a flapping datanode, which receives no new blocks while others are available.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Held {
-    /// For how long from now.
+    /// The remaining duration of the hold.
     pub left: Duration,
-    /// How often it came back within the last hour.
+    /// The number of times the datanode came back within the last hour.
     pub returns: u32,
 }
 
-/// Whether a datanode takes part.
+/// The service state of a datanode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Service {
+    /// The datanode is in normal service.
     InService,
-    /// It gets nothing new, and what it has is copied to others.
+    /// The datanode receives no new blocks, and its replicas are being copied to others.
     Decommissioning,
-    /// Nothing needs it any more.
+    /// No block needs the datanode any more, so it may be stopped.
     Decommissioned,
-    /// It may be away until then, and nothing is copied for that.
+    /// The datanode may be absent for a limited time without triggering repair.
     Maintenance {
+        /// The time at which maintenance ends.
         until: Timestamp,
     },
 }
 
-/// Blocks of a datanode.
+/// The block counts of a datanode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct Tally {
-    /// Good replicas that it has.
+    /// The number of good replicas on the datanode.
     pub replicas: u64,
-    /// Blocks of which no other datanode has a good replica that can be read.
+    /// The number of blocks of which no other datanode has a good, readable replica.
     pub last: u64,
-    /// Of one that is to leave, blocks that need it: those under construction or allocated for a writer,
+    /// The number of blocks that delay decommissioning because they are being written or are preallocated.
     pub written: u64,
-    /// those that wait for a copy,
+    /// The number of blocks that delay decommissioning because they are waiting to be copied.
     pub waiting: u64,
-    /// those of which no datanode that stays can take a copy,
+    /// The number of blocks that delay decommissioning because no remaining datanode can take a replica.
     pub no_target: u64,
-    /// and those of which no replica can be read.
+    /// The number of blocks that delay decommissioning because no replica is readable.
     pub no_source: u64,
 }
 
 impl Tally {
-    /// Blocks that need a datanode that is to leave.
+    /// Returns the total number of blocks that delay decommissioning.
     pub const fn left(&self) -> u64 {
         self.written + self.waiting + self.no_target + self.no_source
     }
 }
 
+/// The state of one volume of a datanode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct StorageReport {
+    /// The storage id of the volume.
     pub storage: StorageId,
+    /// The capacity of the volume.
     pub capacity: ByteSize,
-    /// By replicas.
+    /// The space that replicas use.
     pub used: ByteSize,
-    /// Of the file system.
+    /// The free space of the file system.
     pub free: ByteSize,
+    /// The number of replicas on the volume.
     pub replicas: u64,
+    /// Whether the volume has failed.
     pub failed: bool,
-    /// Since the byte was read and checked that has waited longest; zero for an empty volume.
+    /// The age of the oldest verification of any data on the volume; zero for an empty volume.
     pub oldest_unverified: Duration,
-    /// The last pass of the scrubber that was asked for.
+    /// The most recently requested scrub pass, if any.
     pub scrub: Option<ScrubPass>,
 }
 
-/// How far a pass of the scrubber over a volume is.
+/// The progress of a scrub pass over one volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct ScrubPass {
+    /// The number that identifies the pass.
     pub pass: u64,
+    /// The amount of data verified so far.
     pub checked: ByteSize,
-    /// All that is there now.
+    /// The amount of data currently on the volume.
     pub bytes: ByteSize,
-    /// Damaged replicas found since it began.
+    /// The number of damaged replicas found since the pass started.
     pub bad: u64,
+    /// Whether the pass has finished.
     pub ended: bool,
 }
 

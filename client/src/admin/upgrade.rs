@@ -6,41 +6,45 @@ use types::{ClusterLevel, NodeId};
 use crate::admin::Admin;
 use crate::model::error::Error;
 
-/// The level of formats and commands that a cluster has, and what its nodes support.
+/// The cluster level and the levels that the nodes support.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UpgradeStatus {
+    /// The current cluster level.
     pub level: ClusterLevel,
-    /// The highest that the program of the leader supports.
+    /// The highest level that the leader's software supports.
     pub highest: ClusterLevel,
+    /// The version and supported level of each node.
     pub nodes: Vec<NodeLevel>,
 }
 
-/// What a node runs.
+/// The software version and supported cluster level of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeLevel {
+    /// The id of the node.
     pub node: NodeId,
+    /// Whether the node is a datanode rather than a namenode.
     pub is_datanode: bool,
-    /// The host of a datanode, the address of a namenode.
+    /// The host name of a datanode, or the address of a namenode.
     pub name: String,
-    /// The highest level that its program supports; none if it was not heard lately.
+    /// The highest level that the node's software supports; `None` without recent contact.
     pub level: Option<ClusterLevel>,
-    /// Of its program; empty if it does not say.
+    /// The software version; empty if the node does not report it.
     pub version: String,
-    /// Why the cluster cannot be raised to [`UpgradeStatus::highest`] because of it.
+    /// The reason why this node prevents raising the cluster to [`UpgradeStatus::highest`], if any.
     pub obstacle: Option<String>,
 }
 
 impl UpgradeStatus {
-    /// Whether the cluster can be raised.
+    /// Returns whether a higher level is available and no node prevents raising the cluster to it.
     pub fn is_ready(&self) -> bool {
         self.level < self.highest && self.nodes.iter().all(|node| node.obstacle.is_none())
     }
 }
 
 impl Admin {
-    /// The level of the cluster and of its nodes, as the leader sees them.
+    /// Returns the cluster level and the levels of all nodes, as the leader sees them.
     pub async fn upgrade(&self) -> Result<UpgradeStatus, Error> {
         let answer = self.ask_leader(|mut leader| async move { leader.upgrade(v1::UpgradeRequest {}).await });
         let answer = answer.await.map_err(|fault| Error::new("get the level of", "the cluster", fault))?;
@@ -57,8 +61,10 @@ impl Admin {
         Ok(UpgradeStatus { level, highest, nodes: nodes.collect() })
     }
 
-    /// Raises the cluster to the highest level that the leader's program supports, once every node supports it. From then on
-    /// no node can go back to an older program. Answers the level; asked again, it changes nothing.
+    /// Raises the cluster to the highest level that the leader supports, and returns that level.
+    ///
+    /// Every node must support the level. Afterwards, no node can be downgraded to an older version. Repeating the call
+    /// has no effect.
     pub async fn finalize_upgrade(&self) -> Result<ClusterLevel, Error> {
         let request = v1::FinalizeUpgradeRequest { by: self.by().to_owned() };
         let answer = self.ask_leader(|mut leader| {

@@ -12,31 +12,39 @@ use crate::model::config::User;
 use crate::model::error::{Error, Fault};
 use crate::model::{error, wire};
 
+/// A user of the cluster: a named principal that access keys can follow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamedUser {
+    /// The name of the user.
     pub name: String,
+    /// The uid and groups of the user.
     pub user: User,
-    /// Its keys sign nothing.
+    /// Whether the user is disabled, which makes its keys unusable.
     pub disabled: bool,
+    /// The time at which the user was added.
     pub created: Timestamp,
 }
 
-/// What of a user is to change; what is absent stays.
+/// A set of changes to a user. Fields that are `None` stay unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct UserChange {
+    /// The new uid.
     pub uid: Option<u32>,
+    /// The new primary group.
     pub gid: Option<u32>,
+    /// The new supplementary groups, which replace the current ones.
     pub groups: Option<Vec<u32>>,
+    /// Whether to disable or enable the user.
     pub disabled: Option<bool>,
 }
 
 impl Client {
-    /// Adds a user. Only the superuser does, as for all changes of users. No two have one uid.
+    /// Adds a user, whose uid must be unique. Requires the superuser.
     pub async fn add_user(&self, name: &str, user: &User) -> Result<(), Error> {
         self.order("add user", name, v1::change_user::Order::Add(wire::principal(user))).await
     }
 
-    /// Changes a user: its keys follow at once.
+    /// Changes a user. The change applies to its access keys immediately. Requires the superuser.
     pub async fn change_user(&self, name: &str, change: UserChange) -> Result<(), Error> {
         let UserChange { uid, gid, groups, disabled } = change;
         let groups = groups.map(|groups| v1::change_user::Groups { groups });
@@ -44,7 +52,11 @@ impl Client {
         self.order("change user", name, v1::change_user::Order::Change(change)).await
     }
 
-    /// Removes a user, with its access keys or only if it has none.
+    /// Removes a user, and with `with_keys` also its access keys. Requires the superuser.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotEmpty`] if the user has access keys and `with_keys` is not set.
     pub async fn remove_user(&self, name: &str, with_keys: bool) -> Result<(), Error> {
         self.order("remove user", name, v1::change_user::Order::Remove(v1::change_user::Remove { with_keys })).await
     }
@@ -55,7 +67,7 @@ impl Client {
         done.map(drop).map_err(|fault| Error::new(doing, name, fault))
     }
 
-    /// A user by its name, if there is one.
+    /// Returns the user with this name, or `None` if there is none.
     pub async fn user(&self, name: &str) -> Result<Option<NamedUser>, Error> {
         match self.find_users(v1::find_users::Kind::Name(name.to_owned())).await {
             Ok(found) => Ok(found.into_iter().next()),
@@ -64,7 +76,7 @@ impl Client {
         }
     }
 
-    /// Every user, in the order of their names.
+    /// Returns all users, ordered by name.
     pub async fn users(&self) -> Result<Vec<NamedUser>, Error> {
         let mut all: Vec<NamedUser> = Vec::new();
         loop {

@@ -11,23 +11,25 @@ use types::{NodeId, StorageId};
 use crate::admin::Admin;
 use crate::model::error::{Error, Fault};
 
-/// A directory in which a datanode keeps replicas.
+/// The details of a volume, a directory in which a datanode stores replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VolumeDetails {
+    /// The datanode that has the volume.
     pub node: NodeId,
-    /// Absent if the volume could not be opened.
+    /// The storage id; `None` if the volume could not be opened.
     pub storage: Option<StorageId>,
+    /// The path of the directory on the datanode's host.
     pub path: PathBuf,
-    /// Why it is out of service, if it is.
+    /// The reason why the volume is out of service, if it is.
     pub failure: Option<String>,
-    /// Equal for volumes on one file system, if it is known.
+    /// An identifier that is equal for volumes on the same file system, if known.
     pub disk: Option<u64>,
-    /// Why it stores no new replicas although its disk has free space, if so.
+    /// The reason why the volume accepts no new replicas although its disk has free space, if any.
     pub obstacle: Option<String>,
-    /// Whether a test write does not finish.
+    /// Whether a test write to the volume is stalled.
     pub stalled: bool,
-    /// Present if an operator has drained it.
+    /// The progress of the drain, if an operator has started one.
     pub drain: Option<VolumeDrain>,
 }
 
@@ -35,17 +37,19 @@ pub struct VolumeDetails {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct VolumeDrain {
-    /// Blocks that still need the volume. Only the leader knows, after it has scanned all blocks.
+    /// The number of blocks that still need the volume. Only the leader knows it, after a full scan.
     pub left: Option<u64>,
-    /// Those of them that have no source or no target for a copy.
+    /// The number of those blocks that have no source or no target for a copy.
     pub stuck: u64,
     /// Whether the volume may be removed.
     pub complete: bool,
 }
 
 impl Admin {
-    /// Starts to drain a volume, or returns it to service. A drained volume gets no new replicas, and those that it has are copied to
-    /// other volumes. The cluster must have level 3.
+    /// Starts draining a volume, or returns it to service if `drain` is `false`.
+    ///
+    /// A drained volume receives no new replicas, and its replicas are copied to other volumes. Requires cluster
+    /// level 3.
     pub async fn drain_volume(&self, storage: StorageId, drain: bool) -> Result<(), Error> {
         let request = v1::DrainVolumeRequest { storage: storage.as_bytes().to_vec(), drain, by: self.by().to_owned() };
         let reply = self.ask_leader(|mut leader| {

@@ -9,34 +9,39 @@ use crate::admin::status::is_serving;
 use crate::model::attributes::Defaults;
 use crate::model::error::Error;
 
-/// The space for files of one replication, as the placement of blocks sees it. Quotas are not included.
+/// The space available to files of one replication, as computed by block placement. Quotas are ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Writable {
+    /// The replication that the figures apply to.
     pub replication: u8,
-    /// The length of the files that empty disks would hold.
+    /// The total length of the files that would fit on empty disks.
     pub capacity: ByteSize,
-    /// The length of the files that still fit.
+    /// The total length of the files that still fit.
     pub free: ByteSize,
-    /// Why no block can be placed, if so.
+    /// The reason why no block can be placed, if any.
     pub refusal: Option<WriteRefusal>,
+    /// Whether the cluster is in safe mode.
     pub is_safe_mode: bool,
 }
 
-/// Why no block can be placed.
+/// The reason why no block can be placed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WriteRefusal {
-    /// Enough datanodes are in service, and too few of them have space.
+    /// Whether enough datanodes are in service but too few of them have free space.
     pub is_full: bool,
+    /// A human-readable explanation.
     pub reason: String,
 }
 
 impl Admin {
-    /// Returns the space for files with this replication, or with that of the cluster.
+    /// Returns the space available to files with the given replication, or with the cluster's default for `None`.
     ///
     /// # Errors
-    /// If no namenode answers. Namenodes before version 0.3.0 need the `Admin` of a [`Client`](crate::Client).
+    ///
+    /// Fails if no namenode replies. Namenodes before version 0.3.0 cause [`Code::NotSupported`] unless this `Admin`
+    /// was created from a [`Client`](crate::Client).
     pub async fn writable(&self, replication: Option<u8>) -> Result<Writable, Error> {
         let request = v1::WritableRequest { replication: replication.map_or(0, u32::from) };
         let reply = self.ask_leader_first(|mut member| async move { member.writable(request).await }).await;

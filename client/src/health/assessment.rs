@@ -26,13 +26,16 @@ use crate::model::config::Config;
 /// The cluster's defaults come from its leader, which may be slow to answer or absent.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Where the addresses of the namenodes are written, for findings that ask to correct them.
+/// The source of the namenode addresses, named in findings that recommend correcting them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AddressOrigin {
+    /// The addresses come from a configuration whose file is not known.
     #[default]
     Configuration,
+    /// The addresses come from this configuration file.
     File(PathBuf),
+    /// The addresses come from `--cluster` or `ASHLAR_CLUSTER`.
     CommandLine,
 }
 
@@ -46,23 +49,27 @@ impl fmt::Display for AddressOrigin {
     }
 }
 
-/// [`Facts`], and what newer versions tell besides.
+/// The [`Facts`] of a cluster, with the additional details that newer versions report.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Assessment {
+    /// The basic facts.
     pub facts: Facts,
-    /// Of the namenodes that tell them, by address.
+    /// The details of the namenodes that report them, keyed by address.
     pub namenodes: BTreeMap<String, NamenodeDetails>,
+    /// The volumes of all datanodes.
     pub volumes: Vec<VolumeDetails>,
+    /// The processes that claim the identity of another datanode.
     pub duplicates: Vec<Duplicate>,
-    /// Configured addresses that belong to no member and do not answer.
+    /// The configured addresses that belong to no member and do not respond.
     pub strangers: Vec<Answer>,
-    /// If a leader told.
+    /// The cluster's defaults, if a leader reported them.
     pub defaults: Option<Defaults>,
-    /// If a leader told.
+    /// The space that removed files occupy, if a leader reported it.
     pub removed: Option<RemovedSpace>,
-    /// For files with the replication of the cluster. `None` without a leader.
+    /// The space available to files with the default replication; `None` without a leader.
     pub writable: Option<Writable>,
+    /// The source of the namenode addresses.
     pub origin: AddressOrigin,
     pub(super) absences: BTreeMap<NodeId, Absence>,
     pub(super) tasks: Vec<BackgroundTask>,
@@ -148,14 +155,14 @@ impl Assessment {
         leader_first(&config, self.facts.leader_address())
     }
 
-    /// Why the member at `address` stopped, by the newest notice that the others have of it.
+    /// Returns the newest stop notice that other members have received from the member at `address`.
     pub fn stop_notice(&self, address: &str) -> Option<&StopNotice> {
         let member = self.facts.state()?.members.iter().find(|member| member.address == address)?;
         let notices = self.namenodes.values().flat_map(|details| &details.stopped);
         notices.filter(|notice| notice.node == member.node).min_by_key(|notice| notice.age)
     }
 
-    /// The cluster on one screen.
+    /// Returns a summary of the cluster.
     pub fn overview(&self) -> Overview {
         let (health, reasons) = self.health();
         let space = self

@@ -9,49 +9,87 @@ use super::Health;
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Cause {
+    /// No namenode responds, or the report on the datanodes is unavailable.
     NoAnswer,
+    /// The namenodes have no leader that a majority agrees on.
     NoMajority,
+    /// The cluster is in safe mode.
     SafeMode,
+    /// An operator has paused a background task.
     PausedTask,
+    /// A namenode does not respond.
     LostNamenode,
+    /// The disk of a namenode is nearly full.
     FullNamenode,
+    /// A namenode has a stalled disk write or lags behind the log.
     StalledNamenode,
+    /// A namenode is running but has no contact with the leader.
     IsolatedNamenode,
+    /// The clock of a node deviates from the others.
     ClockSkew,
+    /// A volume has failed and is out of service.
     DeadDisk,
+    /// A volume accepts no new replicas, for example because writes to it stall.
     StuckDisk,
+    /// The namenodes reject a datanode.
     RefusedDatanode,
+    /// A datanode is stopped, unresponsive or dead.
     LostDatanode,
+    /// Two processes claim the identity of one datanode.
     CopiedDatanode,
+    /// A running node is unreachable from other nodes or from this machine.
     BlockedConnection,
+    /// A datanode repeatedly disappears and returns.
     FlappingDatanode,
+    /// Removed files occupy space on full disks.
     RemovedFiles,
+    /// Incomplete multipart uploads occupy space on full disks.
     Uploads,
+    /// A volume is nearly full.
     FullVolume,
+    /// A datanode has found damaged replicas.
     DamagedReplicas,
+    /// A datanode has long pauses between heartbeats.
     SlowDatanode,
+    /// The decommissioning of a datanode cannot complete.
     StuckDecommission,
+    /// A volume is drained or being drained.
     DrainedVolume,
+    /// Too few datanodes are alive and in service for the replication.
     TooFewDatanodes,
+    /// A file is held by an unresponsive writer, or its recovery cannot complete.
     StuckFile,
+    /// A client has lost writes that it had acknowledged.
     LostWrites,
+    /// Connections from a host are rejected repeatedly.
     RefusedHost,
+    /// The certificate of a server has a problem.
     Certificate,
+    /// The self-check of a gateway has found a problem.
     BrokenGateway,
+    /// The nodes run different software versions.
     VersionSkew,
+    /// The namenodes differ in a setting that should be equal.
     DifferentSettings,
+    /// The rack map is invalid, or the racks of datanodes are missing or inconsistent.
     WrongRackMap,
+    /// Some blocks span fewer racks than their policy requires.
     TooFewRacks,
+    /// A configured address does not belong to a namenode of this cluster.
     WrongAddress,
+    /// The cluster was restored from a backup.
     Restored,
     // Symptoms. They are findings of their own only if none of the above explains them.
+    /// The cluster refuses writes because no block can be placed.
     WritesRefused,
+    /// A test write from this machine to a datanode has failed.
     FailedWrite,
+    /// Some blocks have too few good replicas, or none.
     TooFewReplicas,
 }
 
 impl Cause {
-    /// Returns the heading of its section in the runbook, in lower case.
+    /// Returns the heading of the runbook section for this cause, in lowercase.
     pub const fn name(self) -> &'static str {
         match self {
             Self::NoAnswer => "no answer",
@@ -96,13 +134,15 @@ impl Cause {
     }
 }
 
-/// How much a [`HealthFinding`] affects the cluster.
+/// The impact of a [`HealthFinding`] on the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// It needs attention, but the cluster has its full function and redundancy.
+    /// The problem needs attention, but the cluster is fully functional and has its full redundancy.
     Notice,
+    /// The problem makes the cluster [`Health::Degraded`].
     Degraded,
+    /// The problem makes the cluster [`Health::Unavailable`].
     Unavailable,
 }
 
@@ -116,19 +156,21 @@ impl From<Severity> for Health {
     }
 }
 
-/// A problem with its evidence, its consequences and its remedy. The JSON keys are an interface.
+/// A problem with its evidence, consequences and remedy. The JSON keys are a stable interface.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct HealthFinding {
+    /// The stable code of the problem.
     pub cause: Cause,
-    /// The highest of this problem and of the symptoms that it explains.
+    /// The highest severity of this problem and of the symptoms that it explains.
     pub severity: Severity,
-    /// The affected part, and the evidence.
+    /// A description of the affected component, with the evidence.
     pub what: String,
-    /// Its consequences.
+    /// The consequences of the problem.
     pub explains: Vec<String>,
+    /// A description of the remedy.
     pub way_out: String,
-    /// The commands of the remedy, in order. Words in capitals stand for values that the operator knows.
+    /// The commands of the remedy, in order. Uppercase words are placeholders for the operator to fill in.
     pub commands: Vec<String>,
     /// Of a symptom: the causes that can produce it, the most likely first.
     #[serde(skip)]

@@ -27,7 +27,9 @@ use crate::admin::status::{DatanodeReport, MemberStatus};
 const LOW_PERCENT: u64 = 5;
 
 impl Assessment {
-    /// Returns the health, which is that of the worst finding, and the evidence of all findings above a notice, the worst first.
+    /// Returns the health and the evidence of all findings above a notice, most severe first.
+    ///
+    /// The most severe finding determines the health.
     pub fn health(&self) -> (Health, Vec<String>) {
         let mut found = self.causes_and_symptoms();
         found.retain(|finding| finding.severity > Severity::Notice);
@@ -36,7 +38,9 @@ impl Assessment {
         (worst, found.into_iter().map(|finding| finding.what).collect())
     }
 
-    /// Returns all findings: causes before their consequences, and notices last. A symptom is listed with the finding that explains it, if there is one.
+    /// Returns all findings, with causes before their consequences and notices last.
+    ///
+    /// A symptom is listed under the finding that explains it, if there is one.
     pub fn findings(&self) -> Vec<HealthFinding> {
         let mut found: Vec<HealthFinding> = Vec::new();
         for finding in self.causes_and_symptoms() {

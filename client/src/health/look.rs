@@ -6,12 +6,12 @@ use crate::model::config::Config;
 use crate::model::error::Error;
 
 impl Facts {
-    /// Asks everyone.
+    /// Collects the facts about all namenodes and datanodes.
     pub async fn ask(config: &Config) -> Self {
         Assessment::ask(config).await.facts
     }
 
-    /// What the namenodes say of themselves; nothing of the datanodes.
+    /// Collects only the status of the namenodes, without the reports on the datanodes.
     pub async fn ask_namenodes(config: &Config) -> Self {
         Self::ask_namenodes_and_strangers(config).await.0
     }
@@ -35,7 +35,9 @@ impl Facts {
     }
 }
 
-/// The same cluster, its leader at the front: what only a leader knows well is asked there first.
+/// Returns a copy of `config` with the leader's address first.
+///
+/// Requests that the leader answers best then reach it first.
 pub fn leader_first(config: &Config, leader: Option<String>) -> Config {
     let mut config = config.clone();
     if let Some(leader) = leader {

@@ -8,37 +8,42 @@ use types::Timestamp;
 use super::{Assessment, Facts, HealthFinding, Overview, Space};
 use crate::admin::space::RemovedSpace;
 
-/// Bytes on all datanodes that are not dead. The keys are an interface.
+/// The space that holds no visible files, in bytes, on all datanodes that are not dead.
+///
+/// The JSON keys are a stable interface.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Occupancy {
-    /// Removed files that can be had back.
+    /// The space of removed files that can be restored.
     pub trash: u64,
-    /// Replicas of removed files that stay for their grace period.
+    /// The space of replicas of removed files that are in their grace period.
     pub deleted: u64,
-    /// When the last of these go.
+    /// The time at which the last grace period ends.
     #[serde(serialize_with = "rfc3339")]
     pub deleted_until: Option<Timestamp>,
-    /// The parts of incomplete uploads.
+    /// The space of the parts of incomplete uploads.
     pub uploads: u64,
-    /// What is no replica, and the reserve of the datanodes.
+    /// The space of data other than replicas, plus the reserve of the datanodes.
     pub others: u64,
 }
 
-/// An [`Overview`] with what takes the space.
+/// An [`Overview`] with a breakdown of the space and with all findings.
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct DetailedOverview {
+    /// The summary of the cluster.
     #[serde(flatten)]
     pub overview: Overview,
+    /// The breakdown of the space, if known.
     pub occupancy: Option<Occupancy>,
-    /// The length of the files that still fit, with the replication of the cluster.
+    /// The total length in bytes of the files that still fit with the default replication, if known.
     pub writable: Option<u64>,
+    /// All findings, as returned by [`Assessment::findings`].
     pub findings: Vec<HealthFinding>,
 }
 
 impl Assessment {
-    /// The cluster on one screen, with what takes its space.
+    /// Returns a summary of the cluster with a breakdown of its space.
     pub fn detailed_overview(&self) -> DetailedOverview {
         let overview = self.overview();
         let occupancy =
@@ -49,7 +54,9 @@ impl Assessment {
 }
 
 impl Occupancy {
-    /// None if the datanodes are not known. Volumes that share a disk count it several times; [`Assessment::detailed_overview`] counts it once.
+    /// Computes the occupancy, or returns `None` if the datanodes are unknown.
+    ///
+    /// A disk that several volumes share is counted once per volume; [`Assessment::detailed_overview`] counts it once.
     pub fn of(facts: &Facts, removed: RemovedSpace) -> Option<Self> {
         Some(Self::new(&Overview::of(facts).space?, removed))
     }

@@ -7,66 +7,105 @@ use serde::Serialize;
 use super::{Answer, Facts, Health};
 use crate::admin::status::{DatanodeReport, Liveness, MemberStatus, Service, StorageReport};
 
-/// The word, and the numbers behind it.
+/// A summary of a cluster: its health and key figures.
+///
+/// `ashlar admin status --json` and the web page return it. The JSON keys are a stable interface.
 #[derive(Debug, Serialize)]
 pub struct Overview {
+    /// The overall health.
     pub health: Health,
+    /// The reasons for the health, most severe first.
     pub reasons: Vec<String>,
+    /// The id of the cluster, if known.
     pub cluster: Option<String>,
-    /// The node id of the leading namenode.
+    /// The node id of the leader, if there is one.
     pub leader: Option<u64>,
+    /// The highest Raft term that any member reports.
     pub term: u64,
+    /// The highest commit index that any member reports.
     pub commit: u64,
+    /// The state of each namenode, ordered by node id.
     pub members: Vec<MemberLine>,
+    /// The number of datanodes by liveness, if known.
     pub datanodes: Option<Datanodes>,
+    /// The space on the datanodes, if known.
     pub space: Option<Space>,
+    /// The number of files.
     pub files: u64,
+    /// The number of directories.
     pub directories: u64,
+    /// The total length of all files, in bytes.
     pub bytes: u64,
+    /// The number of blocks.
     pub blocks: u64,
+    /// The number of open sessions.
     pub sessions: u64,
+    /// The replication state of all blocks, if the leader has completed a scan.
     pub redundancy: Option<Blocks>,
 }
 
+/// The state of one namenode in an [`Overview`].
 #[derive(Debug, Serialize)]
 pub struct MemberLine {
+    /// The node id, if known.
     pub node: Option<u64>,
+    /// The address that was queried.
     pub address: String,
+    /// The state of the namenode: `leader`, `follower` or `unreachable`.
     pub state: &'static str,
+    /// The current Raft term; `None` if the namenode is unreachable.
     pub term: Option<u64>,
+    /// The applied index; `None` if the namenode is unreachable.
     pub applied: Option<u64>,
+    /// The index of the last log entry; `None` if the namenode is unreachable.
     pub last_index: Option<u64>,
-    /// Committed entries that it has not applied yet.
+    /// The number of committed entries that it has not applied yet; `None` if it is unreachable.
     pub lag: Option<u64>,
+    /// The reason why the namenode is unreachable, if it is.
     pub error: Option<String>,
 }
 
+/// The number of datanodes by liveness. Decommissioned datanodes count only while they are alive.
 #[derive(Debug, Default, Serialize)]
 pub struct Datanodes {
+    /// The number of datanodes that are alive.
     pub alive: u64,
+    /// The number of datanodes that are suspect.
     pub suspect: u64,
+    /// The number of datanodes that are dead.
     pub dead: u64,
 }
 
-/// Sums over the volumes of datanodes that are neither dead nor decommissioned.
+/// The space totals over the volumes of all datanodes that are neither dead nor decommissioned.
 #[derive(Debug, Default, Serialize)]
 pub struct Space {
+    /// The capacity in bytes, excluding failed volumes.
     pub capacity: u64,
+    /// The space that replicas use, in bytes.
     pub used: u64,
+    /// The free space in bytes, excluding failed volumes.
     pub free: u64,
 }
 
+/// The replication state of all blocks, from the leader's last full scan.
 #[derive(Debug, Serialize)]
 pub struct Blocks {
+    /// The number of blocks scanned.
     pub scanned_blocks: u64,
+    /// The number of blocks with too few replicas.
     pub under_replicated: u64,
+    /// The number of replicas known to be damaged.
     pub corrupt_replicas: u64,
+    /// The number of blocks without a live good replica.
     pub missing: u64,
+    /// The number of pending replica copies.
     pub pending_copies: u64,
+    /// The time since the scan, in milliseconds.
     pub scan_age_ms: u64,
 }
 
 impl Overview {
+    /// Builds the overview from the basic facts. `Assessment::overview` detects more problems.
     pub fn of(facts: &Facts) -> Self {
         let (health, reasons) = facts.health();
         let leader = facts.leader();

@@ -19,10 +19,10 @@ const WRITE_DEADLINE: Duration = Duration::from_secs(15);
 const WRITES_AT_ONCE: usize = 32;
 
 impl Assessment {
-    /// Adds the results of tests that no namenode can make for this machine.
+    /// Runs active tests that no namenode can run on behalf of this machine, and adds their results.
     ///
-    /// It connects to each datanode, has the namenodes connect to each other, and stores and reads a block on each datanode in service. These blocks belong
-    /// to no file, and are deleted afterwards.
+    /// It connects to each datanode, makes the namenodes connect to each other, and writes and reads a block on each
+    /// datanode in service. These blocks belong to no file and are deleted afterwards.
     pub async fn probe(&mut self, config: &Config) {
         let config = self.responding(config);
         let addresses: Vec<_> = self.datanodes().filter_map(|datanode| datanode.transfer.parse().ok()).collect();

@@ -13,12 +13,13 @@ use crate::model::error::{Error, Fault};
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(600);
 
 impl Assessment {
-    /// Returns what would fail without these nodes and those that are out already. They may be stopped if that is nothing.
+    /// Returns the problems that stopping these nodes would cause, given the nodes that are already down.
     ///
-    /// A datanode in maintenance counts as out.
+    /// The nodes can be stopped safely if the result is empty. A datanode in maintenance counts as down.
     ///
     /// # Errors
-    /// If no leader answers, or the caller is not a superuser.
+    ///
+    /// Fails if `datanodes` is not empty and no leader replies or the caller is not a superuser.
     pub async fn obstacles_to_stopping(
         &self,
         config: &Config,
