@@ -163,7 +163,7 @@ impl Admin {
                 Err(Fault::Refused { code: Code::NotLeader, message })
             }
         };
-        answer.map_err(|fault| Error::new("hand over", "the lead", fault))
+        answer.map_err(|fault| Error::new("transfer", "leadership", fault))
     }
 
     /// Adds the running namenode at `address` as a member and returns its node id.

@@ -94,7 +94,7 @@ pub(crate) struct Metadata {
 impl Metadata {
     pub(crate) async fn connect(config: &Config, connector: NamenodeConnector) -> Result<Self, Fault> {
         if config.namenodes.is_empty() {
-            return Err(Fault::Configuration("no namenode address is given".to_owned()));
+            return Err(Fault::Configuration("no namenode address is configured".to_owned()));
         }
         let (requests, receiver) = mpsc::channel(QUEUE);
         let (say_leader, leader) = watch::channel(None);
@@ -334,12 +334,12 @@ impl Metadata {
             v1::reply::Result::Part(_) => "a part",
             v1::reply::Result::FoundUploads(_) => "uploads",
             v1::reply::Result::Supergroup(_) => "supergroup",
-            v1::reply::Result::InForce(_) => "what a directory says",
+            v1::reply::Result::InForce(_) => "directory policy",
             v1::reply::Result::Users(_) => "users",
             v1::reply::Result::Grant(_) => "grant",
             v1::reply::Result::Committed(_) => "committed",
         };
-        Fault::Protocol { peer: "the namenode".to_owned(), problem: format!("an answer of kind {name:?} came unasked") }
+        Fault::Protocol { peer: "the namenode".to_owned(), problem: format!("unexpected reply of kind {name:?}") }
     }
 
     /// Ends the session and the task.
@@ -347,7 +347,7 @@ impl Metadata {
         let leaving = self.call(v1::op::Kind::CloseSession(v1::CloseSession {}), Scope::Leave);
         let after = self.op_timeout.min(LEAVING);
         let left = tokio::time::timeout(after, leaving).await.unwrap_or_else(|_| {
-            Err(Fault::NoAnswer { after, reason: "the session was left to end by itself".to_owned() })
+            Err(Fault::NoAnswer { after, reason: "the session was not closed and will expire".to_owned() })
         });
         self.stop.cancel();
         let tasks = std::mem::take(&mut *self.tasks.lock().expect("nothing panics while it holds the tasks"));

@@ -314,9 +314,9 @@ impl Objects {
     pub async fn bucket(&self, bucket: &str) -> Result<Bucket, Error> {
         let kind = v1::find_buckets::Kind::Name(bucket.to_owned());
         let found = self.find_buckets(kind).await.and_then(|found| {
-            found.into_iter().next().ok_or_else(|| error::broken("a bucket was found and is not in the answer"))
+            found.into_iter().next().ok_or_else(|| error::broken("the reply lacks the requested bucket"))
         });
-        found.map_err(|fault| Error::new("look at bucket", bucket, fault))
+        found.map_err(|fault| Error::new("look up bucket", bucket, fault))
     }
 
     /// Returns all buckets, regardless of their owner, ordered by name.
@@ -490,7 +490,7 @@ impl Objects {
 
     async fn look(&self, bucket: &str, key: &[u8], with_parts: bool) -> Result<Found, Error> {
         let found = reader::ask(&self.0, bucket, key, (0, with_parts)).await.map(|(found, _)| found);
-        found.map_err(|fault| Error::new("look at", show(bucket, key), fault))
+        found.map_err(|fault| Error::new("look up", show(bucket, key), fault))
     }
 
     /// Deletes an object. A missing key is not an error unless the condition requires an object.
@@ -604,7 +604,7 @@ impl Objects {
     /// - [`Code::NotFound`] if the key does not exist.
     pub async fn access_key(&self, id: &str) -> Result<AccessKey, Error> {
         let found = self.find_access_keys(v1::find_access_keys::Kind::Id(id.to_owned())).await.and_then(|found| {
-            found.into_iter().next().ok_or_else(|| error::broken("an access key was found and is not in the answer"))
+            found.into_iter().next().ok_or_else(|| error::broken("the reply lacks the requested access key"))
         });
         found.map_err(|fault| Error::new("look up access key", id, fault))
     }

@@ -106,7 +106,7 @@ impl MultipartUpload for Upload {
         parts.sort_unstable();
         if parts.len() != usize::from(self.begun) {
             return Err(generic(format!(
-                "{} of {} parts are not there",
+                "cannot complete the upload: {} of {} parts are missing; wait for all parts to be stored",
                 usize::from(self.begun) - parts.len(),
                 self.begun
             )));
@@ -136,7 +136,7 @@ impl MultipartStore for AshlarStore {
         let name = self.upload(path, id)?;
         let inode = |(at, part): (usize, PartId)| {
             let inode =
-                part.content_id.parse().map_err(|_| generic("the id of a part is not one that was given here"))?;
+                part.content_id.parse().map_err(|_| generic("invalid part id; use the id that put_part returned"))?;
             Ok((number(at)?, InodeId::new(inode)))
         };
         let parts = parts.into_iter().enumerate().map(inode).collect::<Result<Vec<_>>>()?;

@@ -54,7 +54,9 @@ impl Backup {
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let chunk = match tokio::time::timeout(SILENCE, self.0.message()).await {
             Ok(chunk) => chunk.map_err(|status| failed(&status)),
-            Err(_) => Err(Fault::NoAnswer { after: SILENCE, reason: "the namenode is silent".to_owned() }),
+            Err(_) => {
+                Err(Fault::NoAnswer { after: SILENCE, reason: "the namenode stopped sending the backup".to_owned() })
+            }
         };
         chunk.map(|chunk| chunk.map(|chunk| chunk.data)).map_err(error)
     }

@@ -70,7 +70,7 @@ impl Admin {
     /// `token` must be a previously unused number. Repeating a request with the same token yields the same job.
     pub async fn balance(&self, options: BalanceOptions, token: u64) -> Result<JobId, Error> {
         let answer = self.ask_balance(self.balance_request(options, false, token)).await;
-        answer.map(|reply| JobId::new(reply.job)).map_err(|fault| Error::new("begin", "a balance", fault))
+        answer.map(|reply| JobId::new(reply.job)).map_err(|fault| Error::new("start", "a balance", fault))
     }
 
     fn balance_request(&self, options: BalanceOptions, dry_run: bool, token: u64) -> v1::BalanceRequest {

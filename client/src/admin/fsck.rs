@@ -111,9 +111,11 @@ impl Fsck {
         }
         let batch = match tokio::time::timeout(SILENCE, self.stream.message()).await {
             Ok(Ok(Some(batch))) => self.understand(batch),
-            Ok(Ok(None)) => Err(broken("it stopped before the end of the check")),
+            Ok(Ok(None)) => Err(broken("the fsck stream ended before the check was complete")),
             Ok(Err(status)) => Err(crate::admin::failed(&status)),
-            Err(_) => Err(Fault::NoAnswer { after: SILENCE, reason: "the leader is silent".to_owned() }),
+            Err(_) => {
+                Err(Fault::NoAnswer { after: SILENCE, reason: "the leader stopped reporting progress".to_owned() })
+            }
         };
         batch.map(Some).map_err(|fault| Error::new("check", &self.path, fault))
     }
@@ -143,7 +145,7 @@ fn finding(wire: v1::FsckTold) -> Result<Finding, Fault> {
             found_bad: block.found_bad.into_iter().map(place).collect(),
             unverified: block.unverified.into_iter().map(place).collect(),
         }),
-        None => return Err(broken("it told of a path, and nothing of it")),
+        None => return Err(broken("fsck reply without a finding")),
     };
     let inode = (wire.inode != 0).then(|| InodeId::new(wire.inode));
     Ok(Finding { path: wire.path, inode, what })

@@ -182,7 +182,7 @@ impl HeldBlock {
                     let client = self.client.as_ref().map(|client| format!(" ({client})")).unwrap_or_default();
                     format!("being written by session {}{client}", session.get())
                 }
-                None => "its writer is lost; the file is closed by itself".to_owned(),
+                None => "its writer is lost; the file will be closed automatically".to_owned(),
             },
             HoldReason::Allocated => "allocated for a writer that has not committed it yet".to_owned(),
             HoldReason::Waiting => "to be copied".to_owned(),
@@ -380,7 +380,7 @@ fn held(wire: v1::HeldBlock) -> Result<HeldBlock, Fault> {
         v1::HoldReason::NoHost => HoldReason::NoHost,
         v1::HoldReason::NoRoom => HoldReason::NoRoom,
         v1::HoldReason::NoSource => HoldReason::NoSource,
-        v1::HoldReason::Unspecified => return Err(broken("a block holds a datanode back for no reason")),
+        v1::HoldReason::Unspecified => return Err(broken("a block that delays a decommission has no reason code")),
     };
     Ok(HeldBlock {
         block: proto::block_id(wire.block, "HeldBlock.block")?,
@@ -401,7 +401,7 @@ fn job(wire: v1::Job) -> Result<Job, Fault> {
         v1::JobState::Done => JobState::Done,
         v1::JobState::Failed => JobState::Failed,
         v1::JobState::Cancelled => JobState::Cancelled,
-        v1::JobState::Unspecified => return Err(broken("a job is in no state")),
+        v1::JobState::Unspecified => return Err(broken("a job has no state")),
     };
     let node = |node| (node != 0).then(|| NodeId::new(node));
     let plan = match wire.plan.ok_or_else(|| broken("a job is of an unknown kind"))? {

@@ -303,9 +303,9 @@ pub(crate) fn datanode(wire: v1::DatanodeReport) -> Result<DatanodeReport, Fault
         v1::Liveness::Alive => Liveness::Alive,
         v1::Liveness::Suspect => Liveness::Suspect,
         v1::Liveness::Dead => Liveness::Dead,
-        v1::Liveness::Unspecified => return Err(broken("a datanode is neither alive nor dead")),
+        v1::Liveness::Unspecified => return Err(broken("a datanode report has no liveness")),
     };
-    let service = v1::Service::try_from(wire.service).map_err(|_| broken("the service of a datanode is not known"))?;
+    let service = v1::Service::try_from(wire.service).map_err(|_| broken("a datanode has an unknown service state"))?;
     let storages = wire.storages.into_iter().map(storage).collect::<Result<_, _>>()?;
     Ok(DatanodeReport {
         node: NodeId::new(wire.node),

@@ -48,7 +48,7 @@ pub(crate) enum LinkError {
     Frame(#[from] FrameError),
     #[error("refused: {0}")]
     Refused(Failed),
-    #[error("it answered the greeting with something else")]
+    #[error("unexpected reply to the handshake")]
     Greeting,
 }
 

@@ -33,7 +33,7 @@ const MOST: usize = 4 << 10;
 /// Why a replica is not read from its file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LocalError {
-    #[error("the local socket of the datanode: {0}")]
+    #[error("cannot use the local socket of the datanode: {0}")]
     Socket(io::Error),
     #[error("no descriptor within {}", humantime::format_duration(*.0))]
     Silent(Duration),
@@ -41,7 +41,7 @@ pub(crate) enum LocalError {
     Refused(Failed),
     #[error("the datanode broke the protocol of its local socket: {0}")]
     Protocol(&'static str),
-    #[error("reading the file of the replica: {0}")]
+    #[error("cannot read the replica file: {0}")]
     Read(io::Error),
     #[error("the replica has {length} bytes, and the read ends at {wanted}")]
     Short { wanted: u64, length: u64 },
@@ -93,20 +93,20 @@ async fn answer(stream: &UnixStream, block: BlockId) -> Result<LocalReplica, Loc
             Ok(Some(Frame::Control(Control::HelloAck(_)))) => continue,
             Ok(Some(Frame::Control(Control::Failed(failed)))) => return Err(LocalError::Refused(failed)),
             Ok(Some(Frame::Control(Control::OpenedLocal(at)))) => {
-                let descriptor: OwnedFd = descriptor.ok_or(LocalError::Protocol("no descriptor came with it"))?;
+                let descriptor: OwnedFd = descriptor.ok_or(LocalError::Protocol("the reply has no file descriptor"))?;
                 let end = at.data.checked_add(at.length.get());
                 if end.is_none_or(|end| end > i64::MAX as u64) || at.words > i64::MAX as u64 / 2 {
-                    return Err(LocalError::Protocol("the replica ends behind the last possible byte"));
+                    return Err(LocalError::Protocol("the replica ends beyond the maximum offset"));
                 }
                 // Only files in memory have seals, as the copy of a record in a container does. They refuse the flag.
                 let is_in_memory = rustix::fs::fcntl_get_seals(&descriptor).is_ok();
                 let flags = if is_in_memory { ReadWriteFlags::empty() } else { ReadWriteFlags::NOWAIT };
                 return Ok(LocalReplica { file: descriptor.into(), block, at, flags });
             }
-            Ok(Some(_)) => return Err(LocalError::Protocol("it answered with something else")),
-            Ok(None) if received.len() > MOST => return Err(LocalError::Protocol("it says too much")),
+            Ok(Some(_)) => return Err(LocalError::Protocol("unexpected reply")),
+            Ok(None) if received.len() > MOST => return Err(LocalError::Protocol("the reply is too long")),
             Ok(None) => {}
-            Err(_) => return Err(LocalError::Protocol("it sent no frames")),
+            Err(_) => return Err(LocalError::Protocol("the reply is not a valid frame")),
         }
         if receive(stream, &mut received, &mut descriptor).await.map_err(LocalError::Socket)? == 0 {
             return Err(LocalError::Socket(io::ErrorKind::UnexpectedEof.into()));

@@ -36,7 +36,7 @@ impl Client {
             Err(error) => return Err(error),
         };
         Acl::of_xattr(&value).map_err(|reason| {
-            let message = format!("the namenode answered an access control list that makes no sense: {reason}");
+            let message = format!("the namenode returned an invalid access control list: {reason}");
             Error::new("read the access control list of", at, Fault::Refused { code: Code::Incompatible, message })
         })
     }

@@ -504,7 +504,10 @@ fn wire_edit(edit: &Edit, blocks: &[StoredBlock]) -> Result<v1::Edit, Fault> {
     Ok(match edit {
         Edit::Block { offset, length, block, block_offset } => {
             let stored = blocks.get(*block).ok_or_else(|| {
-                Fault::Configuration(format!("an edit names block {block}, and {} come with it", blocks.len()))
+                Fault::Configuration(format!(
+                    "an edit refers to block index {block}, but the commit has {} blocks",
+                    blocks.len()
+                ))
             })?;
             let block = Some(stored.id().into());
             v1::Edit { offset: *offset, length: *length, block, block_offset: *block_offset, content: Vec::new() }
@@ -538,6 +541,6 @@ fn broken(problem: &str) -> Fault {
 }
 
 fn unsettled() -> Fault {
-    let message = "others change it again and again; write it when it is quieter".to_owned();
+    let message = "other clients keep changing the file concurrently; retry later".to_owned();
     Fault::Refused { code: Code::Busy, message }
 }

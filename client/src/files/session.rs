@@ -195,7 +195,7 @@ impl Client {
             }
         };
         let after = self.0.config.op_timeout;
-        let reason = || "whether the lock was granted is not known; release it".to_owned();
+        let reason = || "the lock may have been granted; release it".to_owned();
         tokio::select! {
             answer = &mut waiting => locked(inode, answer),
             never = insist => never,

@@ -131,9 +131,10 @@ impl Client {
 }
 
 fn item(wire: v1::TrashItem) -> Result<TrashItem, Fault> {
-    let from = wire.from.ok_or_else(|| error::broken("an item of the trash comes from nowhere"))?;
-    let path = Path::parse(&from.path).map_err(|error| error::broken(format!("a path in the trash: {error}")))?;
-    let attributes = wire.attributes.ok_or_else(|| error::broken("an item of the trash has no attributes"))?;
+    let from = wire.from.ok_or_else(|| error::broken("a trash item has no original location"))?;
+    let path =
+        Path::parse(&from.path).map_err(|error| error::broken(format!("invalid path of a trash item: {error}")))?;
+    let attributes = wire.attributes.ok_or_else(|| error::broken("a trash item has no attributes"))?;
     Ok(TrashItem {
         uid: wire.uid,
         item: TrashId::new(wire.item),

@@ -114,7 +114,7 @@ impl UnnamedFile {
         let abandon = Op::Abandon(v1::Abandon { inode: self.file.inode.get() });
         if let Err(fault) = self.client.0.metadata.call(abandon, Scope::Lease(self.session)).await {
             let inode = self.file.inode;
-            tracing::debug!(%inode, %fault, "a file without a name was not given up in order; it goes with the session");
+            tracing::debug!(%inode, %fault, "cannot abandon an unnamed file; it is discarded when the session ends");
         }
     }
 }

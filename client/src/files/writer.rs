@@ -249,7 +249,7 @@ impl FileWriter {
     /// Completes a file without a name, which was not to be held, as the part that `put` says.
     pub(crate) async fn close_as_part(self, put: v1::PutPart) -> Result<StoredPart, Fault> {
         match self.state {
-            State::Held(_) => Err(Fault::Broken("a part is never held".to_owned())),
+            State::Held(_) => Err(Fault::Broken("a part cannot be stored inline".to_owned())),
             State::Running(mut running) => running.close(Finish::Part(Box::new(put))).await.and_then(Closed::into_part),
         }
     }

@@ -183,7 +183,7 @@ async fn ask_limits(config: &Config) -> Option<(Defaults, Option<Writable>)> {
     let client = Client::connect(config.clone()).await.ok()?;
     let limits = (client.defaults().clone(), client.admin().writable(None).await.ok());
     if let Err(error) = client.close().await {
-        tracing::debug!(%error, "the session was not closed in order");
+        tracing::debug!(%error, "cannot close the session");
     }
     Some(limits)
 }

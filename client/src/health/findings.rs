@@ -107,15 +107,18 @@ impl Assessment {
         if let Some(safe_mode) = self.facts.state().and_then(|member| member.safe_mode.as_ref()) {
             let what = format!("{safe_mode}: nothing is changed or repaired; ashlar admin safemode leave ends it");
             found.push(
-                HealthFinding::degraded(Cause::SafeMode, what, "leave it when it has served its purpose")
+                HealthFinding::degraded(Cause::SafeMode, what, "leave safe mode when it is no longer needed")
                     .run("ashlar admin safemode leave"),
             );
         }
         for task in &self.tasks {
             if let Some(pause) = &task.pause {
                 let what = format!("{} is paused since {} by {}", task.name, moment(pause.since), pause.by);
-                let finding =
-                    HealthFinding::notice(Cause::PausedTask, what, "resume it when the pause has served its purpose");
+                let finding = HealthFinding::notice(
+                    Cause::PausedTask,
+                    what,
+                    "resume the task when the pause is no longer needed",
+                );
                 found.push(finding.run(format!("ashlar admin job resume {}", task.name)));
             }
         }

@@ -58,7 +58,7 @@ impl Assessment {
         let failures: Vec<_> = stream::iter(targets).map(&write).buffer_unordered(WRITES_AT_ONCE).collect().await;
         self.failed_writes.extend(failures.into_iter().flatten());
         if let Err(error) = client.close().await {
-            tracing::debug!(%error, "the session was not closed in order");
+            tracing::debug!(%error, "cannot close the session");
         }
     }
 }

@@ -74,7 +74,7 @@ fn datanodes_that_are_gone_or_full_are_named() {
             "volume {} of datanode 2 (dn2) has 4.00GiB of 100GiB left: 1.00GiB are replicas, 95.0GiB other files and the reserve",
             "02".repeat(16)
         ),
-        "2 datanodes are alive, files want 3 replicas".to_owned(),
+        "2 datanodes are alive, but files need 3 replicas".to_owned(),
     ];
     assert_eq!(verdict(&facts), (Health::Degraded, reasons.to_vec()));
 
@@ -103,7 +103,7 @@ fn a_datanode_that_has_left_or_was_announced_to_be_away_is_no_trouble() {
     facts.datanodes.as_mut().expect("they are known")[0].service = Service::Maintenance { until };
     assert_eq!(verdict(&facts), (Health::Healthy, vec![]));
     facts.replication = Some(3);
-    let too_few = "2 datanodes are alive, files want 3 replicas; out of service: datanode 1 (dn1)".to_owned();
+    let too_few = "2 datanodes are alive, but files need 3 replicas; out of service: datanode 1 (dn1)".to_owned();
     assert_eq!(verdict(&facts), (Health::Degraded, vec![too_few]));
 }
 
@@ -168,5 +168,5 @@ fn volumes_are_named_by_their_directory_and_the_reason() {
     assert_eq!(cluster.health(), (Health::Degraded, reasons.map(str::to_owned).to_vec()));
     // Nothing needs the disks of a datanode that has left.
     cluster.facts.datanodes.as_mut().expect("they are known")[2].service = Service::Decommissioned;
-    assert_eq!(cluster.health(), one(Health::Degraded, "2 datanodes are alive, files want 3 replicas"));
+    assert_eq!(cluster.health(), one(Health::Degraded, "2 datanodes are alive, but files need 3 replicas"));
 }

@@ -137,7 +137,7 @@ impl Connection {
                 Event::Dialed(address, Err(error)) => self.not_dialed(&address, error),
                 Event::Replies(Ok(Some(batch))) => self.replies(batch),
                 Event::Replies(Ok(None)) => self.lose("closed the stream".to_owned()),
-                Event::Replies(Err(status)) => self.lose(format!("broke off: {}", status.message())),
+                Event::Replies(Err(status)) => self.lose(format!("aborted the stream: {}", status.message())),
                 Event::Room => {}
                 Event::Sweep => self.sweep(),
                 Event::KeepAlive => self.keep_alive(),
@@ -214,7 +214,7 @@ impl Connection {
         let now = Instant::now();
         match error {
             DialError::NotLeader { .. } if self.lead.is_none() => {
-                self.search.failed(address, "knows of no leader".to_owned(), now);
+                self.search.failed(address, "reports no leader".to_owned(), now);
             }
             DialError::NotLeader { leader } => self.search.not_leader(address, &leader, now),
             DialError::Hopeless(reason) => {
@@ -230,7 +230,7 @@ impl Connection {
                 self.give_up_if_hopeless();
             }
             DialError::Failed(reason) => {
-                debug!(%address, %reason, "namenode is of no use");
+                debug!(%address, %reason, "cannot use namenode");
                 self.search.failed(address, reason, now);
             }
         }
@@ -280,7 +280,7 @@ impl Connection {
         let now = Instant::now();
         if let Link::Live(live) = &self.link {
             let address = live.address.clone();
-            info!(%address, %reason, reads_only = self.lead.is_none(), "lost a namenode");
+            info!(%address, %reason, reads_only = self.lead.is_none(), "lost the connection to a namenode");
             self.search.failed(&address, reason, now);
         }
         self.leave_stream(now);
@@ -291,7 +291,7 @@ impl Connection {
         let now = Instant::now();
         if let Link::Live(live) = &self.link {
             let address = live.address.clone();
-            info!(%address, %leader, "the namenode does not lead any more");
+            info!(%address, %leader, "the namenode is no longer the leader");
             self.search.not_leader(&address, leader, now);
         }
         self.leave_stream(now);
@@ -379,7 +379,7 @@ impl Connection {
         }
         if self.owed_since.is_some_and(|since| now.duration_since(since) > self.silence) {
             self.silence = (self.silence * 2).min(SILENCE.1);
-            self.lose("is silent".to_owned());
+            self.lose("does not respond".to_owned());
         }
     }
 }
@@ -388,7 +388,7 @@ fn understand(address: &str, welcome: &v1::Welcome) -> Result<Welcome, Fault> {
     let cluster = proto::cluster_id(&welcome.cluster, "Welcome.cluster")?;
     let defaults = welcome.defaults.clone().ok_or_else(|| Fault::Protocol {
         peer: address.to_owned(),
-        problem: "its welcome has no defaults".to_owned(),
+        problem: "its handshake reply has no defaults".to_owned(),
     })?;
     let acts_for = welcome.acts_for.iter().map(|range| range.first..=range.last).collect();
     Ok(Welcome { cluster, defaults: wire::defaults(defaults)?, acts_for })

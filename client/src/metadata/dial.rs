@@ -145,7 +145,7 @@ async fn greet(address: String, channel: Channel, hello: v1::Hello) -> Result<Bo
         Ok(Some(v1::ReplyBatch { welcome: Some(welcome), .. })) => {
             Ok(Box::new(Live { address, to, from, welcome, _client: client }))
         }
-        Ok(Some(_)) => Err(failed("it did not answer the greeting".to_owned())),
+        Ok(Some(_)) => Err(failed("it did not reply to the handshake".to_owned())),
         Ok(None) => Err(failed("it closed the stream".to_owned())),
         Err(status) => Err(failed(status.message().to_owned())),
     }
@@ -231,7 +231,7 @@ impl Search {
     pub(super) fn not_leader(&mut self, address: &str, leader: &str, now: Instant) {
         self.note(
             address,
-            if leader.is_empty() { "knows no leader".to_owned() } else { format!("points to {leader}") },
+            if leader.is_empty() { "reports no leader".to_owned() } else { format!("points to {leader}") },
         );
         self.electing.take_if(|member| member == address);
         if leader.is_empty() {

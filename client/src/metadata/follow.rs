@@ -39,7 +39,7 @@ pub(super) async fn stat(metadata: &Metadata, place: v1::Where) -> Result<v1::At
         if attributes.kind() != v1::Kind::Symlink {
             return Ok(attributes);
         }
-        place = way.follow(&at_its_end(&found, attributes.target), "it leads nowhere").await?;
+        place = way.follow(&at_its_end(&found, attributes.target), "dangling symbolic link").await?;
     }
 }
 
@@ -72,8 +72,10 @@ impl LinkResolver<'_> {
     /// The place that a link leads to, and what follows it in the path.
     async fn follow(&mut self, link: &v1::Symlink, message: &str) -> Result<v1::Where, Fault> {
         let refused = |why: &str| Fault::Refused { code: Code::SymbolicLink, message: format!("{message} ({why})") };
-        self.left = self.left.checked_sub(1).ok_or_else(|| refused("40 links were followed to get there"))?;
-        let before = (link.names as usize).checked_sub(1).ok_or_else(|| refused("it was named by its number"))?;
+        self.left = self.left.checked_sub(1).ok_or_else(|| refused("the limit of 40 symbolic links was reached"))?;
+        let before = (link.names as usize)
+            .checked_sub(1)
+            .ok_or_else(|| refused("the link was addressed by its inode number"))?;
         let absolute = link.target.starts_with(b"/");
         let mut at = v1::Where { base: if absolute { 0 } else { link.base }, path: Vec::new() };
         // The namenode has been through what is before the link: those are directories.
@@ -91,7 +93,7 @@ impl LinkResolver<'_> {
                 known = owned(names(&at.path));
             }
             if known.pop().is_none() && at.base > 1 {
-                return Err(refused("what is above a directory known by its number, only the namenode knows"));
+                return Err(refused("cannot resolve a path above a directory that is addressed by its inode number"));
             }
         }
         known.append(&mut unknown);
@@ -104,7 +106,7 @@ impl LinkResolver<'_> {
     async fn directory(&mut self, place: v1::Where) -> Result<v1::Where, Fault> {
         let (mut place, mut found) = self.lstat(place).await?;
         while found.kind() == v1::Kind::Symlink {
-            let next = Box::pin(self.follow(&at_its_end(&place, found.target), "it leads nowhere")).await?;
+            let next = Box::pin(self.follow(&at_its_end(&place, found.target), "dangling symbolic link")).await?;
             (place, found) = self.lstat(next).await?;
         }
         if found.kind() == v1::Kind::Directory {

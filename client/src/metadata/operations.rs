@@ -284,7 +284,7 @@ impl Operations {
         let Some(pending) = self.sent.remove(&tag) else { return Verdict::Leads };
         if pending.scope == Scope::Read && applied < pending.applied {
             // That something is not there is an answer too.
-            warn!(applied, seen = pending.applied, "the namenode answered from an old state");
+            warn!(applied, seen = pending.applied, "the namenode replied from a stale state");
             self.reads.push_front(pending);
             return Verdict::Behind;
         }
@@ -302,7 +302,7 @@ impl Operations {
             }
             (None, _) => {
                 self.answered(&pending);
-                let problem = "an answer is empty".to_owned();
+                let problem = "empty reply".to_owned();
                 pending.finish(Err(Fault::Protocol { peer: "the namenode".to_owned(), problem }));
             }
         }

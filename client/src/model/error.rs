@@ -98,7 +98,7 @@ pub(crate) enum Fault {
     #[error("{message}")]
     Symlink { link: Box<proto::v1::Symlink>, message: String },
     #[error(
-        "no answer from the namenodes within {}: {reason}; check that these are their addresses, and that a majority of them runs",
+        "no answer from the namenodes within {}: {reason}; check their addresses, and that a majority of them is running",
         humantime::format_duration(*.after)
     )]
     NoAnswer { after: Duration, reason: String },
@@ -106,13 +106,13 @@ pub(crate) enum Fault {
     Configuration(String),
     #[error("this client is closed; connect again")]
     Closed,
-    #[error("the session has ended, and the lease of this writer with it; write the file again")]
+    #[error("the session has ended, so this writer has lost its lease; write the file again")]
     SessionLost,
     #[error(
-        "the session ended before the answer came: whether it was done is not known; look, and repeat it if it was not"
+        "the session ended before the reply arrived, so the outcome is unknown; check the result and retry if needed"
     )]
     OutcomeUnknown,
-    #[error("{peer} does not keep to the protocol: {problem}; are all parts of the same version?")]
+    #[error("{peer} violated the protocol: {problem}; do all components run the same version?")]
     Protocol { peer: String, problem: String },
     #[error(
         "no replica of {block} could be read at offset {offset} of the file: {tried}; `ashlar admin fsck` shows what is left"
@@ -123,7 +123,7 @@ pub(crate) enum Fault {
     )]
     PipelineLost { block: BlockId, left: usize, wanted: usize, reason: String },
     #[error(
-        "its last block is still being recovered after {}: a datanode that has what readers were shown is away; `ashlar admin status` shows which",
+        "its last block is still being recovered after {}: a datanode with flushed data is unavailable; `ashlar admin status` shows which",
         humantime::format_duration(*.after)
     )]
     StillRecovering { after: Duration },
@@ -134,7 +134,7 @@ pub(crate) enum Fault {
     #[error("a deferred change was lost: {0}")]
     ChangeLost(Arc<Fault>),
     /// Of a stream for reads. The query is repeated at the leader.
-    #[error("a delegation is in the way")]
+    #[error("the directory is delegated to another client")]
     Delegated,
 }
 

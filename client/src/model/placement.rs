@@ -86,7 +86,7 @@ pub struct Copies {
 }
 
 pub(crate) fn in_force(found: &v1::InForce) -> Result<InForce, Fault> {
-    let from = |path: &[u8]| Path::parse(path).map_err(|error| error::broken(format!("a path is illegal: {error}")));
+    let from = |path: &[u8]| Path::parse(path).map_err(|error| error::broken(format!("invalid path: {error}")));
     let replication = match found.replication {
         Some(count) => Some((replication(count)?, from(&found.replication_from)?)),
         None => None,
@@ -112,7 +112,7 @@ pub(crate) fn from_wire(wire: i32) -> Result<Option<Spread>, Fault> {
         Ok(v1::Spread::Unspecified) => Ok(None),
         Ok(v1::Spread::TwoRacks) => Ok(Some(Spread::TwoRacks)),
         Ok(v1::Spread::Wide) => Ok(Some(Spread::Wide)),
-        Err(_) => Err(error::broken("copies are spread in no known way")),
+        Err(_) => Err(error::broken("unknown spread policy")),
     }
 }
 

@@ -93,7 +93,7 @@ pub(crate) fn attributes(wire: v1::Attributes) -> Result<Attributes, Fault> {
         v1::Kind::Socket => Kind::Socket,
         v1::Kind::CharDevice => Kind::CharDevice,
         v1::Kind::BlockDevice => Kind::BlockDevice,
-        v1::Kind::Unspecified => return Err(broken("an object is of no known kind")),
+        v1::Kind::Unspecified => return Err(broken("unknown file type")),
     };
     if wire.inode == 0 {
         return Err(broken("an object has inode 0"));
@@ -137,14 +137,14 @@ pub(crate) fn held_lock(wire: v1::HeldLock) -> Result<HeldLock, Fault> {
     let kind = match wire.kind() {
         v1::LockKind::Read => LockKind::Read,
         v1::LockKind::Write => LockKind::Write,
-        v1::LockKind::None => return Err(broken("a lock is held that is none")),
+        v1::LockKind::None => return Err(broken("a held lock has no kind")),
     };
     let (session, owner) = (SessionId::new(wire.session), wire.owner);
     Ok(HeldLock { session, owner, first: wire.first, last: wire.last, kind, pid: wire.pid })
 }
 
 pub(crate) fn entry(wire: v1::Entry) -> Result<Entry, Fault> {
-    let name = Name::new(&wire.name).map_err(|error| broken(format!("a listed name is illegal: {error}")))?;
+    let name = Name::new(&wire.name).map_err(|error| broken(format!("invalid name in a listing: {error}")))?;
     let attributes = wire.attributes.ok_or_else(|| broken("a listed entry has no attributes"))?;
     Ok(Entry { name, attributes: self::attributes(attributes)? })
 }
@@ -213,7 +213,7 @@ pub(crate) struct NewBlock {
 pub(crate) fn located_block(wire: v1::LocatedBlock) -> Result<LocatedBlock, Fault> {
     let ends = [wire.offset, wire.block_offset].map(|offset| offset.checked_add(wire.length));
     if ends.iter().any(|end| end.is_none_or(|end| end > i64::MAX as u64)) {
-        return Err(broken("a block ends behind the last possible byte"));
+        return Err(broken("a block ends beyond the maximum offset"));
     }
     Ok(LocatedBlock {
         block: proto::block_id(wire.block, "LocatedBlock.block")?,

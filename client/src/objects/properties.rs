@@ -120,11 +120,11 @@ impl Properties {
         match bytes.split_first() {
             None => Self::default(),
             Some((&VERSION, body)) => minicbor::decode(body).unwrap_or_else(|error| {
-                tracing::warn!(%error, "the properties of an object do not read");
+                tracing::warn!(%error, "cannot decode the properties of an object; ignoring them");
                 Self::default()
             }),
             Some((version, _)) => {
-                tracing::warn!(version, "the properties of an object are of a later version");
+                tracing::warn!(version, "the properties of an object have an unknown version; ignoring them");
                 Self::default()
             }
         }

@@ -31,7 +31,7 @@ impl fmt::Display for UploadId {
 
 /// The error returned when a string is not a valid [`UploadId`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not the id of an upload: 16 digits, not all zero")]
+#[error("invalid upload id {0:?}: expected 16 lowercase hexadecimal digits, not all zero")]
 pub struct ParseUploadIdError(String);
 
 impl FromStr for UploadId {
@@ -216,7 +216,7 @@ impl Objects {
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        let id = id.map_err(|fault| Error::new("begin an upload to", show(bucket, key), fault))?;
+        let id = id.map_err(|fault| Error::new("start an upload to", show(bucket, key), fault))?;
         Ok(UploadName { bucket: bucket.to_owned(), key: key.to_vec(), id })
     }
 
@@ -298,7 +298,7 @@ impl Objects {
     pub async fn parts(&self, upload: &UploadName, after: u16, max: u32) -> Result<PartPage, Error> {
         let query = v1::PartQuery { upload: upload.wire(), after: after.into(), max };
         let found = find(self.client(), v1::find_uploads::Kind::Parts(query)).await.and_then(|found| {
-            let upload = found.upload.ok_or_else(|| error::broken("an upload was found and is not in the answer"))?;
+            let upload = found.upload.ok_or_else(|| error::broken("the reply lacks the requested upload"))?;
             let parts = found.parts.into_iter().map(part).collect::<Result<_, _>>()?;
             Ok(PartPage { upload: self::upload(upload), parts, more: found.more })
         });
@@ -354,7 +354,7 @@ fn item(wire: v1::UploadItem) -> Result<UploadItem, Fault> {
 
 fn part(wire: v1::Part) -> Result<Part, Fault> {
     let v1::Part { number, inode, length, modified, etag, properties } = wire;
-    let number = u16::try_from(number).map_err(|_| error::broken("a part has no legal number"))?;
+    let number = u16::try_from(number).map_err(|_| error::broken("a part number is out of range"))?;
     let (inode, modified) = (InodeId::new(inode), Timestamp::from_nanos(modified));
     Ok(Part { number, inode, length, modified, etag, properties })
 }

@@ -60,7 +60,9 @@ impl ObjectWriter {
         let Self { bucket, key, file } = self;
         let stored = match file.close_as(publish(&bucket, &key, None, options)).await {
             Ok(Closed::Object { attributes, etag }) => Ok(Stored { attributes, etag }),
-            Ok(Closed::File(_) | Closed::Part(_)) => Err(error::broken("an object became something else")),
+            Ok(Closed::File(_) | Closed::Part(_)) => {
+                Err(error::broken("the reply to storing an object describes a file or a part"))
+            }
             Err(fault) => Err(fault),
         };
         stored.map_err(|fault| Error::new("put", show(&bucket, &key), fault))

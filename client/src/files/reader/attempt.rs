@@ -105,7 +105,7 @@ impl BlockRead {
                 read.load.answered();
                 Ok((read, first))
             }
-            None => Err(ReadError::Protocol { problem: "a read of some bytes ended without any" }.into()),
+            None => Err(ReadError::Protocol { problem: "a non-empty read returned no data" }.into()),
         }
     }
 

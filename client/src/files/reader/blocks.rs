@@ -72,7 +72,7 @@ impl OpenFile {
     ) -> Result<Self, Fault> {
         let inline = opened.inline.map(Bytes::from);
         if inline.as_ref().is_some_and(|content| content.len() as u64 != attributes.length.get()) {
-            return Err(broken("the content of a small file is not as long as the file"));
+            return Err(broken("the length of the inline content differs from the file length"));
         }
         let pieces = Mutex::new(read_map(opened.blocks, 0, opened.known_to)?);
         Ok(Self { client, shown, attributes, inline, changes: opened.changes, near: LocalReplicas::default(), pieces })
@@ -106,7 +106,9 @@ impl OpenFile {
         }
         let length = opened.attributes.as_ref().map_or(0, |attributes| attributes.length);
         if opened.inline.is_some() || length <= offset {
-            return Err(Fault::Broken(format!("it was made {length} bytes long while it was read; open it again")));
+            return Err(Fault::Broken(format!(
+                "its length changed to {length} bytes while it was read; open it again"
+            )));
         }
         let known_to = opened.known_to;
         self.near.clear();

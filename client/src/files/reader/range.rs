@@ -180,7 +180,7 @@ impl Range {
                 self.file.client.0.datanodes.suspect(replica.hop.address);
             }
             LocalError::Socket(_) | LocalError::Refused(_) | LocalError::Protocol(_) | LocalError::Read(_) => {
-                debug!(block = %block.block, %storage, %error, "a near replica is read over the network");
+                debug!(block = %block.block, %storage, %error, "local read failed; reading over the network");
             }
         }
     }
@@ -255,7 +255,7 @@ impl Range {
         let Some(pause) = REFRESHES.get(self.refreshed) else {
             let mut tried: Vec<String> = self.tried.iter().map(|(storage, why)| format!("{storage}: {why}")).collect();
             if tried.is_empty() {
-                tried.push("the namenode knows of none".to_owned());
+                tried.push("the namenode lists no replicas".to_owned());
             }
             let (damaged, tried) = (self.damaged, tried.join("; "));
             return Err(Fault::NoReplica { block: block.block, offset: self.position, damaged, tried });
@@ -295,8 +295,8 @@ impl Range {
         let told = self.file.client.0.metadata.ask_leader(v1::op::Kind::ReportBadReplica(report));
         match tokio::time::timeout(REPORTING, told).await {
             Ok(Ok(_)) => {}
-            Ok(Err(fault)) => warn!(block = %block.block, %storage, %fault, "the damage could not be reported"),
-            Err(_) => warn!(block = %block.block, %storage, "the damage could not be reported in time"),
+            Ok(Err(fault)) => warn!(block = %block.block, %storage, %fault, "cannot report the damaged replica"),
+            Err(_) => warn!(block = %block.block, %storage, "timed out reporting the damaged replica"),
         }
     }
 }

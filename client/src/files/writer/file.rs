@@ -90,14 +90,14 @@ impl Closed {
     pub(super) fn into_file(self) -> Result<Attributes, Fault> {
         match self {
             Self::File(attributes) | Self::Object { attributes, .. } => Ok(attributes),
-            Self::Part(_) => Err(error::broken("a file became a part")),
+            Self::Part(_) => Err(error::broken("the reply to closing a file describes a part")),
         }
     }
 
     pub(super) fn into_part(self) -> Result<StoredPart, Fault> {
         match self {
             Self::Part(part) => Ok(part),
-            Self::File(_) | Self::Object { .. } => Err(error::broken("a part became a file")),
+            Self::File(_) | Self::Object { .. } => Err(error::broken("the reply to storing a part describes a file")),
         }
     }
 }
@@ -325,7 +325,7 @@ impl FileTask {
             self.exclude(node, code);
         }
         if done.replicas.len() < self.facts.min_replicas {
-            warn!(block = %done.block, replicas = done.replicas.len(), "a block ends on too few datanodes, and is copied");
+            warn!(block = %done.block, replicas = done.replicas.len(), "a block was finished with too few replicas; it will be repaired");
             self.in_need = true;
         }
         self.previous = Some(wire::block_done(done.block, done.generation, done.length, &done.replicas));
@@ -362,7 +362,7 @@ impl FileTask {
                 Ok(pipeline) => return Ok(pipeline),
                 Err(PipelineError::Fault(fault)) => return Err(fault),
                 Err(PipelineError::Setup { node, failed }) => {
-                    info!(%block, reason = %failed, "a pipeline did not come up; trying other datanodes");
+                    info!(%block, reason = %failed, "cannot set up a pipeline; trying other datanodes");
                     self.abandon_block(block).await?;
                     setups += 1;
                     let patience = if self.begun { REPLACED_WITHIN } else { setups_within(&self.client) };
@@ -428,7 +428,7 @@ impl FileTask {
             self.close_early().await
         };
         if let Err(fault) = outcome {
-            warn!(inode = %self.facts.inode, %fault, "a file could not be given up in order; its lease ends with the session");
+            warn!(inode = %self.facts.inode, %fault, "cannot abandon a file; its lease ends with the session");
         }
     }
 

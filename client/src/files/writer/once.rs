@@ -51,7 +51,7 @@ impl StoredBlock {
 pub(crate) async fn store(client: &Client, data: Bytes, copies: Copies, level: Level) -> Result<StoredBlock, Fault> {
     if data.is_empty() || data.len() as u64 > MAX_BLOCK.get() {
         let length = data.len();
-        return Err(Fault::Broken(format!("a block holds 1 byte to {MAX_BLOCK}, and not {length}")));
+        return Err(Fault::Broken(format!("invalid block length {length}: a block holds from 1 byte to {MAX_BLOCK}")));
     }
     let min_replicas = usize::from(client.defaults().min_replicas.min(copies.replication).max(1));
     let mut excluded: Vec<NodeId> = Vec::new();

@@ -107,7 +107,7 @@ impl Pipeline {
         let packet = memory.piece();
         let (wanted, least) = (facts.replicas, facts.min_replicas);
         if targets.len() < wanted {
-            warn!(%block, replicas = targets.len(), wanted, "a block begins on fewer datanodes than the file wants");
+            warn!(%block, replicas = targets.len(), wanted, "starting a block on fewer datanodes than the file's replication");
         }
         let slow_hop_after = client.0.config.slow_hop_after;
         let defaults = WriterOptions::new(block, facts.level, facts.block_size);
@@ -246,7 +246,7 @@ impl Pipeline {
                 }
             }
             () = async { self.first.as_mut().expect("checked by the guard").gone(silent_since).await },
-                if self.first.is_some() => self.disconnected(Code::TimedOut, "its machine does not answer"),
+                if self.first.is_some() => self.disconnected(Code::TimedOut, "its host is unreachable"),
             () = async { tokio::time::sleep_until(deadline.expect("checked by the guard")).await },
                 if deadline.is_some() => self.feed(Input::Tick),
         }
@@ -283,7 +283,7 @@ impl Pipeline {
                     self.feed(Input::Frame(control))?;
                 }
                 Ok(Some(Frame::Packet(_) | Frame::Piece(_))) => {
-                    self.disconnected(Code::Io, "it sent data up the chain")?;
+                    self.disconnected(Code::Io, "it sent data upstream in the pipeline")?;
                 }
                 Err(error) => self.feed(Input::Disconnected { code: error.code(), reason: error.to_string() })?,
             }
@@ -367,10 +367,10 @@ impl Pipeline {
             return Err(PipelineError::Setup { node, failed });
         }
         if survivors.contains(&failed.storage) {
-            info!(block = %self.block, reason = %failed, "a pipeline sends again what was damaged on its way");
+            info!(block = %self.block, reason = %failed, "resending data that was corrupted in transit");
         } else {
             self.lost.extend(node.map(|node| (node, failed.code)));
-            warn!(block = %self.block, storage = %failed.storage, reason = %failed, "a pipeline lost a member");
+            warn!(block = %self.block, storage = %failed.storage, reason = %failed, "a pipeline lost a datanode");
         }
         // One that is left is enough to end the block on: it holds all that was acknowledged.
         self.survivors = self.hops.iter().filter(|hop| survivors.contains(&hop.storage)).cloned().collect();

@@ -68,7 +68,7 @@ impl Drop for AllocatedBlock {
         let release = Op::ReleaseBlocks(v1::ReleaseBlocks { blocks: vec![block.into()] });
         self.client.0.tasks.spawn(async move {
             if let Err(fault) = client.0.metadata.call(release, Scope::Lease(session)).await {
-                debug!(%block, %fault, "a block was not given back; it goes with the session");
+                debug!(%block, %fault, "cannot release a preallocated block; it is released when the session ends");
             }
         });
     }

@@ -33,12 +33,15 @@ impl Assessment {
                 let way = if skew > middle { "ahead of" } else { "behind" };
                 let apart = humantime::format_duration(Duration::from_secs_f64(apart.as_secs_f64().round()));
                 let what = format!("the clock of {who} is {apart} {way} the others");
-                let mut finding =
-                    HealthFinding::notice(Cause::ClockSkew, what, "have its clock set by NTP, as on the other hosts");
+                let mut finding = HealthFinding::notice(
+                    Cause::ClockSkew,
+                    what,
+                    "synchronize its clock with NTP, as on the other hosts",
+                );
                 if who.starts_with("namenode") {
-                    finding
-                        .explains
-                        .push("times of files jump, and what is due goes too early or late, when it leads".to_owned());
+                    finding.explains.push(
+                        "if it becomes the leader, file times jump and data expires too early or too late".to_owned(),
+                    );
                 }
                 found.push(finding);
             }
@@ -63,7 +66,7 @@ impl Assessment {
         };
         let most = most.clone();
         for (version, who) in versions.iter().filter(|(version, _)| **version != most) {
-            let version = if version.is_empty() { "a version that does not say so" } else { version };
+            let version = if version.is_empty() { "an unknown version" } else { version };
             let what = format!(
                 "{} {} {version}, the others {most}",
                 who.join(", "),
@@ -90,7 +93,7 @@ impl Assessment {
                 let values = values.iter().map(|(value, who)| format!("{value} on {}", who.join(", ")));
                 let what = format!("namenodes differ in {name}: {}", values.collect::<Vec<_>>().join("; "));
                 let way_out =
-                    "the value of the leader holds: give all the same in [namenode], and restart them one by one";
+                    "the leader's value applies: set the same value in [namenode] on all, and restart them one by one";
                 found.push(HealthFinding::notice(Cause::DifferentSettings, what, way_out));
             }
         }

@@ -55,22 +55,22 @@ impl Assessment {
             None if datanode.liveness == Liveness::Dead => format!("{name} is dead: it is silent since {silent}"),
             None => format!("{name} is silent since {silent}"),
         };
-        let way_out = "start it again, after ending a process that hangs; if it will not return, have its replicas copied elsewhere and \
-                       remove it from the lists";
+        let way_out = "start it again, after stopping any hung process; if it will not return, decommission it to restore \
+                       its replicas elsewhere, and remove it from the lists";
         Some(remove(HealthFinding::degraded(Cause::LostDatanode, what, way_out), datanode))
     }
 
     fn instability(&self, datanode: &DatanodeReport) -> Option<HealthFinding> {
         let (name, signs) = (name(datanode), self.signs(datanode.node));
-        let way_out = "its log has the reason why it stops; until that is fixed, take it out of service";
+        let way_out = "check its log for the reason; take it out of service until that is fixed";
         let flapping = if let Some(Held { left, returns }) = datanode.held {
             let what = format!(
-                "{name} came back {returns} times within an hour; it gets nothing new for {}s",
+                "{name} came back {returns} times within an hour; it receives no new blocks for {}s",
                 left.as_secs().max(1)
             );
             HealthFinding::degraded(Cause::FlappingDatanode, what, way_out)
         } else if let Some(signs) = signs.filter(|signs| signs.returns >= RETURNS) {
-            let what = format!("{name} came back {} times in ten minutes, after silences or crashes", signs.returns);
+            let what = format!("{name} came back {} times in ten minutes, after outages or crashes", signs.returns);
             HealthFinding::notice(Cause::FlappingDatanode, what, way_out)
         } else {
             let pause = signs.filter(|signs| signs.pause > PAUSE && datanode.liveness == Liveness::Alive)?.pause;
@@ -92,7 +92,7 @@ impl Assessment {
         }
         let new = self.datanodes().find(|other| other.liveness == Liveness::Alive && other.transfer == old.transfer)?;
         let what = format!("{} is gone with its volumes; {} runs in its place with new ones", name(old), name(new));
-        let way_out = "have its replicas copied elsewhere, and remove it from the lists";
+        let way_out = "decommission it to restore its replicas elsewhere, and remove it from the lists";
         Some(remove(HealthFinding::degraded(Cause::LostDatanode, what, way_out), old))
     }
 
@@ -123,7 +123,7 @@ impl Assessment {
                 let serving = count(serving, "datanode is alive", "datanodes are alive");
                 HealthFinding::degraded(
                     Cause::TooFewDatanodes,
-                    format!("{serving}, files want {replication} replicas{evidence}"),
+                    format!("{serving}, but files need {replication} replicas{evidence}"),
                     way_out,
                 )
             }
@@ -172,10 +172,10 @@ fn check_departure(datanode: &DatanodeReport, found: &mut Vec<HealthFinding>) {
         (
             tally.no_target,
             "no other datanode in service can take",
-            "add a datanode, lower the replication of the files, or let it stay",
+            "add a datanode, lower the replication of the files, or recommission it",
         ),
-        (tally.no_source, "cannot be read anywhere now", "bring back the datanodes that have them, or let it stay"),
-        (written, "writers have open", "wait until the files are closed, end their writers, or let it stay"),
+        (tally.no_source, "cannot be read anywhere now", "bring back the datanodes that have them, or recommission it"),
+        (written, "writers have open", "wait until the files are closed, stop their writers, or recommission it"),
     ] {
         if blocks > 0 {
             let what =

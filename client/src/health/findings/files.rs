@@ -15,19 +15,22 @@ impl Assessment {
             let nodes: Vec<String> = file.nodes.iter().map(|node| node.get().to_string()).collect();
             let (what, way_out) = if file.recovering {
                 let what = format!(
-                    "{path} cannot be closed since {since}: what its lost writer wrote last is on datanodes {} only, which do not answer",
+                    "{path} has been in recovery for {since}: the last data of its lost writer is on datanodes {} only, which do not respond",
                     nodes.join(", ")
                 );
                 (what, "bring one of them back".to_owned())
             } else {
                 let what = format!("{path} is held by a writer that is silent since {since}: {}", file.writer);
-                (what, "it is taken from the writer by itself after a while, or at once with this command".to_owned())
+                (
+                    what,
+                    "the lease is recovered automatically after a while, or immediately with this command".to_owned(),
+                )
             };
             let mut finding = HealthFinding::notice(Cause::StuckFile, what, way_out);
             if !file.recovering && !file.path.is_empty() {
                 finding = finding.run(format!("ashlar fs recover -f {}", shell_word(&path)));
             }
-            finding.explains.push("nobody else can write it, and what was written last is not visible yet".to_owned());
+            finding.explains.push("no other client can write it, and the latest data is not visible yet".to_owned());
             found.push(finding);
         }
     }

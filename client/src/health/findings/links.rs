@@ -29,7 +29,7 @@ impl Assessment {
                 let way_out =
                     "open that port in the firewalls between them, and check that its address is right on their hosts";
                 let mut finding = HealthFinding::degraded(Cause::BlockedConnection, what, way_out);
-                finding.explains.push("it takes them for lost when it leads".to_owned());
+                finding.explains.push("as the leader, it would treat them as lost".to_owned());
                 found.push(finding);
             }
         }

@@ -38,7 +38,7 @@ impl Assessment {
             found.push(finding);
         }
         if let Err(reason) = &self.facts.datanodes {
-            let what = format!("datanodes are not known: {reason}");
+            let what = format!("the state of the datanodes is unknown: {reason}");
             found.push(HealthFinding::unavailable(Cause::NoAnswer, what, "try again, and read the log of the leader"));
         }
         for (address, details) in &self.namenodes {
@@ -57,11 +57,11 @@ impl Assessment {
     pub(in crate::health) fn raft_problem(&self, address: &str, member: &MemberStatus) -> Option<HealthFinding> {
         let name = format!("namenode {} ({address})", member.node.get());
         if member.stalled {
-            let what = format!("{name} has a write to its disk that does not finish");
+            let what = format!("{name} has a stalled disk write");
             return Some(HealthFinding::degraded(
                 Cause::StalledNamenode,
                 what,
-                "check its disk; it does not lead meanwhile",
+                "check its disk; it cannot be the leader until then",
             ));
         }
         // A removed namenode may still run, and so may one that is not added yet.

@@ -18,15 +18,15 @@ impl Assessment {
                 found.push(HealthFinding::notice(
                     Cause::WrongRackMap,
                     what,
-                    "correct the file; it is read again by itself",
+                    "correct the file; it is reloaded automatically",
                 ));
             }
         }
         let crowded: u64 = self.namenodes.values().map(|details| details.crowded_blocks).sum();
         if crowded > 0 {
             let blocks = count(crowded, "block is", "blocks are");
-            let what = format!("{blocks} in fewer racks than their policy says");
-            let way_out = "add datanodes in other racks, and replicas move there by themselves; new files below a directory need \
+            let what = format!("{blocks} in fewer racks than their policy requires");
+            let way_out = "add datanodes in other racks, and replicas move there automatically; new files below a directory need \
                            fewer racks after this command";
             let finding = HealthFinding::notice(Cause::TooFewRacks, what, way_out);
             found.push(finding.run("ashlar admin policy set spread two-racks --path DIR"));
@@ -43,14 +43,13 @@ impl Assessment {
             let what = format!("{} {stand} in no rack ({NO_RACK}), while others have one", who.join(", "));
             let mut finding =
                 HealthFinding::notice(Cause::WrongRackMap, what, "say where they are, with `rack` in [datanode]");
-            finding.explains.push("the loss of one rack may take more replicas than it seems".to_owned());
+            finding.explains.push("the loss of one rack may affect more replicas than expected".to_owned());
             found.push(finding);
         }
         for (host, nodes) in hosts {
             if nodes.iter().any(|datanode| datanode.rack != nodes[0].rack) {
                 let racks: Vec<&str> = nodes.iter().map(|datanode| datanode.rack.as_str()).collect();
-                let what =
-                    format!("the datanodes of host {host} say that it is in several racks: {}", racks.join(", "));
+                let what = format!("the datanodes of host {host} report different racks: {}", racks.join(", "));
                 found.push(HealthFinding::notice(
                     Cause::WrongRackMap,
                     what,

@@ -64,7 +64,7 @@ impl Assessment {
         let is_repair_paused = self.tasks.iter().any(|task| task.name == "repair" && task.pause.is_some());
         let mut held = vec![Cause::SafeMode];
         held.extend(is_repair_paused.then_some(Cause::PausedTask));
-        let way_out = "repair copies them by itself; the command names the files";
+        let way_out = "repair copies them automatically; the command lists the files";
         if redundancy.corrupt_replicas > 0 {
             let replicas = count(redundancy.corrupt_replicas, "damaged replica", "damaged replicas");
             let finding = symptom(format!("{replicas}, kept until good ones replace them"), way_out);

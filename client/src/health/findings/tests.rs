@@ -176,7 +176,7 @@ fn the_odd_version_is_named() {
     assert_eq!(older[0].cause, Cause::VersionSkew);
     assert_eq!(older[0].what, "datanode 2 (dn2) runs ashlar-0, the others ashlar-1");
     let silent = found(|_, examined| all(examined, |seen| seen.datanodes[1].version = String::new()));
-    assert!(silent[0].what.contains("a version that does not say so"), "{silent:?}");
+    assert!(silent[0].what.contains("an unknown version"), "{silent:?}");
 }
 
 #[test]

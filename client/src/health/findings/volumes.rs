@@ -63,7 +63,7 @@ impl Assessment {
         let details = self.details(volume)?;
         let (problem, way_out) = match &details.obstacle {
             Some(obstacle) => {
-                (obstacle.as_str(), "correct that on its file system; the volume is used again by itself")
+                (obstacle.as_str(), "correct that on its file system; the volume returns to service automatically")
             }
             None if details.stalled => (
                 "a test write does not finish",
@@ -128,8 +128,8 @@ impl Assessment {
 fn dead_disk(datanode: &DatanodeReport, path: &str, failure: Option<&str>) -> HealthFinding {
     let failure = failure.unwrap_or("its log has the reason");
     let what = format!("volume {path} of {} is out of service: {failure}", name(datanode));
-    let way_out = "if the disk is healthy, mount it writable and restart the datanode; make a new one a volume before \
-                   that, where FILE is the configuration of the datanode";
+    let way_out = "if the disk is healthy, mount it writable and restart the datanode; format a replacement disk \
+                   first, where FILE is the configuration of the datanode";
     HealthFinding::degraded(Cause::DeadDisk, what, way_out)
         .run(format!("ashlar datanode -c FILE format {}", shell_word(path)))
 }
