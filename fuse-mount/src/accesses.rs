@@ -6,8 +6,6 @@
 //! 1. A time that a program sets is not overtaken by a read before that.
 //! 2. What is gathered is bounded: past that, reads are not noted. They are hints, and nothing waits for them.
 
-use crate::users::Actor;
-
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
@@ -15,6 +13,7 @@ use std::time::{Duration, SystemTime};
 use client::{Attributes, Client};
 use tracing::debug;
 use types::{InodeId, Timestamp};
+use write_back::Actor;
 
 /// What was read is told so often.
 const GATHER: Duration = Duration::from_secs(1);

@@ -10,11 +10,10 @@ use std::time::{Duration, Instant};
 use client::{Attributes, Client, Writable};
 use fuser::Errno;
 use types::InodeId;
+use write_back::{Outage, WriteBack};
 
 use crate::coherence::Coherence;
 use crate::errno::Failure;
-use crate::outage::Outage;
-use crate::write_back::WriteBack;
 
 /// How long a sample counts.
 const FRESH: Duration = Duration::from_secs(1);

@@ -15,12 +15,12 @@ use futures::FutureExt as _;
 use futures::future::Either;
 use tracing::debug;
 use types::Code;
+use write_back::{AttributeCache as _, Outage};
 
 use crate::attributes::{self, Numbers};
 use crate::coherence::{Coherence, Slot, Ticket};
 use crate::errno::Failure;
 use crate::filesystem::Mounted;
-use crate::outage::Outage;
 use crate::signals;
 
 /// The kernel identifies an inode by number and generation; our numbers are never reused.

@@ -27,14 +27,16 @@ use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
 use types::{InodeId, Name};
+pub(crate) use write_back::Ticket;
+use write_back::{Actor, AttributeCache};
 
+pub(crate) use kept::Slot;
 use kept::{Directory, State};
-pub(crate) use kept::{Slot, Ticket};
 pub(crate) use notices::Notices;
 use notices::{NOTICES, Notice, pass_on};
 
 use crate::attributes::Numbers;
-use crate::users::{Actor, UserMap};
+use crate::users::UserMap;
 
 /// Directories that are watched at once; the namenode allows more to one client.
 const WATCHED: usize = 1 << 14;
@@ -169,11 +171,6 @@ impl Coherence {
         if !matches!(written, Ok(Ok(()))) {
             debug!(%inode, ?written, "the kernel did not write out mapped pages");
         }
-    }
-
-    /// To be taken before anything is asked for.
-    pub(crate) fn ticket(&self) -> Ticket {
-        Ticket(self.lock().clock)
     }
 
     /// As [`Self::ticket`], for something in a directory, which is to be watched from now on.
@@ -391,11 +388,6 @@ impl Coherence {
         reply(has_pages);
     }
 
-    /// Whether what was asked for then of a file still holds, as far as is told.
-    pub(crate) fn is_fresh(&self, inode: InodeId, ticket: Ticket) -> bool {
-        self.lock().is_fresh(inode, ticket)
-    }
-
     /// To be called for what is answered without a request. Who asks for nothing else would not notice for long that no news comes any
     /// more.
     pub(crate) fn probe(&self) {
@@ -448,11 +440,6 @@ impl Coherence {
     pub(crate) fn is_listed(&self, directory: InodeId) -> bool {
         let since = Instant::now().checked_sub(self.long - self.long / 4);
         since.is_some_and(|since| self.lock().is_listed(directory, since))
-    }
-
-    /// How long what is not watched may be taken for true.
-    pub(crate) fn patience(&self) -> Duration {
-        self.short
     }
 
     /// The kernel has dropped an inode so often. Tells whether it holds it still.
@@ -535,15 +522,10 @@ impl Coherence {
         }
     }
 
-    /// The attributes of a file have changed by what this mount did on its own account.
-    pub(crate) fn changed_here(&self, inode: InodeId) {
-        self.drop_attributes([inode]);
-    }
-
     /// The kernel has put bytes into its pages of a file that may belong elsewhere. It is told when what it waits for now is
     /// answered.
     pub(crate) fn misplaced(&self, inode: InodeId) {
-        self.changed_here(inode);
+        self.invalidate_attributes(inode);
         let pages = self.pages.clone();
         // Nobody takes it once nothing is mounted any more.
         self.runtime.spawn(async move { drop(pages.send(Notice::Pages(inode)).await) });
@@ -590,6 +572,24 @@ impl Coherence {
                 return;
             }
         }
+    }
+}
+
+impl AttributeCache for Coherence {
+    fn ticket(&self) -> Ticket {
+        Ticket(self.lock().clock)
+    }
+
+    fn is_fresh(&self, inode: InodeId, ticket: Ticket) -> bool {
+        self.lock().is_fresh(inode, ticket)
+    }
+
+    fn unwatched_lifetime(&self) -> Duration {
+        self.short
+    }
+
+    fn invalidate_attributes(&self, inode: InodeId) {
+        self.drop_attributes([inode]);
     }
 }
 

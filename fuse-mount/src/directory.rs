@@ -10,6 +10,7 @@ use std::time::Instant;
 use client::{Client, Entry};
 use tokio::sync::Mutex;
 use types::{Code, InodeId};
+use write_back::AttributeCache as _;
 
 use crate::coherence::{Coherence, CompleteListing, Ticket};
 use crate::errno::Failure;

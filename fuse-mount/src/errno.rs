@@ -2,6 +2,7 @@
 
 use fuser::Errno;
 use types::{Code, ErrorKind};
+use write_back::Cause;
 
 /// A failed operation.
 #[derive(Debug)]
@@ -18,6 +19,15 @@ impl From<client::Error> for Failure {
     }
 }
 
+impl From<write_back::Error> for Failure {
+    fn from(error: write_back::Error) -> Self {
+        match error {
+            write_back::Error::Cluster(error) => Self::Cluster(error),
+            write_back::Error::Engine(cause) => Self::Errno(errno_for(cause)),
+        }
+    }
+}
+
 impl From<Errno> for Failure {
     fn from(errno: Errno) -> Self {
         Self::Errno(errno)
@@ -25,11 +35,6 @@ impl From<Errno> for Failure {
 }
 
 impl Failure {
-    /// A session has ended, and with it what was held under it.
-    pub(crate) fn is_fenced(&self) -> bool {
-        matches!(self, Self::Cluster(error) if error.code() == Code::SessionExpired)
-    }
-
     /// The same failure of an operation on an inode that the kernel knows. `ESTALE` has the kernel look the name up again: another machine may
     /// have replaced the file.
     pub(crate) fn of_inode(self) -> Self {
@@ -54,18 +59,22 @@ impl Failure {
         matches!(self, Self::Cluster(error) if error.kind() == ErrorKind::Retry)
     }
 
-    pub(crate) fn is_safe_mode(&self) -> bool {
-        matches!(self, Self::Cluster(error) if error.is_safe_mode())
-    }
-
     pub(crate) fn errno(&self) -> Errno {
         match self {
             Self::Errno(errno) => *errno,
-            Self::Cluster(error) if error.is_safe_mode() => Errno::EROFS,
-            // The others that are EAGAIN are for those who ask the namenode, not for programs.
-            Self::Cluster(error) if error.code() == Code::LockConflict => Errno::EAGAIN,
-            Self::Cluster(error) => named(error.code().errno_name()),
+            Self::Cluster(error) => errno_for(error.into()),
         }
+    }
+}
+
+fn errno_for(cause: Cause) -> Errno {
+    match cause {
+        Cause::SafeMode => Errno::EROFS,
+        // The other codes with this name ask a client to retry, and are not meant for programs.
+        Cause::Refused(Code::LockConflict) => Errno::EAGAIN,
+        Cause::Refused(code) => named(code.errno_name()),
+        Cause::TooLarge => Errno::EFBIG,
+        Cause::Stalled | Cause::OutcomeUnknown => Errno::EIO,
     }
 }
 

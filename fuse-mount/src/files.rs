@@ -8,20 +8,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use client::{Attributes, Client, FileReader};
 use fuser::{Errno, FileHandle};
 use types::{InodeId, WATCHED_NAMES};
+use write_back::{Actor, FOREVER, File, Outage, WriteBack};
 
 use crate::accesses::Accesses;
 use crate::admission::Admission;
 use crate::closed_files::ClosedFiles;
 use crate::coherence::{Coherence, Ticket};
 use crate::errno::Failure;
-use crate::file::File;
 use crate::holds::Holds;
 use crate::io::Flags;
 use crate::locks::Locks;
 use crate::options::{AccessTimes, Options};
-use crate::outage::Outage;
-use crate::users::Actor;
-use crate::write_back::{FOREVER, WriteBack};
 
 /// One `open` of a file.
 #[derive(Debug)]
@@ -160,7 +157,7 @@ impl Files {
     /// Waits until what was appended to an open file is in the cluster. Tells whether there was anything.
     pub(crate) async fn settle(&self, inode: InodeId) -> Result<bool, Failure> {
         match self.of_inode(inode) {
-            Some(file) => file.settle().await,
+            Some(file) => Ok(file.settle().await?),
             None => Ok(false),
         }
     }

@@ -19,6 +19,7 @@ use fuser::{
     ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
 use tracing::debug;
+use write_back::{AttributeCache as _, Outage};
 
 use crate::answer::GENERATION;
 use crate::attributes;
@@ -28,11 +29,8 @@ use crate::files::{Files, Opening};
 use crate::io::{Flags, WriteTerms};
 use crate::locks::LockCall;
 use crate::names::{AttributesWanted, Names, NewObject};
-use crate::outage::Outage;
 use crate::stale_retries::StaleRetries;
 
-/// The longest read or write that the kernel asks for.
-pub(crate) const MAX_IO: u32 = 1 << 20;
 /// `statfs` counts in these.
 pub(crate) const BLOCK: u32 = 4096;
 /// Requests that the kernel has under way on its own account: read-ahead and write-back.
@@ -117,7 +115,7 @@ impl fuser::Filesystem for Mounted {
             debug!(?missing, "this kernel lacks abilities");
         }
         let at_most = |set: Result<u32, u32>| set.is_ok();
-        if !at_most(config.set_max_write(MAX_IO)) {
+        if !at_most(config.set_max_write(write_back::MAX_WRITE)) {
             debug!("this kernel writes less at a time");
         }
         let _ = config.set_max_background(BACKGROUND);

@@ -16,9 +16,9 @@ use futures::future::join_all;
 use tokio::sync::{Notify, Semaphore, watch};
 use tracing::debug;
 use types::{Code, InodeId, SessionId};
+use write_back::{Actor, AttributeCache as _};
 
 use crate::coherence::{Coherence, Ticket};
-use crate::users::Actor;
 
 /// Files closed within this time are told of at once.
 const GATHER: Duration = Duration::from_millis(100);

@@ -5,13 +5,12 @@ use std::hash::{BuildHasher as _, RandomState};
 use client::{Attributes, Client, ContentOptions, HandleOptions, NewHandleFile};
 use fuser::{Errno, FileHandle, LockOwner};
 use types::{InodeId, MAX_FILE, Name};
+use write_back::{Actor, AttributeCache as _, Writer};
 
 use crate::coherence::Ticket;
 use crate::errno::Failure;
-use crate::file::Writer;
 use crate::files::Files;
 use crate::locks::LockCall;
-use crate::users::Actor;
 
 /// Flags of open(2), as the kernel passes them on.
 #[derive(Debug, Clone, Copy)]
@@ -121,7 +120,7 @@ impl Files {
                     let options = ContentOptions { clear_suid, ..ContentOptions::default() };
                     let truncated = client.truncate(inode, 0, options).await?;
                     if clear_suid {
-                        self.coherence.changed_here(inode);
+                        self.coherence.invalidate_attributes(inode);
                     }
                     truncated
                 }
@@ -204,7 +203,7 @@ impl Files {
         let filled = open.file.read(offset, &mut buffer).await?;
         buffer.truncate(filled);
         if open.notes && size > 0 {
-            open.file.note_read(&self.accesses);
+            open.file.note_read(|attributes, reader| self.accesses.note(attributes, reader));
         }
         Ok(buffer)
     }
@@ -231,7 +230,7 @@ impl Files {
             let accepted = self.accept(handle, offset, data, terms).await;
             accepted.inspect_err(|_| self.write_back.losses.reported_to_writer(open.file.inode))?;
         }
-        Ok(u32::try_from(data.len()).expect("the kernel writes at most MAX_IO"))
+        Ok(u32::try_from(data.len()).expect("the kernel writes at most MAX_WRITE"))
     }
 
     /// Takes in the data of a write, and stores it if it may not wait in memory.
@@ -279,7 +278,7 @@ impl Files {
     /// Commits all deferred changes. Fails if anything was lost that no barrier has reported.
     pub(crate) async fn barrier(&self, inode: InodeId) -> Result<(), Failure> {
         let committed = self.client.sync_changes(inode).await.map_err(Failure::from);
-        committed.and(self.write_back.losses.barrier())
+        committed.and(self.write_back.losses.barrier().map_err(Failure::from))
     }
 
     /// Makes what was written visible to all clients.
@@ -361,12 +360,12 @@ impl Files {
         let keep = mode & libc::FALLOC_FL_KEEP_SIZE != 0;
         match mode & !libc::FALLOC_FL_KEEP_SIZE {
             0 => {}
-            libc::FALLOC_FL_PUNCH_HOLE if keep => return file.punch(offset, length, clear_suid).await,
+            libc::FALLOC_FL_PUNCH_HOLE if keep => return Ok(file.punch(offset, length, clear_suid).await?),
             libc::FALLOC_FL_ZERO_RANGE => file.punch(offset, length, clear_suid).await?,
             _ => return Err(Errno::EOPNOTSUPP.into()),
         }
         // It is a change of the file even where nothing is added.
-        file.extend(if keep { 0 } else { end }, clear_suid).await
+        Ok(file.extend(if keep { 0 } else { end }, clear_suid).await?)
     }
 
     /// lseek(2) to data or to a hole.

@@ -4,9 +4,9 @@
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use write_back::Outage;
 
 use crate::errno::Failure;
-use crate::outage::Outage;
 
 /// How long a query waits for a new value if an older one is known.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -15,11 +15,11 @@ use futures::FutureExt as _;
 use rustix::time::{ClockId, clock_gettime};
 use tracing::{debug, warn};
 use types::{Code, InodeId, SessionId};
+use write_back::Actor;
 
 use crate::coherence::Coherence;
 use crate::errno::Failure;
 use crate::signals;
-use crate::users::Actor;
 
 /// A lock request of the kernel; the range includes its last byte.
 #[derive(Debug, Clone, Copy)]
@@ -98,8 +98,7 @@ fn since_boot() -> Duration {
 
 impl Locks {
     pub(crate) fn new(client: Client, coherence: Arc<Coherence>) -> Arc<Self> {
-        let (patient, certain) =
-            (client.with_op_timeout(crate::write_back::FOREVER), client.defaults().session_timeout / 2);
+        let (patient, certain) = (client.with_op_timeout(write_back::FOREVER), client.defaults().session_timeout / 2);
         Arc::new(Self { client, patient, coherence, certain, state: Mutex::default() })
     }
 

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use client::{Attributes, Client, Quota, Usage};
 use futures::future::try_join_all;
 use types::InodeId;
+use write_back::Outage;
 
 use crate::errno::Failure;
 use crate::last_known::Freshness;
-use crate::outage::Outage;
 
 /// Programs ask often; disks fill slowly.
 const FRESH: Duration = Duration::from_secs(5);

@@ -10,13 +10,13 @@ use client::{Client, User};
 use fuser::{MountOption, Session, SessionACL};
 use rustix::mount::UnmountFlags;
 use tokio::sync::oneshot;
+use write_back::{Losses, WriteBack};
 
 use crate::accesses::Accesses;
 use crate::attributes::Numbers;
 use crate::coherence::Coherence;
 use crate::files::Files;
 use crate::filesystem::Mounted;
-use crate::losses::Losses;
 use crate::names::Names;
 use crate::options::{Durability, Options, Refused};
 use crate::personal::PersonalIds;
@@ -24,7 +24,6 @@ use crate::predecessor::SessionRecords;
 use crate::read_ahead;
 use crate::users::UserMap;
 use crate::watchdog::Watchdog;
-use crate::write_back::WriteBack;
 
 /// How long programs that use files of a mount keep it from ending.
 pub const PATIENCE: Duration = Duration::from_secs(10);

@@ -1,25 +1,11 @@
 //! As whom the mount acts in the cluster for the users of this machine.
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
-use client::{Client, User};
+use client::User;
+use write_back::Actor;
 
 use crate::caller::NOBODY;
-
-/// The user on whose behalf the mount works on something that is open. None: the mount's own rights suffice.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Actor(Option<Arc<User>>);
-
-impl Actor {
-    pub(crate) fn user(&self) -> Option<&User> {
-        self.0.as_deref()
-    }
-
-    pub(crate) fn client(&self, mount: &Client) -> Client {
-        self.user().map_or_else(|| mount.clone(), |user| mount.as_user(user.clone()))
-    }
-}
 
 /// Maps the users of this machine to those of the cluster.
 #[derive(Debug, Clone)]
@@ -62,7 +48,7 @@ impl UserMap {
 
     /// Returns who reads, writes and locks what a user has opened.
     pub(crate) fn actor(&self, user: &User) -> Actor {
-        Actor(self.needs_actors().then(|| Arc::new(self.in_cluster(user))))
+        Actor::new(self.needs_actors().then(|| self.in_cluster(user)))
     }
 
     /// Returns who watches a directory for all users: its owner, or else a member of its group.

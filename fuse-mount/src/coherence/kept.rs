@@ -8,6 +8,7 @@ use std::time::Instant;
 use client::{Attributes, Changed, Entry, Kind};
 use tracing::debug;
 use types::{InodeId, WATCHED_NAMES};
+use write_back::Ticket;
 
 use super::absent::NegativeDentries;
 use super::notices::Notice;
@@ -18,10 +19,6 @@ use super::recent::RecentlyBare;
 pub(super) const KEPT: usize = 1 << 20;
 /// Names that are given up together, before there is no room left.
 pub(super) const GIVEN_UP: usize = KEPT / 32;
-
-/// When something was asked for, in news.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Ticket(pub(super) u64);
 
 /// A name in a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,14 +11,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use client::Client;
-use fuser::Errno;
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 use types::{ByteSize, Code, InodeId, SessionId};
 
-use crate::errno::Failure;
+use crate::error::{Cause, Error};
 use crate::file::File;
 use crate::losses::Losses;
 use crate::outage::Outage;
@@ -30,12 +29,12 @@ const EXPIRY: Duration = Duration::from_secs(1);
 /// Less would stop writers whose writes have the longest size.
 const LEAST_MEMORY: ByteSize = ByteSize::mib(8);
 /// An `op_timeout` that no outage reaches: a commit that was sent gets its one reply, however late.
-pub(crate) const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
+pub const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 /// The time between two attempts to store a batch.
 const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
-pub(crate) struct WriteBack {
+pub struct WriteBack {
     /// Its operations time out after [`FOREVER`].
     client: Client,
     /// The same for the session under which locks are held.
@@ -56,12 +55,12 @@ pub(crate) struct WriteBack {
     tasks: TaskTracker,
     /// The number of files that lost written data.
     lost: AtomicUsize,
-    pub(crate) losses: Arc<Losses>,
+    pub losses: Arc<Losses>,
 }
 
 impl WriteBack {
     /// Must be called on a runtime.
-    pub(crate) fn new(client: &Client, outage: Arc<Outage>, memory: ByteSize, patience: Duration) -> Arc<Self> {
+    pub fn new(client: &Client, outage: Arc<Outage>, memory: ByteSize, patience: Duration) -> Arc<Self> {
         let permits = usize::try_from(memory.max(LEAST_MEMORY).get()).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
         let write_back = Arc::new(Self {
             client: client.with_op_timeout(FOREVER),
@@ -83,13 +82,13 @@ impl WriteBack {
     }
 
     /// Reserves memory for a write.
-    pub(crate) async fn reserve(&self, bytes: usize) -> Result<(), Failure> {
-        let bytes = u32::try_from(bytes).map_err(|_| Errno::EFBIG)?;
+    pub(crate) async fn reserve(&self, bytes: usize) -> Result<(), Error> {
+        let bytes = u32::try_from(bytes).map_err(|_| Cause::TooLarge)?;
         let permit = match self.memory.try_acquire_many(bytes) {
             Ok(permit) => permit,
             Err(_) => {
                 self.pressed.notify_one();
-                let permit = self.while_stored(self.memory.acquire_many(bytes)).await.map_err(|_| Errno::EIO)?;
+                let permit = self.while_stored(self.memory.acquire_many(bytes)).await.map_err(|_| Cause::Stalled)?;
                 permit.expect("the semaphore is never closed")
             }
         };
@@ -102,7 +101,7 @@ impl WriteBack {
     }
 
     /// Returns the bytes of all files that are written and not stored.
-    pub(crate) fn dirty_bytes(&self) -> u64 {
+    pub fn dirty_bytes(&self) -> u64 {
         self.permits.saturating_sub(self.memory.available_permits()) as u64
     }
 
@@ -150,16 +149,16 @@ impl WriteBack {
         &self,
         file: &File,
         session: Option<SessionId>,
-        attempt: impl Fn() -> BoxFuture<'a, Result<T, Failure>>,
-    ) -> Result<T, Failure> {
+        attempt: impl Fn() -> BoxFuture<'a, Result<T, Error>>,
+    ) -> Result<T, Error> {
         let mut storing = pin!(async {
             loop {
                 match attempt().await {
                     Err(failure) if self.may_pass(file, &failure, session).await => {
                         debug!(inode = %file.inode, ?failure, "written data is not stored yet");
                         // Safe mode may last for hours. Programs do not wait for its end.
-                        if failure.is_safe_mode() {
-                            file.stall(failure.errno());
+                        if failure.cause() == Cause::SafeMode {
+                            file.stall(failure.cause());
                         }
                         tokio::time::sleep(PAUSE).await;
                     }
@@ -173,14 +172,14 @@ impl WriteBack {
             }
             warn!(inode = %file.inode, "written data cannot be stored now and is kept in memory");
             // Each time: another batch of the file that is stored ends it.
-            file.stall(Errno::EIO);
+            file.stall(Cause::Stalled);
             self.outage.suspect();
         }
     }
 
     /// Whether a later attempt may succeed.
-    async fn may_pass(&self, file: &File, failure: &Failure, session: Option<SessionId>) -> bool {
-        let Failure::Cluster(error) = failure else { return false };
+    async fn may_pass(&self, file: &File, failure: &Error, session: Option<SessionId>) -> bool {
+        let Error::Cluster(error) = failure else { return false };
         match error.code() {
             _ if error.is_safe_mode() => true,
             // Blocks that a session held expire with it and are uploaded again, unless the session had the lock of the writer.
@@ -242,27 +241,27 @@ impl WriteBack {
         self.dirty().values().cloned().collect()
     }
 
-    pub(crate) fn is_dirty(&self) -> bool {
+    pub fn is_dirty(&self) -> bool {
         !self.dirty().is_empty()
     }
 
     /// Stores all data that is dirty now. Failures are reported through the files.
-    pub(crate) async fn flush(&self) {
+    pub async fn flush(&self) {
         join_all(self.dirty_files().iter().map(File::flush)).await;
     }
 
     /// Records that a file lost written data.
-    pub(crate) fn lost(&self, inode: InodeId, failure: &Failure) {
+    pub(crate) fn lost(&self, inode: InodeId, failure: &Error) {
         self.lost.fetch_add(1, Ordering::Relaxed);
         // A file that another client has removed has nothing to lose.
-        if !matches!(failure, Failure::Cluster(error) if error.code() == Code::NotFound) {
-            self.losses.add(inode, failure.errno());
+        if !failure.has_code(Code::NotFound) {
+            self.losses.add(inode, failure.cause());
         }
     }
 
     /// Stores all dirty data, unless that times out. Returns the number of files that lost written data since the mount, or still have some
     /// that is not stored, plus that of such deferred changes.
-    pub(crate) async fn drain(&self) -> usize {
+    pub async fn drain(&self) -> usize {
         // A file whose flush fails counts itself.
         self.flush().await;
         let left = self.dirty_files();

@@ -13,29 +13,27 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, SystemTime};
 
 use client::{Attributes, Client, ContentOptions, ExtentMap, FileReader};
-use fuser::Errno;
 use futures::FutureExt as _;
 use tokio::sync::{Notify, watch};
 use tracing::warn;
 use types::{Code, InodeId, SessionId, Timestamp};
 
-use crate::accesses::Accesses;
+use crate::actor::Actor;
 use crate::append::Appends;
-use crate::coherence::{Coherence, Ticket};
+use crate::cache::{AttributeCache, Ticket};
 use crate::dirty::{self, Batch, Dirty};
-use crate::errno::Failure;
+use crate::error::{Cause, Error};
 use crate::store::{self, Target};
-use crate::users::Actor;
 use crate::write_back::WriteBack;
 
 /// A run of this length is on its way at once; none is longer, so it is what a block of a large file holds.
 const RUN: usize = 16 << 20;
 
 #[derive(Debug)]
-pub(crate) struct File {
-    pub(crate) inode: InodeId,
+pub struct File {
+    pub inode: InodeId,
     client: Client,
-    coherence: Arc<Coherence>,
+    coherence: Arc<dyn AttributeCache>,
     pub(crate) write_back: Arc<WriteBack>,
     state: Mutex<State>,
     pub(crate) progress: watch::Sender<Progress>,
@@ -51,16 +49,16 @@ pub(crate) struct Progress {
     /// The id of the batch that may be committed next (invariant 2).
     turn: u64,
     /// The error that waiting programs get while nothing can be stored (invariant 5).
-    pub(crate) stalled: Option<Errno>,
+    pub(crate) stalled: Option<Cause>,
 }
 
 /// What the identity of a writer means for its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Writer {
+pub struct Writer {
     /// The write clears setuid and setgid.
-    pub(crate) clear_suid: bool,
+    pub clear_suid: bool,
     /// The session under which the writer holds locks (invariant 6).
-    pub(crate) session: Option<SessionId>,
+    pub session: Option<SessionId>,
 }
 
 /// A batch, and the session that it depends on (invariant 6).
@@ -89,7 +87,7 @@ pub(crate) struct State {
     asked: Option<Ticket>,
     /// Counts the times that `map` was let go.
     version: u64,
-    pub(crate) failed: Option<Errno>,
+    pub(crate) failed: Option<Cause>,
     /// Batches frozen so far.
     frozen: u64,
     /// Who last opened it for reading, and for writing.
@@ -109,9 +107,9 @@ struct Map {
 const PRIVILEGES: u32 = 0o6000;
 
 impl File {
-    pub(crate) fn new(
+    pub fn new(
         client: Client,
-        coherence: Arc<Coherence>,
+        coherence: Arc<dyn AttributeCache>,
         write_back: Arc<WriteBack>,
         attributes: Attributes,
     ) -> Arc<Self> {
@@ -140,12 +138,12 @@ impl File {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn read_as(&self, actor: Actor) {
+    pub fn read_as(&self, actor: Actor) {
         self.lock().reader = actor;
     }
 
     /// The owner stays the writer: only that one can still store data after a change of the mode.
-    pub(crate) fn write_as(&self, actor: Actor) {
+    pub fn write_as(&self, actor: Actor) {
         let mut state = self.lock();
         if state.writer.user().is_none_or(|user| user.uid != state.attributes.uid) {
             state.writer = actor;
@@ -163,7 +161,7 @@ impl File {
     }
 
     /// `attributes` as the cluster told them, with what is dirty here on top.
-    pub(crate) fn seen(&self, attributes: Attributes) -> Attributes {
+    pub fn seen(&self, attributes: Attributes) -> Attributes {
         let mut state = self.lock();
         // An answer that was overtaken. The cluster's times never run backwards.
         if attributes.ctime < state.attributes.ctime {
@@ -177,14 +175,14 @@ impl File {
     }
 
     /// Takes in written bytes. Waits for memory, and until what was appended before has found its place.
-    pub(crate) async fn write(self: &Arc<Self>, offset: u64, data: &[u8], writer: Writer) -> Result<(), Failure> {
+    pub async fn write(self: &Arc<Self>, offset: u64, data: &[u8], writer: Writer) -> Result<(), Error> {
         self.settle().await?;
         self.write_back.reserve(data.len()).await?;
         let batches = {
             let mut state = self.lock();
-            if let Some(errno) = state.failed {
+            if let Some(cause) = state.failed {
                 self.write_back.give_back(data.len() as u64);
-                return Err(errno.into());
+                return Err(cause.into());
             }
             let others = if state.session == writer.session { None } else { state.freeze(0) };
             state.session = writer.session;
@@ -203,7 +201,7 @@ impl File {
     }
 
     /// Takes in what is known at an `open`: the attributes as of `ticket`, and maybe where the bytes are.
-    pub(crate) fn opened(&self, reader: Option<FileReader>, ticket: Ticket) {
+    pub fn opened(&self, reader: Option<FileReader>, ticket: Ticket) {
         let mut state = self.lock();
         state.asked = state.asked.max(Some(ticket));
         let Some(reader) = reader else { return };
@@ -216,7 +214,7 @@ impl File {
     }
 
     /// Reads into `buffer`; less only at the end of the file.
-    pub(crate) async fn read(self: &Arc<Self>, offset: u64, buffer: &mut [u8]) -> Result<usize, Failure> {
+    pub async fn read(self: &Arc<Self>, offset: u64, buffer: &mut [u8]) -> Result<usize, Error> {
         self.settle().await?;
         let (pieces, covered, dirty_end) = {
             let (state, length) = (self.lock(), buffer.len() as u64);
@@ -249,22 +247,22 @@ impl File {
     }
 
     /// The attributes that the cluster has, with the time of the request, unless something is not stored.
-    pub(crate) fn stored_attributes(&self) -> Option<(Attributes, Ticket)> {
+    pub fn stored_attributes(&self) -> Option<(Attributes, Ticket)> {
         let state = self.lock();
         let is_stored = state.dirty.is_empty() && state.appends.is_empty() && state.failed.is_none();
         state.asked.filter(|_| is_stored).map(|asked| (state.attributes.clone(), asked))
     }
 
     /// It was read through this mount.
-    pub(crate) fn note_read(&self, accesses: &Accesses) {
+    pub fn note_read(&self, note: impl FnOnce(&Attributes, &Actor) -> Option<Timestamp>) {
         let mut state = self.lock();
-        if let Some(at) = accesses.note(&state.attributes, &state.reader) {
+        if let Some(at) = note(&state.attributes, &state.reader) {
             state.attributes.atime = at;
         }
     }
 
     /// Where the committed bytes are. `again`: what is known was of no use.
-    async fn map(&self, again: bool) -> Result<Map, Failure> {
+    async fn map(&self, again: bool) -> Result<Map, Error> {
         let (version, ticket, outdated) = {
             let (mut state, ticket) = (self.lock(), self.coherence.ticket());
             if again && state.map.is_some() {
@@ -290,11 +288,11 @@ impl File {
 
     /// Whether a map may still be used: nothing else is told, or it is young.
     fn holds(&self, map: &Map) -> bool {
-        self.coherence.is_fresh(self.inode, map.ticket) || map.asked.elapsed() <= self.coherence.patience()
+        self.coherence.is_fresh(self.inode, map.ticket) || map.asked.elapsed() <= self.coherence.unwatched_lifetime()
     }
 
     /// Stores everything that is dirty and waits until the cluster has it (invariant 3), unless that takes nothing (invariant 5).
-    pub(crate) async fn flush(self: &Arc<Self>) -> Result<(), Failure> {
+    pub async fn flush(self: &Arc<Self>) -> Result<(), Error> {
         self.settle().await?;
         let frozen = self.start_storing();
         self.reach(|progress| progress.turn >= frozen).await?;
@@ -302,7 +300,7 @@ impl File {
     }
 
     /// Waits until all is stored that was written before, but for what was appended, however long that takes.
-    pub(crate) async fn runs_stored(self: &Arc<Self>) -> Result<(), Failure> {
+    pub(crate) async fn runs_stored(self: &Arc<Self>) -> Result<(), Error> {
         let frozen = self.start_storing();
         self.passed(|progress| progress.turn >= frozen).await;
         self.check()
@@ -319,8 +317,8 @@ impl File {
         frozen
     }
 
-    fn check(&self) -> Result<(), Failure> {
-        self.lock().failed.map_or(Ok(()), |errno| Err(errno.into()))
+    fn check(&self) -> Result<(), Error> {
+        self.lock().failed.map_or(Ok(()), |cause| Err(cause.into()))
     }
 
     pub(crate) async fn passed(&self, is_there: impl Fn(&Progress) -> bool) -> Progress {
@@ -329,21 +327,21 @@ impl File {
     }
 
     /// Waits for progress on behalf of a program: fails while nothing can be stored.
-    pub(crate) async fn reach(&self, is_there: impl Fn(&Progress) -> bool) -> Result<(), Failure> {
+    pub(crate) async fn reach(&self, is_there: impl Fn(&Progress) -> bool) -> Result<(), Error> {
         let progress = self.passed(|progress| is_there(progress) || progress.stalled.is_some()).await;
         match progress.stalled {
-            Some(errno) if !is_there(&progress) => Err(errno.into()),
+            Some(cause) if !is_there(&progress) => Err(cause.into()),
             _ => Ok(()),
         }
     }
 
     /// Has waiting programs get an error until something is stored.
-    pub(crate) fn stall(&self, errno: Errno) {
-        self.progress.send_modify(|progress| progress.stalled = Some(errno));
+    pub(crate) fn stall(&self, cause: Cause) {
+        self.progress.send_modify(|progress| progress.stalled = Some(cause));
     }
 
     /// Changes the length. What is dirty is stored before, so that it keeps its place among the changes.
-    pub(crate) async fn truncate(self: &Arc<Self>, length: u64, clear_suid: bool) -> Result<Attributes, Failure> {
+    pub async fn truncate(self: &Arc<Self>, length: u64, clear_suid: bool) -> Result<Attributes, Error> {
         self.flush().await?;
         let options = ContentOptions { clear_suid, ..ContentOptions::default() };
         let attributes = self.writer(&self.client).truncate(self.inode, length, options).await?;
@@ -353,7 +351,7 @@ impl File {
     }
 
     /// Makes it at least so long.
-    pub(crate) async fn extend(self: &Arc<Self>, length: u64, clear_suid: bool) -> Result<(), Failure> {
+    pub async fn extend(self: &Arc<Self>, length: u64, clear_suid: bool) -> Result<(), Error> {
         self.flush().await?;
         // As the cluster has it now: what others appended must not be cut off.
         let there = self.writer(&self.client).lstat(self.inode).await?.length.get();
@@ -362,7 +360,7 @@ impl File {
     }
 
     /// Makes a range read as zeros; the length stays.
-    pub(crate) async fn punch(self: &Arc<Self>, offset: u64, length: u64, clear_suid: bool) -> Result<(), Failure> {
+    pub async fn punch(self: &Arc<Self>, offset: u64, length: u64, clear_suid: bool) -> Result<(), Error> {
         self.flush().await?;
         let options = ContentOptions { clear_suid, ..ContentOptions::default() };
         let attributes = self.writer(&self.client).punch(self.inode, offset, length, options).await?;
@@ -373,13 +371,13 @@ impl File {
     }
 
     /// Has this file share a range of another, or of itself.
-    pub(crate) async fn clone_from(
+    pub async fn clone_from(
         self: &Arc<Self>,
         from: &Arc<Self>,
         range: (u64, u64),
         offset: u64,
         clear_suid: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
         from.flush().await?;
         self.flush().await?;
         let options = ContentOptions { clear_suid, ..ContentOptions::default() };
@@ -391,36 +389,36 @@ impl File {
     }
 
     /// Where the data is, from `offset` on: the cluster's map, once it has everything.
-    pub(crate) async fn extents(self: &Arc<Self>, offset: u64) -> Result<ExtentMap, Failure> {
+    pub async fn extents(self: &Arc<Self>, offset: u64) -> Result<ExtentMap, Error> {
         self.flush().await?;
         Ok(self.reader().extents(self.inode, offset).await?)
     }
 
     /// Whether it has setuid or setgid, as far as this mount knows.
-    pub(crate) fn has_privileges(&self) -> bool {
+    pub fn has_privileges(&self) -> bool {
         self.lock().attributes.mode & PRIVILEGES != 0
     }
 
     /// An upper bound of the bytes below `end` that have no storage yet: those behind the end of the file, and holes.
-    pub(crate) fn missing(&self, end: u64) -> u64 {
+    pub fn missing(&self, end: u64) -> u64 {
         let seen = self.lock().seen();
         end.saturating_sub(seen.length.get()).saturating_add(seen.holes.get())
     }
 
     /// Returns the last known attributes, including the effect of dirty data.
-    pub(crate) fn attributes(&self) -> Attributes {
+    pub fn attributes(&self) -> Attributes {
         self.lock().seen()
     }
 
-    pub(crate) fn length(&self) -> u64 {
+    pub fn length(&self) -> u64 {
         self.lock().seen().length.get()
     }
 
-    pub(crate) fn replication(&self) -> u8 {
+    pub fn replication(&self) -> u8 {
         self.lock().attributes.replication
     }
 
-    pub(crate) fn dirty_since(&self) -> Option<Instant> {
+    pub fn dirty_since(&self) -> Option<Instant> {
         self.lock().dirty_since
     }
 
@@ -443,7 +441,7 @@ impl File {
         Target::of(&self.lock().attributes)
     }
 
-    async fn store_once(&self, frozen: &Frozen, options: ContentOptions) -> Result<Attributes, Failure> {
+    async fn store_once(&self, frozen: &Frozen, options: ContentOptions) -> Result<Attributes, Error> {
         let client = self.write_back.client(frozen.session);
         let target = self.target();
         let stored = {
@@ -457,7 +455,7 @@ impl File {
 
     /// The kernel may have been told a guess.
     pub(crate) fn changed(&self) {
-        self.coherence.changed_here(self.inode);
+        self.coherence.invalidate_attributes(self.inode);
     }
 
     /// The kernel learns of sizes and times by itself, and not of a mode that lost setuid and setgid.
@@ -468,17 +466,17 @@ impl File {
     }
 
     /// Records a failure to store data. Programs get the first one (invariant 4); a lost lock does not fail the file for other writers.
-    pub(crate) fn fail(&self, state: &mut State, failure: &Failure, session: Option<SessionId>) {
-        if session.is_some() && failure.is_fenced() {
+    pub(crate) fn fail(&self, state: &mut State, failure: &Error, session: Option<SessionId>) {
+        if session.is_some() && failure.has_code(Code::SessionExpired) {
             self.write_back.lost(self.inode, failure);
         } else if state.failed.is_none() {
-            state.failed = Some(failure.errno());
+            state.failed = Some(failure.cause());
             self.write_back.lost(self.inode, failure);
         }
     }
 
     /// A batch is in the cluster, or will never be.
-    fn finish(&self, Frozen { batch, session }: &Frozen, committed: Result<Attributes, Failure>) {
+    fn finish(&self, Frozen { batch, session }: &Frozen, committed: Result<Attributes, Error>) {
         let freed = {
             let mut state = self.lock();
             match committed {
@@ -511,7 +509,7 @@ impl File {
     }
 
     /// Clears the failure when a program opens the file and no other has it open: it was reported to the former ones.
-    pub(crate) fn begin_anew(&self) {
+    pub fn begin_anew(&self) {
         self.lock().failed = None;
     }
 }

@@ -12,7 +12,7 @@ use types::{Code, InodeId};
 const PROBE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub(crate) struct Outage {
+pub struct Outage {
     client: Client,
     state: watch::Sender<State>,
 }
@@ -26,22 +26,22 @@ enum State {
 }
 
 impl Outage {
-    pub(crate) fn new(client: &Client) -> Arc<Self> {
+    pub fn new(client: &Client) -> Arc<Self> {
         Arc::new(Self { client: client.with_op_timeout(PROBE), state: watch::Sender::new(State::None) })
     }
 
-    pub(crate) fn is_declared(&self) -> bool {
+    pub fn is_declared(&self) -> bool {
         *self.state.borrow() == State::Declared
     }
 
     /// Resolves while there is an outage.
-    pub(crate) async fn declared(&self) {
+    pub async fn declared(&self) {
         let declared = self.state.subscribe().wait_for(|state| *state == State::Declared).await.map(drop);
         declared.expect("the sender is in this");
     }
 
     /// Starts probing after a request has timed out. Must be called on a runtime.
-    pub(crate) fn suspect(self: &Arc<Self>) {
+    pub fn suspect(self: &Arc<Self>) {
         let begins = self.state.send_if_modified(|state| {
             let begins = *state == State::None;
             if begins {

@@ -8,11 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use client::Client;
-use fuser::Errno;
 use tracing::debug;
 use types::InodeId;
 
-use crate::errno::Failure;
+use crate::error::{Cause, Error};
 
 /// The time between two reports to the leader.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
@@ -22,12 +21,12 @@ const MAX_FILES: usize = 1024;
 const NAMED: usize = 5;
 
 #[derive(Debug, Default)]
-pub(crate) struct Losses(Mutex<LossRecord>);
+pub struct Losses(Mutex<LossRecord>);
 
 #[derive(Debug, Default)]
 struct LossRecord {
     /// No `fsync` or `write` has returned these.
-    unsynced: BTreeMap<InodeId, Errno>,
+    unsynced: BTreeMap<InodeId, Cause>,
     /// The numbers of losses that the leader has not got, by file or directory.
     unpublished: BTreeMap<InodeId, u64>,
 }
@@ -45,28 +44,28 @@ impl Losses {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn add(&self, inode: InodeId, errno: Errno) {
+    pub(crate) fn add(&self, inode: InodeId, cause: Cause) {
         let mut record = self.record();
         if record.unsynced.len() < MAX_FILES {
-            record.unsynced.insert(inode, errno);
+            record.unsynced.insert(inode, cause);
         }
         record.add_unpublished(inode, 1);
     }
 
     /// Forgets the loss of a file whose writer has got the error from write(2).
-    pub(crate) fn reported_to_writer(&self, inode: InodeId) {
+    pub fn reported_to_writer(&self, inode: InodeId) {
         let mut record = self.record();
         record.unsynced.remove(&inode);
         record.unpublished.remove(&inode);
     }
 
     /// Fails, once, if data was lost since the last barrier.
-    pub(crate) fn barrier(&self) -> Result<(), Failure> {
-        std::mem::take(&mut self.record().unsynced).pop_first().map_or(Ok(()), |(_, errno)| Err(errno.into()))
+    pub fn barrier(&self) -> Result<(), Error> {
+        std::mem::take(&mut self.record().unsynced).pop_first().map_or(Ok(()), |(_, cause)| Err(cause.into()))
     }
 
     /// Reports these losses and those of deferred changes to the leader. After a failure they are kept for the next attempt.
-    pub(crate) async fn publish(&self, client: &Client, mount: &str) {
+    pub async fn publish(&self, client: &Client, mount: &str) {
         let losses = {
             let mut record = self.record();
             client
@@ -87,7 +86,7 @@ impl Losses {
     }
 
     /// Publishes losses for as long as the mount exists.
-    pub(crate) async fn publish_periodically(losses: Weak<Self>, client: Client, mount: Arc<str>) {
+    pub async fn publish_periodically(losses: Weak<Self>, client: Client, mount: Arc<str>) {
         loop {
             tokio::time::sleep(REPORT_INTERVAL).await;
             let Some(losses) = losses.upgrade() else { return };
@@ -103,10 +102,13 @@ mod tests {
     #[test]
     fn a_loss_fails_one_barrier_unless_its_writer_got_the_error() {
         let (losses, inode) = (Losses::default(), InodeId::new(7));
-        losses.add(inode, Errno::EDQUOT);
-        assert_eq!(losses.barrier().map_err(|failure| failure.errno()), Err(Errno::EDQUOT));
+        losses.add(inode, Cause::Refused(types::Code::QuotaExceeded));
+        assert_eq!(
+            losses.barrier().map_err(|failure| failure.cause()),
+            Err(Cause::Refused(types::Code::QuotaExceeded))
+        );
         assert!(losses.barrier().is_ok());
-        losses.add(inode, Errno::EDQUOT);
+        losses.add(inode, Cause::Refused(types::Code::QuotaExceeded));
         losses.reported_to_writer(inode);
         assert!(losses.barrier().is_ok() && losses.record().unpublished.is_empty());
     }

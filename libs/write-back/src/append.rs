@@ -15,21 +15,21 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bytes::{Bytes, BytesMut};
 use client::{Attributes, ContentOptions, FileReader};
-use fuser::Errno;
 use futures::FutureExt as _;
 use tracing::warn;
 use types::{Code, SessionId, Timestamp};
 
-use crate::errno::Failure;
+use crate::error::{Cause, Error};
 use crate::file::{File, Writer};
-use crate::filesystem::MAX_IO;
 use crate::store;
 
+/// The size of the parts into which an interface splits a long write.
+pub const MAX_WRITE: u32 = 1 << 20;
 /// What one commit takes, unless a single call brings more: a block of a good size.
 const AT_ONCE: usize = 4 << 20;
 /// A request that is no longer than this ends its call. Others have as many whole pages as the longest, so the first one is shorter by the
 /// offset of its data in a page.
-const SHORTEST_PART: usize = MAX_IO as usize - 4096;
+const SHORTEST_PART: usize = MAX_WRITE as usize - 4096;
 /// The longest call that is appended in one piece.
 const LONGEST_CALL: usize = 64 << 20;
 /// How long the next request of a split call is awaited. It comes at once, unless the program is stopped or memory runs out.
@@ -122,7 +122,7 @@ impl Appends {
 
 impl File {
     /// Takes in what is to go to the end of the file. Waits for memory.
-    pub(crate) async fn append(self: &Arc<Self>, data: &[u8], writer: Writer) -> Result<(), Failure> {
+    pub async fn append(self: &Arc<Self>, data: &[u8], writer: Writer) -> Result<(), Error> {
         // While nothing is stored, all that fits into memory is gathered.
         if self.lock().appends.is_full() && self.progress.borrow().stalled.is_none() {
             // A failure is told below.
@@ -134,9 +134,9 @@ impl File {
         }
         let is_idle = {
             let mut state = self.lock();
-            if let Some(errno) = state.failed {
+            if let Some(cause) = state.failed {
                 self.write_back.give_back(data.len() as u64);
-                return Err(errno.into());
+                return Err(cause.into());
             }
             state.written = Some(SystemTime::now());
             state.dirty_since.get_or_insert_with(Instant::now);
@@ -152,14 +152,14 @@ impl File {
     }
 
     /// Waits until everything written so far is in the cluster, or given up, however long that takes.
-    pub(crate) async fn stored(self: &Arc<Self>) {
+    pub async fn stored(self: &Arc<Self>) {
         let taken = self.lock().appends.taken();
         self.passed(|progress| progress.appended >= taken).await;
         drop(self.runs_stored().await);
     }
 
     /// Waits until what was appended so far is in the cluster, or given up. Tells whether there was anything.
-    pub(crate) async fn settle(&self) -> Result<bool, Failure> {
+    pub async fn settle(&self) -> Result<bool, Error> {
         let taken = {
             let mut state = self.lock();
             state.appends.is_awaited |= state.appends.calls > 0;
@@ -225,7 +225,7 @@ impl File {
         data: &Bytes,
         length: u64,
         options: ContentOptions,
-    ) -> Result<Attributes, Failure> {
+    ) -> Result<Attributes, Error> {
         let client = self.writer(&self.write_back.client(session));
         match store::append(&client, self.target(), data.clone(), options).await {
             // The session expired before the reply came, so the data may be in the file.
@@ -241,9 +241,10 @@ impl File {
 }
 
 /// Searches the file behind `length` for appended data. Returns the attributes of the file if it is there.
-async fn find(file: &FileReader, length: u64, data: &[u8]) -> Result<Option<Attributes>, Failure> {
+async fn find(file: &FileReader, length: u64, data: &[u8]) -> Result<Option<Attributes>, Error> {
     let added = file.attributes().length.get().saturating_sub(length);
-    let added = usize::try_from(added).ok().filter(|added| *added <= data.len() + SEARCHED).ok_or(Errno::EIO)?;
+    let added =
+        usize::try_from(added).ok().filter(|added| *added <= data.len() + SEARCHED).ok_or(Cause::OutcomeUnknown)?;
     let mut tail = vec![0; added];
     let filled = file.read_at(length, &mut tail).await?;
     let is_there = tail[..filled].windows(data.len()).any(|part| part == data);
@@ -258,7 +259,7 @@ mod tests {
     #[test]
     fn behind_a_part_of_the_longest_size_the_next_is_waited_for() {
         let mut appends = Appends::default();
-        let longest = vec![7; MAX_IO as usize];
+        let longest = vec![7; MAX_WRITE as usize];
         // Memory that malloc(3) returns begins behind its header.
         appends.gather(&longest[16..], Writer::default());
         for part in 2..=5 {

@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use types::{Code, InodeId};
 
 use crate::dirty::Batch;
-use crate::errno::Failure;
+use crate::error::Error;
 
 /// Edits of one commit; the namenode takes as many.
 const EDITS: usize = 1024;
@@ -41,7 +41,7 @@ pub(crate) enum Prepared {
 }
 
 /// Stores the bytes, unless they are few.
-pub(crate) async fn prepare(client: &Client, target: Target, batch: &Batch) -> Result<Prepared, Failure> {
+pub(crate) async fn prepare(client: &Client, target: Target, batch: &Batch) -> Result<Prepared, Error> {
     let inline_max = client.defaults().inline_max.get();
     if batch.end() <= inline_max && target.length <= inline_max && batch.runs.len() <= EDITS {
         return Ok(Prepared::Few(batch.runs.clone()));
@@ -53,11 +53,11 @@ async fn store(
     client: &Client,
     target: Target,
     runs: &[(u64, Bytes)],
-) -> Result<Vec<(Vec<StoredBlock>, Vec<Edit>)>, Failure> {
+) -> Result<Vec<(Vec<StoredBlock>, Vec<Edit>)>, Error> {
     let commits = runs.chunks(EDITS).map(async |runs| {
         let packed = pack(runs, SHARED.min(target.block_size));
         let blocks = packed.blocks.into_iter().map(|data| client.store_block(data, target.copies, None));
-        Ok::<_, Failure>((try_join_all(blocks).await?, packed.edits))
+        Ok::<_, Error>((try_join_all(blocks).await?, packed.edits))
     });
     try_join_all(commits).await
 }
@@ -105,7 +105,7 @@ pub(crate) async fn commit(
     target: Target,
     prepared: Prepared,
     options: ContentOptions,
-) -> Result<Attributes, Failure> {
+) -> Result<Attributes, Error> {
     let commits = match prepared {
         Prepared::Blocks(commits) => commits,
         Prepared::Few(runs) => {

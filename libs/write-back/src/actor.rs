@@ -1,0 +1,26 @@
+//! The identity under which an open file is read or written.
+
+use std::sync::Arc;
+
+use client::{Client, User};
+
+/// The user on whose behalf an open file is accessed. The default is the client's own user.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Actor(Option<Arc<User>>);
+
+impl Actor {
+    /// Creates an actor for `user`, or for the client's own user.
+    pub fn new(user: Option<User>) -> Self {
+        Self(user.map(Arc::new))
+    }
+
+    /// Returns the user, unless it is the client's own.
+    pub fn user(&self) -> Option<&User> {
+        self.0.as_deref()
+    }
+
+    /// Returns `client` with the rights of this actor.
+    pub fn client(&self, client: &Client) -> Client {
+        self.user().map_or_else(|| client.clone(), |user| client.as_user(user.clone()))
+    }
+}
