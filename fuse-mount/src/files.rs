@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use client::{Attributes, Client, FileReader};
 use fuser::{Errno, FileHandle};
 use types::{InodeId, WATCHED_NAMES};
-use write_back::{Actor, FOREVER, File, Outage, WriteBack};
+use write_back::{Actor, BufferedFile, FOREVER, Outage, WriteBack};
 
 use crate::accesses::Accesses;
 use crate::admission::Admission;
@@ -23,7 +23,7 @@ use crate::options::{AccessTimes, Options};
 /// One `open` of a file.
 #[derive(Debug)]
 pub(crate) struct OpenFile {
-    pub(crate) file: Arc<File>,
+    pub(crate) file: Arc<BufferedFile>,
     actor: Actor,
     /// The kernel was told to leave its page cache alone.
     pub(crate) direct: bool,
@@ -40,7 +40,7 @@ pub(crate) struct OpenFile {
 /// A file that is open here or has dirty data.
 #[derive(Debug)]
 struct KnownFile {
-    file: Weak<File>,
+    file: Weak<BufferedFile>,
     handles: usize,
 }
 
@@ -96,7 +96,8 @@ pub(crate) struct Files {
 impl Files {
     pub(crate) fn new(client: Client, coherence: Arc<Coherence>, options: &Options) -> Self {
         let outage = Outage::new(&client);
-        let write_back = WriteBack::new(&client, outage.clone(), options.write_memory, options.timeout);
+        let write_back =
+            WriteBack::new(&client, coherence.clone(), outage.clone(), options.write_memory, options.timeout);
         Self {
             holds: Holds::new(client.with_op_timeout(FOREVER), coherence.clone()),
             closed: ClosedFiles::default(),
@@ -117,7 +118,7 @@ impl Files {
     }
 
     /// The file, if a handle of it is open here.
-    pub(crate) fn of_inode(&self, inode: InodeId) -> Option<Arc<File>> {
+    pub(crate) fn of_inode(&self, inode: InodeId) -> Option<Arc<BufferedFile>> {
         self.by_inode.lock().unwrap_or_else(PoisonError::into_inner).get(&inode)?.file.upgrade()
     }
 
@@ -138,7 +139,7 @@ impl Files {
     pub(crate) fn seen(&self, attributes: Attributes) -> Attributes {
         let attributes = self.accesses.seen(attributes);
         match self.of_inode(attributes.inode) {
-            Some(file) => file.seen(attributes),
+            Some(file) => file.update_attributes(attributes),
             None => attributes,
         }
     }
@@ -157,7 +158,7 @@ impl Files {
     /// Waits until what was appended to an open file is in the cluster. Tells whether there was anything.
     pub(crate) async fn settle(&self, inode: InodeId) -> Result<bool, Failure> {
         match self.of_inode(inode) {
-            Some(file) => Ok(file.settle().await?),
+            Some(file) => Ok(file.flush_appends().await?),
             None => Ok(false),
         }
     }
@@ -179,19 +180,16 @@ impl Files {
                 by_inode.retain(|_, known| known.file.strong_count() > 0);
             }
             let known = by_inode.entry(inode).or_insert_with(|| KnownFile { file: Weak::new(), handles: 0 });
-            let file = known.file.upgrade().unwrap_or_else(|| {
-                let (client, coherence) = (self.client.clone(), self.coherence.clone());
-                File::new(client, coherence, self.write_back.clone(), attributes.clone())
-            });
+            let file = known.file.upgrade().unwrap_or_else(|| self.write_back.open(attributes.clone()));
             if known.handles == 0 {
-                file.begin_anew();
+                file.clear_failure();
             }
             known.file = Arc::downgrade(&file);
             known.handles += 1;
             file
         };
         self.closed.forget(inode);
-        file.seen(attributes);
+        file.update_attributes(attributes);
         if flags.reads() {
             file.read_as(actor.clone());
         }

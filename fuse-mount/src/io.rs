@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use client::{Attributes, Client, ContentOptions, HandleOptions, NewHandleFile};
 use fuser::{Errno, FileHandle, LockOwner};
 use types::{InodeId, MAX_FILE, Name};
-use write_back::{Actor, AttributeCache as _, Writer};
+use write_back::{Actor, AttributeCache as _, WriteOrigin};
 
 use crate::coherence::Ticket;
 use crate::errno::Failure;
@@ -203,7 +203,7 @@ impl Files {
         let filled = open.file.read(offset, &mut buffer).await?;
         buffer.truncate(filled);
         if open.notes && size > 0 {
-            open.file.note_read(|attributes, reader| self.accesses.note(attributes, reader));
+            open.file.update_access_time(|attributes, reader| self.accesses.note(attributes, reader));
         }
         Ok(buffer)
     }
@@ -228,7 +228,7 @@ impl Files {
         } else {
             self.admission.check_writable().await?;
             let accepted = self.accept(handle, offset, data, terms).await;
-            accepted.inspect_err(|_| self.write_back.losses.reported_to_writer(open.file.inode))?;
+            accepted.inspect_err(|_| self.write_back.losses().reported_to_writer(open.file.inode))?;
         }
         Ok(u32::try_from(data.len()).expect("the kernel writes at most MAX_WRITE"))
     }
@@ -237,15 +237,15 @@ impl Files {
     async fn accept(&self, handle: FileHandle, offset: u64, data: &[u8], terms: WriteTerms) -> Result<(), Failure> {
         let open = self.handle(handle)?;
         let session = self.locks.check(open.file.inode, handle.0).await?;
-        let writer = Writer { clear_suid: terms.clear_suid, session };
+        let origin = WriteOrigin { clear_suid: terms.clear_suid, session };
         if terms.flags.append() && !terms.from_pages {
-            open.file.append(data, writer).await?;
+            open.file.append(data, origin).await?;
             if !open.direct {
                 // The kernel has put it into its pages, at the end that it knew.
                 self.coherence.misplaced(open.file.inode);
             }
         } else {
-            open.file.write(offset, data, writer).await?;
+            open.file.write(offset, data, origin).await?;
         }
         // What a program may not keep it loses with the write, on every machine, as on a local disk.
         if self.synchronous || terms.flags.sync() || (terms.clear_suid && open.file.has_privileges()) {
@@ -262,7 +262,7 @@ impl Files {
         let open = self.handle(handle)?;
         let stored = self.store(handle).await;
         if self.locks.has(open.file.inode, owner.0) {
-            open.file.stored().await;
+            open.file.wait_until_stored().await;
         }
         self.locks.closed(open.file.inode, owner.0).await;
         stored
@@ -278,7 +278,7 @@ impl Files {
     /// Commits all deferred changes. Fails if anything was lost that no barrier has reported.
     pub(crate) async fn barrier(&self, inode: InodeId) -> Result<(), Failure> {
         let committed = self.client.sync_changes(inode).await.map_err(Failure::from);
-        committed.and(self.write_back.losses.barrier().map_err(Failure::from))
+        committed.and(self.write_back.losses().barrier().map_err(Failure::from))
     }
 
     /// Makes what was written visible to all clients.
@@ -299,7 +299,7 @@ impl Files {
     ) -> Result<(), Failure> {
         if request.kind == libc::F_UNLCK && self.locks.has(inode, request.owner) {
             // A failure is reported by write, fsync and close.
-            self.handle(handle)?.file.stored().await;
+            self.handle(handle)?.file.wait_until_stored().await;
         }
         let actor = self.actor_of(handle);
         let is_unlock = request.kind == libc::F_UNLCK;
@@ -321,7 +321,7 @@ impl Files {
         let Ok(open) = self.handle(handle) else { return };
         let inode = open.file.inode;
         if owner.is_some_and(|owner| self.locks.has(inode, owner.0)) {
-            open.file.stored().await;
+            open.file.wait_until_stored().await;
         }
         let dirty = open.file.dirty_since().map(|_| open.file.clone());
         drop(open);
@@ -334,7 +334,7 @@ impl Files {
         // No flush follows writes through a mapping. The hold keeps the file until they are stored, even if its name is removed.
         let holds = self.holds.clone();
         tokio::spawn(async move {
-            file.stored().await;
+            file.wait_until_stored().await;
             holds.close(inode);
         });
     }
@@ -343,7 +343,7 @@ impl Files {
     pub(crate) fn added_by(&self, handle: FileHandle, offset: u64, length: u64, mode: i32) -> Result<u64, Failure> {
         let file = &self.handle(handle)?.file;
         let is_added = mode & !libc::FALLOC_FL_KEEP_SIZE == 0;
-        Ok(if is_added { file.missing(offset.saturating_add(length)).min(length) } else { 0 })
+        Ok(if is_added { file.unallocated_below(offset.saturating_add(length)).min(length) } else { 0 })
     }
 
     /// fallocate(2). Room is not reserved: what is asked for beyond the end becomes a hole.

@@ -117,7 +117,7 @@ impl Mount {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let description: Arc<str> = format!("the mount on {host}:{}", point.display()).into();
         tokio::spawn(Losses::publish_periodically(
-            Arc::downgrade(&write_back.losses),
+            Arc::downgrade(write_back.losses()),
             client.clone(),
             description.clone(),
         ));
@@ -137,7 +137,7 @@ impl Mount {
         let lost = self.write_back.drain().await;
         // The log and the exit code have them in any case.
         let _ =
-            tokio::time::timeout(LAST_REPORT, self.write_back.losses.publish(&self.client, &self.description)).await;
+            tokio::time::timeout(LAST_REPORT, self.write_back.losses().publish(&self.client, &self.description)).await;
         served.map(|()| lost)
     }
 

@@ -3,6 +3,16 @@
 use std::sync::Arc;
 
 use client::{Client, User};
+use types::SessionId;
+
+/// The properties of a writer that affect how its data is stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct WriteOrigin {
+    /// The write clears setuid and setgid.
+    pub clear_suid: bool,
+    /// The session under which the writer holds locks. The data is stored only while that session is alive.
+    pub session: Option<SessionId>,
+}
 
 /// The user on whose behalf an open file is accessed. The default is the client's own user.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use client::Client;
 use tracing::debug;
-use types::InodeId;
+use types::{Code, InodeId};
 
 use crate::error::{Cause, Error};
 
@@ -20,6 +20,7 @@ const MAX_FILES: usize = 1024;
 /// Files that a report names.
 const NAMED: usize = 5;
 
+/// The lost writes of all files.
 #[derive(Debug, Default)]
 pub struct Losses(Mutex<LossRecord>);
 
@@ -29,6 +30,8 @@ struct LossRecord {
     unsynced: BTreeMap<InodeId, Cause>,
     /// The numbers of losses that the leader has not got, by file or directory.
     unpublished: BTreeMap<InodeId, u64>,
+    /// All losses since the engine was started.
+    total: usize,
 }
 
 impl LossRecord {
@@ -44,10 +47,20 @@ impl Losses {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn add(&self, inode: InodeId, cause: Cause) {
+    pub(crate) fn total(&self) -> usize {
+        self.record().total
+    }
+
+    /// Records that a file has lost written data.
+    pub(crate) fn add(&self, inode: InodeId, error: &Error) {
         let mut record = self.record();
+        record.total += 1;
+        // A file that another client has removed has nothing to lose.
+        if error.has_code(Code::NotFound) {
+            return;
+        }
         if record.unsynced.len() < MAX_FILES {
-            record.unsynced.insert(inode, cause);
+            record.unsynced.insert(inode, error.cause());
         }
         record.add_unpublished(inode, 1);
     }
@@ -102,14 +115,13 @@ mod tests {
     #[test]
     fn a_loss_fails_one_barrier_unless_its_writer_got_the_error() {
         let (losses, inode) = (Losses::default(), InodeId::new(7));
-        losses.add(inode, Cause::Refused(types::Code::QuotaExceeded));
-        assert_eq!(
-            losses.barrier().map_err(|failure| failure.cause()),
-            Err(Cause::Refused(types::Code::QuotaExceeded))
-        );
+        let cause = Cause::Refused(Code::QuotaExceeded);
+        losses.add(inode, &cause.into());
+        assert_eq!(losses.barrier().map_err(|error| error.cause()), Err(cause));
         assert!(losses.barrier().is_ok());
-        losses.add(inode, Cause::Refused(types::Code::QuotaExceeded));
+        losses.add(inode, &cause.into());
         losses.reported_to_writer(inode);
         assert!(losses.barrier().is_ok() && losses.record().unpublished.is_empty());
+        assert_eq!(losses.total(), 2);
     }
 }

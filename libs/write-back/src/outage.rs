@@ -11,6 +11,7 @@ use types::{Code, InodeId};
 /// The timeout of a probe, and thus the time between two of them during an outage.
 const PROBE: Duration = Duration::from_secs(2);
 
+/// Tracks whether the namenodes are reachable.
 #[derive(Debug)]
 pub struct Outage {
     client: Client,

@@ -1,4 +1,4 @@
-//! How a batch gets into the cluster: first its bytes, side by side with other batches, and then, in its turn, one commit.
+//! Stores a batch in two phases: the upload of its blocks, concurrently with other batches, and then the commit, in order.
 
 use bytes::{Bytes, BytesMut};
 use client::{Attributes, Client, ContentOptions, Copies, Edit, StoredBlock, Written};
@@ -15,15 +15,15 @@ const SHARED: usize = 16 << 20;
 
 /// The file that a batch is for.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Target {
+pub(crate) struct CommitTarget {
     inode: InodeId,
-    /// As it was last told.
+    /// The last known length.
     length: u64,
     copies: Copies,
     block_size: usize,
 }
 
-impl Target {
+impl CommitTarget {
     pub(crate) fn of(attributes: &Attributes) -> Self {
         let block_size = usize::try_from(attributes.block_size.get()).unwrap_or(usize::MAX);
         let (inode, length) = (attributes.inode, attributes.length.get());
@@ -31,27 +31,27 @@ impl Target {
     }
 }
 
-/// A batch on its way.
+/// A batch that is ready to be committed.
 #[derive(Debug)]
-pub(crate) enum Prepared {
-    /// So little that it may live with the inode: the commit decides.
-    Few(Vec<(u64, Bytes)>),
+pub(crate) enum PreparedBatch {
+    /// Small enough to be stored inline, unless the commit finds that the file has grown.
+    Inline(Vec<(u64, Bytes)>),
     /// One commit each.
     Blocks(Vec<(Vec<StoredBlock>, Vec<Edit>)>),
 }
 
-/// Stores the bytes, unless they are few.
-pub(crate) async fn prepare(client: &Client, target: Target, batch: &Batch) -> Result<Prepared, Error> {
+/// Uploads the blocks of a batch, unless it may be stored inline.
+pub(crate) async fn prepare(client: &Client, target: CommitTarget, batch: &Batch) -> Result<PreparedBatch, Error> {
     let inline_max = client.defaults().inline_max.get();
     if batch.end() <= inline_max && target.length <= inline_max && batch.runs.len() <= EDITS {
-        return Ok(Prepared::Few(batch.runs.clone()));
+        return Ok(PreparedBatch::Inline(batch.runs.clone()));
     }
-    store(client, target, &batch.runs).await.map(Prepared::Blocks)
+    store(client, target, &batch.runs).await.map(PreparedBatch::Blocks)
 }
 
 async fn store(
     client: &Client,
-    target: Target,
+    target: CommitTarget,
     runs: &[(u64, Bytes)],
 ) -> Result<Vec<(Vec<StoredBlock>, Vec<Edit>)>, Error> {
     let commits = runs.chunks(EDITS).map(async |runs| {
@@ -102,13 +102,13 @@ fn pack(runs: &[(u64, Bytes)], longest: usize) -> Packed {
 
 pub(crate) async fn commit(
     client: &Client,
-    target: Target,
-    prepared: Prepared,
+    target: CommitTarget,
+    prepared: PreparedBatch,
     options: ContentOptions,
 ) -> Result<Attributes, Error> {
     let commits = match prepared {
-        Prepared::Blocks(commits) => commits,
-        Prepared::Few(runs) => {
+        PreparedBatch::Blocks(commits) => commits,
+        PreparedBatch::Inline(runs) => {
             let edit = |(offset, content): &(u64, Bytes)| Edit::Bytes { offset: *offset, content: content.clone() };
             let edits: Vec<_> = runs.iter().map(edit).collect();
             match client.commit(target.inode, Vec::new(), &edits, false, options).await {
@@ -130,7 +130,7 @@ pub(crate) async fn commit(
 /// Appends data in one piece. A file that is known to be in blocks is not looked at first.
 pub(crate) async fn append(
     client: &Client,
-    target: Target,
+    target: CommitTarget,
     data: Bytes,
     options: ContentOptions,
 ) -> Result<Written, client::Error> {

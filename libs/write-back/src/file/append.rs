@@ -1,0 +1,133 @@
+//! Appends: data that the cluster places at the end of the file.
+//!
+//! A commit starts at once. Appends that arrive meanwhile are collected for the next one, so many short lines need few commits.
+//!
+//! Invariants:
+//! 1. Appends through one engine are committed in their order.
+//! 2. Earlier writes at an offset are committed before an append, and later ones wait for it.
+//! 3. Collected data is counted in the memory budget.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::{Attributes, ContentOptions, FileReader};
+use futures::FutureExt as _;
+use tracing::warn;
+use types::{Code, SessionId, Timestamp};
+
+use super::BufferedFile;
+use crate::actor::WriteOrigin;
+use crate::append_buffer::AppendBatch;
+use crate::error::{Cause, Error};
+use crate::store;
+
+/// The most data of other writers that is searched for an append whose reply was lost.
+const MAX_SEARCH: usize = 64 << 20;
+
+impl BufferedFile {
+    /// Buffers an append. Waits for memory.
+    pub async fn append(self: &Arc<Self>, data: &[u8], origin: WriteOrigin) -> Result<(), Error> {
+        // While the file is stalled, only the memory budget limits the buffer.
+        if self.lock().appends.is_full() && self.progress.borrow().stalled.is_none() {
+            // A permanent failure is reported below.
+            drop(self.flush_appends().await);
+        }
+        self.context.reserve(data.len()).await?;
+        while self.lock().appends.conflicts_with(origin) {
+            self.flush_appends().await.inspect_err(|_| self.context.memory.release(data.len() as u64))?;
+        }
+        let needs_committer = {
+            let mut state = self.lock();
+            if let Some(cause) = state.failed {
+                self.context.memory.release(data.len() as u64);
+                return Err(cause.into());
+            }
+            state.record_write();
+            state.appends.push(data, origin)
+        };
+        self.register_dirty();
+        self.append_event.notify_one();
+        if needs_committer {
+            let file = self.clone();
+            tokio::spawn(async move { file.commit_appends().await });
+        }
+        Ok(())
+    }
+
+    /// Commits the buffered appends until none are left.
+    async fn commit_appends(self: &Arc<Self>) {
+        loop {
+            while let Some(wait) = self.continuation_wait() {
+                drop(tokio::time::timeout(wait, self.append_event.notified()).await);
+            }
+            let (AppendBatch { data, writes, origin }, written_at, length) = {
+                let mut state = self.lock();
+                let Some(batch) = state.appends.take() else { return };
+                (batch, state.written_at, state.attributes.length.get())
+            };
+            let options = ContentOptions {
+                mtime: written_at.map(Timestamp::from),
+                clear_suid: origin.clear_suid,
+                durability: None,
+            };
+            let appended = match self.store_runs().await {
+                Ok(()) => {
+                    let attempt = || self.append_once(origin.session, &data, length, options).boxed();
+                    self.context.uploader.retry(&**self, origin.session, attempt).await
+                }
+                Err(error) => Err(error),
+            };
+            {
+                let mut state = self.lock();
+                state.invalidate_block_map();
+                state.appends.finish_commit();
+                match appended {
+                    Ok(attributes) => state.attributes = attributes,
+                    Err(error) => {
+                        warn!(inode = %self.inode, bytes = data.len(), %error, "appended data could not be stored");
+                        self.fail(&mut state, &error, origin.session);
+                    }
+                }
+                state.update_dirty_since();
+            }
+            self.publish_progress(data.len() as u64, |progress| progress.appended += writes);
+        }
+    }
+
+    fn continuation_wait(&self) -> Option<Duration> {
+        self.lock().appends.continuation_wait()
+    }
+
+    /// Appends to a file that had at least `length` bytes before.
+    async fn append_once(
+        &self,
+        session: Option<SessionId>,
+        data: &Bytes,
+        length: u64,
+        options: ContentOptions,
+    ) -> Result<Attributes, Error> {
+        let client = self.writer(&self.context.uploader.client(session));
+        match store::append(&client, self.commit_target(), data.clone(), options).await {
+            // The session expired before the reply came, so the data may be in the file.
+            Err(error) if session.is_none() && matches!(error.code(), Code::SessionExpired | Code::Unknown) => {
+                match find(&client.open(self.inode).await?, length, data).await? {
+                    Some(attributes) => Ok(attributes),
+                    None => Err(error.into()),
+                }
+            }
+            appended => Ok(appended?.attributes),
+        }
+    }
+}
+
+/// Searches the file behind `length` for appended data. Returns the attributes of the file if it is there.
+async fn find(file: &FileReader, length: u64, data: &[u8]) -> Result<Option<Attributes>, Error> {
+    let added = file.attributes().length.get().saturating_sub(length);
+    let added =
+        usize::try_from(added).ok().filter(|added| *added <= data.len() + MAX_SEARCH).ok_or(Cause::OutcomeUnknown)?;
+    let mut tail = vec![0; added];
+    let filled = file.read_at(length, &mut tail).await?;
+    let is_there = tail[..filled].windows(data.len()).any(|part| part == data);
+    Ok(is_there.then(|| file.attributes().clone()))
+}

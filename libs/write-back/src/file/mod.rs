@@ -1,0 +1,365 @@
+//! A file with its dirty data, shared by all handles of it.
+//!
+//! Invariants:
+//! 1. Written data can be read back at once through any handle: dirty data overlays the stored content.
+//! 2. Batches are committed in the order in which they were frozen, however long each upload takes.
+//! 3. After [`BufferedFile::flush`], all earlier writes are durable and visible to every client.
+//! 4. A file whose data was refused stays failed until its last handle is closed, so no caller gets a false success.
+//! 5. Data that cannot be stored at the moment is kept and retried. Callers that wait for it get an error after a timeout.
+//! 6. Data that was written under a lock is stored only while the session that holds the lock is alive.
+//! 7. Each dirty byte is counted in the memory budget, from `write` until it is committed or discarded.
+
+mod append;
+mod extents;
+mod read;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use client::{Attributes, Client, ContentOptions};
+use futures::FutureExt as _;
+use tokio::sync::{Notify, watch};
+use tracing::warn;
+use types::{Code, InodeId, SessionId, Timestamp};
+
+use crate::actor::{Actor, WriteOrigin};
+use crate::cache::{AttributeCache, Ticket};
+use crate::error::{Cause, Error};
+use crate::losses::Losses;
+use crate::memory::MemoryBudget;
+use crate::state::{FileState, FrozenBatch};
+use crate::store::{self, CommitTarget};
+use crate::uploader::{UploadSource, Uploader};
+
+/// The maximum length of a run. A full run is stored at once, so this is also the block size of a large file.
+const MAX_RUN: usize = 16 << 20;
+/// Setuid and setgid.
+const PRIVILEGES: u32 = 0o6000;
+
+/// The resources that all files of an engine share.
+#[derive(Debug)]
+pub(crate) struct FileContext {
+    pub(crate) client: Client,
+    cache: Arc<dyn AttributeCache>,
+    pub(crate) memory: MemoryBudget,
+    pub(crate) uploader: Uploader,
+    pub(crate) losses: Arc<Losses>,
+    /// Keeps dirty files alive after their last handle is closed.
+    dirty: Mutex<HashMap<InodeId, Arc<BufferedFile>>>,
+}
+
+impl FileContext {
+    pub(crate) fn new(
+        client: Client,
+        cache: Arc<dyn AttributeCache>,
+        memory: MemoryBudget,
+        uploader: Uploader,
+    ) -> Self {
+        Self { client, cache, memory, uploader, losses: Arc::default(), dirty: Mutex::default() }
+    }
+
+    pub(crate) fn dirty(&self) -> MutexGuard<'_, HashMap<InodeId, Arc<BufferedFile>>> {
+        self.dirty.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn dirty_files(&self) -> Vec<Arc<BufferedFile>> {
+        self.dirty().values().cloned().collect()
+    }
+
+    /// Reserves memory for a write.
+    async fn reserve(&self, bytes: usize) -> Result<(), Cause> {
+        let bytes = u32::try_from(bytes).map_err(|_| Cause::TooLarge)?;
+        if !self.memory.try_reserve(bytes) {
+            self.uploader.while_progressing(self.memory.reserve(bytes)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// An open file whose writes are buffered in memory.
+#[derive(Debug)]
+pub struct BufferedFile {
+    pub inode: InodeId,
+    context: Arc<FileContext>,
+    state: Mutex<FileState>,
+    progress: watch::Sender<StoreProgress>,
+    /// Notified when appended data arrives, or a caller starts to wait for it.
+    append_event: Notify,
+}
+
+/// The progress of storing a file.
+#[derive(Debug, Clone, Copy, Default)]
+struct StoreProgress {
+    /// The number of appends that were stored or discarded.
+    appended: u64,
+    /// The id of the batch that may be committed next (invariant 2).
+    next_batch: u64,
+    /// The error that waiting callers get while nothing can be stored (invariant 5).
+    stalled: Option<Cause>,
+}
+
+impl UploadSource for BufferedFile {
+    fn inode(&self) -> InodeId {
+        self.inode
+    }
+
+    fn replication(&self) -> u8 {
+        self.lock().attributes.replication
+    }
+
+    fn stall(&self, cause: Cause) {
+        self.progress.send_modify(|progress| progress.stalled = Some(cause));
+    }
+}
+
+impl BufferedFile {
+    pub(crate) fn new(context: Arc<FileContext>, attributes: Attributes) -> Arc<Self> {
+        Arc::new(Self {
+            inode: attributes.inode,
+            context,
+            state: Mutex::new(FileState::new(attributes)),
+            progress: watch::Sender::default(),
+            append_event: Notify::new(),
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, FileState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets the user whose rights are used for reads.
+    pub fn read_as(&self, actor: Actor) {
+        self.lock().reader = actor;
+    }
+
+    /// Sets the user whose rights are used for commits. The owner is never replaced: only the owner can still store data after a
+    /// change of the mode.
+    pub fn write_as(&self, actor: Actor) {
+        let mut state = self.lock();
+        if state.writer.user().is_none_or(|user| user.uid != state.attributes.uid) {
+            state.writer = actor;
+        }
+    }
+
+    /// Returns `client` with the rights of the file's writer.
+    fn writer(&self, client: &Client) -> Client {
+        self.lock().writer.client(client)
+    }
+
+    /// Records attributes that the cluster returned, and returns them with the effect of dirty data.
+    pub fn update_attributes(&self, attributes: Attributes) -> Attributes {
+        let mut state = self.lock();
+        state.update_attributes(attributes);
+        state.effective_attributes()
+    }
+
+    /// Returns the last known attributes, including the effect of dirty data.
+    pub fn attributes(&self) -> Attributes {
+        self.lock().effective_attributes()
+    }
+
+    /// Returns the attributes that the cluster has, with the ticket of their request, unless some data is not stored.
+    pub fn stored_attributes(&self) -> Option<(Attributes, Ticket)> {
+        let state = self.lock();
+        let is_stored = !state.is_dirty() && state.failed.is_none();
+        state.attributes_ticket.filter(|_| is_stored).map(|ticket| (state.attributes.clone(), ticket))
+    }
+
+    /// Returns the length, including dirty data.
+    pub fn length(&self) -> u64 {
+        self.attributes().length.get()
+    }
+
+    /// Returns the replication factor.
+    pub fn replication(&self) -> u8 {
+        UploadSource::replication(self)
+    }
+
+    /// Returns whether the last known mode has setuid or setgid.
+    pub fn has_privileges(&self) -> bool {
+        self.lock().attributes.mode & PRIVILEGES != 0
+    }
+
+    /// Returns when the oldest dirty byte was written.
+    pub fn dirty_since(&self) -> Option<Instant> {
+        self.lock().dirty_since
+    }
+
+    /// Clears a recorded failure. Call it when the file is opened and has no other handle: the former handles have received the error.
+    pub fn clear_failure(&self) {
+        self.lock().failed = None;
+    }
+
+    /// Buffers a write. Waits for memory, and until earlier appends are stored.
+    pub async fn write(self: &Arc<Self>, offset: u64, data: &[u8], origin: WriteOrigin) -> Result<(), Error> {
+        self.flush_appends().await?;
+        self.context.reserve(data.len()).await?;
+        let batches = {
+            let mut state = self.lock();
+            if let Some(cause) = state.failed {
+                self.context.memory.release(data.len() as u64);
+                return Err(cause.into());
+            }
+            let of_other_session = if state.session == origin.session { None } else { state.freeze(0) };
+            state.session = origin.session;
+            let before = state.dirty.bytes();
+            state.dirty.write(offset, data, MAX_RUN);
+            let grown = state.dirty.bytes() - before;
+            self.context.memory.release(data.len() as u64 - grown);
+            state.record_write();
+            state.clear_suid |= origin.clear_suid;
+            [of_other_session, state.freeze(MAX_RUN)]
+        };
+        self.register_dirty();
+        batches.into_iter().flatten().for_each(|frozen| self.store(frozen));
+        Ok(())
+    }
+
+    /// Stores all dirty data and waits until it is committed (invariant 3), or until the file is stalled (invariant 5).
+    pub async fn flush(self: &Arc<Self>) -> Result<(), Error> {
+        self.flush_appends().await?;
+        let end = self.start_storing();
+        self.wait_unless_stalled(|progress| progress.next_batch >= end).await?;
+        self.check()
+    }
+
+    /// Waits without a timeout until all earlier writes and appends are stored or discarded.
+    pub async fn wait_until_stored(self: &Arc<Self>) {
+        let accepted = self.lock().appends.accepted();
+        self.wait_for(|progress| progress.appended >= accepted).await;
+        drop(self.store_runs().await);
+    }
+
+    /// Waits until all earlier appends are stored or discarded. Returns whether there were any.
+    pub async fn flush_appends(&self) -> Result<bool, Error> {
+        let accepted = {
+            let mut state = self.lock();
+            state.appends.mark_awaited();
+            state.appends.accepted()
+        };
+        if self.progress.borrow().appended >= accepted {
+            return Ok(false);
+        }
+        self.append_event.notify_one();
+        self.wait_unless_stalled(|progress| progress.appended >= accepted).await?;
+        Ok(true)
+    }
+
+    /// Stores all earlier writes except appends, without a timeout.
+    async fn store_runs(self: &Arc<Self>) -> Result<(), Error> {
+        let end = self.start_storing();
+        self.wait_for(|progress| progress.next_batch >= end).await;
+        self.check()
+    }
+
+    /// Starts to store all earlier writes except appends. Returns the id of the batch that follows them.
+    pub(crate) fn start_storing(self: &Arc<Self>) -> u64 {
+        let (batch, end) = {
+            let mut state = self.lock();
+            (state.freeze(0), state.frozen_batches)
+        };
+        batch.into_iter().for_each(|frozen| self.store(frozen));
+        end
+    }
+
+    fn check(&self) -> Result<(), Error> {
+        self.lock().failed.map_or(Ok(()), |cause| Err(cause.into()))
+    }
+
+    async fn wait_for(&self, condition: impl Fn(&StoreProgress) -> bool) -> StoreProgress {
+        let mut progress = self.progress.subscribe();
+        *progress.wait_for(condition).await.expect("the sender is in this file")
+    }
+
+    async fn wait_unless_stalled(&self, condition: impl Fn(&StoreProgress) -> bool) -> Result<(), Error> {
+        let progress = self.wait_for(|progress| condition(progress) || progress.stalled.is_some()).await;
+        match progress.stalled {
+            Some(cause) if !condition(&progress) => Err(cause.into()),
+            _ => Ok(()),
+        }
+    }
+
+    fn register_dirty(self: &Arc<Self>) {
+        self.context.dirty().entry(self.inode).or_insert_with(|| self.clone());
+    }
+
+    /// Starts to store a batch. It is uploaded concurrently with others, and committed in its turn (invariant 2).
+    fn store(self: &Arc<Self>, frozen: FrozenBatch) {
+        let file = self.clone();
+        tokio::spawn(async move {
+            let options = {
+                let mut state = file.lock();
+                let clear_suid = std::mem::take(&mut state.clear_suid);
+                ContentOptions { mtime: state.written_at.map(Timestamp::from), clear_suid, durability: None }
+            };
+            let attempt = || file.store_once(&frozen, options).boxed();
+            let committed = file.context.uploader.retry(&*file, frozen.session, attempt).await;
+            file.finish_batch(&frozen, committed);
+        });
+    }
+
+    fn commit_target(&self) -> CommitTarget {
+        CommitTarget::of(&self.lock().attributes)
+    }
+
+    async fn store_once(&self, frozen: &FrozenBatch, options: ContentOptions) -> Result<Attributes, Error> {
+        let client = self.context.uploader.client(frozen.session);
+        let target = self.commit_target();
+        let prepared = {
+            let _slot = self.context.uploader.slot().await;
+            store::prepare(&client, target, &frozen.batch).await
+        };
+        self.wait_for(|progress| progress.next_batch == frozen.batch.id).await;
+        self.check()?;
+        store::commit(&self.writer(&client), target, prepared?, options).await
+    }
+
+    /// Records a failure to store data. Callers get the first one (invariant 4); a lost lock does not fail the file for other writers.
+    fn fail(&self, state: &mut FileState, error: &Error, session: Option<SessionId>) {
+        if session.is_some() && error.has_code(Code::SessionExpired) {
+            self.context.losses.add(self.inode, error);
+        } else if state.failed.is_none() {
+            state.failed = Some(error.cause());
+            self.context.losses.add(self.inode, error);
+        }
+    }
+
+    /// Releases a batch that was committed or permanently refused.
+    fn finish_batch(&self, FrozenBatch { batch, session }: &FrozenBatch, committed: Result<Attributes, Error>) {
+        let freed = {
+            let mut state = self.lock();
+            match committed {
+                Ok(attributes) => {
+                    state.invalidate_block_map();
+                    state.attributes = attributes;
+                }
+                Err(error) => {
+                    warn!(inode = %self.inode, bytes = batch.bytes(), %error, "written data could not be stored");
+                    self.fail(&mut state, &error, *session);
+                }
+            }
+            let freed = state.dirty.release(batch.id);
+            state.update_dirty_since();
+            freed
+        };
+        self.publish_progress(freed, |progress| progress.next_batch += 1);
+    }
+
+    /// Releases the memory of data that was stored or discarded, and wakes the callers that wait for it.
+    fn publish_progress(&self, freed: u64, advance: impl FnOnce(&mut StoreProgress)) {
+        self.context.memory.release(freed);
+        // The cached size and times were estimates.
+        self.context.cache.invalidate_attributes(self.inode);
+        self.context.uploader.record_progress();
+        let mut dirty_files = self.context.dirty();
+        if self.dirty_since().is_none() {
+            dirty_files.remove(&self.inode);
+        }
+        drop(dirty_files);
+        self.progress.send_modify(|progress| {
+            progress.stalled = None;
+            advance(progress);
+        });
+    }
+}

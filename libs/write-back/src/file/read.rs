@@ -1,0 +1,106 @@
+//! Reads: the stored content, overlaid with dirty data.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use client::{Attributes, Client, FileReader};
+use types::{Code, Timestamp};
+
+use super::BufferedFile;
+use crate::actor::Actor;
+use crate::cache::Ticket;
+use crate::dirty;
+use crate::error::Error;
+use crate::state::BlockMap;
+
+impl BufferedFile {
+    /// Records the result of an `open`: the ticket of the attributes, and the block map if it was fetched.
+    pub fn opened(&self, reader: Option<FileReader>, ticket: Ticket) {
+        let mut state = self.lock();
+        state.attributes_ticket = state.attributes_ticket.max(Some(ticket));
+        let Some(reader) = reader else { return };
+        // Replies may overtake each other.
+        if state.block_map.as_ref().is_none_or(|known| known.ticket <= ticket)
+            && reader.attributes().ctime >= state.attributes.ctime
+        {
+            state.block_map = Some(BlockMap { reader: Arc::new(reader), ticket, fetched_at: Instant::now() });
+        }
+    }
+
+    /// Reads into `buffer`, and returns the number of bytes. It is smaller than the buffer only at the end of the file.
+    pub async fn read(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, Error> {
+        self.flush_appends().await?;
+        let (pieces, is_covered, dirty_end) = {
+            let (state, length) = (self.lock(), buffer.len() as u64);
+            (state.dirty.pieces(offset, length), state.dirty.covers(offset, length), state.dirty.end())
+        };
+        if is_covered {
+            dirty::overlay(&pieces, offset, buffer);
+            return Ok(buffer.len());
+        }
+        let mut map = self.block_map(false).await?;
+        let (length, filled) = loop {
+            let length = map.reader.attributes().length.get().max(dirty_end).saturating_sub(offset);
+            let length = usize::try_from(length).map_or(buffer.len(), |length| length.min(buffer.len()));
+            match map.reader.read_at(offset, &mut buffer[..length]).await {
+                Ok(filled) => break (length, filled),
+                Err(error) => {
+                    // The file may have changed since the map was fetched.
+                    let refreshed = self.block_map(true).await?;
+                    if refreshed.ticket == map.ticket {
+                        return Err(error.into());
+                    }
+                    map = refreshed;
+                }
+            }
+        };
+        // The range between the committed end and the dirty data is a hole.
+        buffer[filled..length].fill(0);
+        dirty::overlay(&pieces, offset, &mut buffer[..length]);
+        Ok(length)
+    }
+
+    /// Sets the cached access time to the one that `access_time` returns for the attributes and the reader, if any.
+    pub fn update_access_time(&self, access_time: impl FnOnce(&Attributes, &Actor) -> Option<Timestamp>) {
+        let mut state = self.lock();
+        if let Some(time) = access_time(&state.attributes, &state.reader) {
+            state.attributes.atime = time;
+        }
+    }
+
+    /// Returns a client with the rights of the file's reader, or else of its writer.
+    pub(super) fn reader(&self) -> Client {
+        let state = self.lock();
+        if state.reader.user().is_some() { &state.reader } else { &state.writer }.client(&self.context.client)
+    }
+
+    /// Returns the block map. With `refresh`, the cached one is discarded first.
+    async fn block_map(&self, refresh: bool) -> Result<BlockMap, Error> {
+        let (version, ticket, outdated) = {
+            let (mut state, ticket) = (self.lock(), self.context.cache.ticket());
+            if refresh && state.block_map.is_some() {
+                state.invalidate_block_map();
+            }
+            if let Some(known) = state.block_map.as_ref().filter(|known| self.is_usable(known)) {
+                return Ok(known.clone());
+            }
+            (state.block_map_version, ticket, state.block_map.clone())
+        };
+        let reader = match (self.reader().open(self.inode).await, outdated) {
+            // Another client removed the file before the cluster knew that it is open here.
+            (Err(error), Some(outdated)) if error.code() == Code::NotFound => return Ok(outdated),
+            (reader, _) => Arc::new(reader?),
+        };
+        let map = BlockMap { reader, ticket, fetched_at: Instant::now() };
+        let mut state = self.lock();
+        if state.block_map_version == version && state.block_map.as_ref().is_none_or(|known| known.ticket <= ticket) {
+            state.block_map = Some(map.clone());
+        }
+        Ok(map)
+    }
+
+    fn is_usable(&self, map: &BlockMap) -> bool {
+        let cache = &self.context.cache;
+        cache.is_fresh(self.inode, map.ticket) || map.fetched_at.elapsed() <= cache.unwatched_lifetime()
+    }
+}
