@@ -12,18 +12,18 @@ use rustix::mount::UnmountFlags;
 use tokio::sync::oneshot;
 use write_back::{Losses, WriteBack};
 
-use crate::accesses::Accesses;
-use crate::attributes::Numbers;
 use crate::coherence::Coherence;
-use crate::files::Files;
-use crate::filesystem::Mounted;
-use crate::names::Names;
-use crate::options::{Durability, Options, Refused};
-use crate::personal::PersonalIds;
-use crate::predecessor::SessionRecords;
-use crate::read_ahead;
-use crate::users::UserMap;
-use crate::watchdog::Watchdog;
+use crate::handles::accesses::Accesses;
+use crate::handles::files::Files;
+use crate::host::predecessor::SessionRecords;
+use crate::host::read_ahead;
+use crate::host::watchdog::Watchdog;
+use crate::kernel::mounted::Mounted;
+use crate::model::attributes::Numbers;
+use crate::model::options::{Durability, Options, Refused};
+use crate::model::personal::PersonalIds;
+use crate::model::users::UserMap;
+use crate::tree::names::Names;
 
 /// How long programs that use files of a mount keep it from ending.
 pub const PATIENCE: Duration = Duration::from_secs(10);

@@ -39,12 +39,23 @@ const NAMENODE: Layers = &[
     ("clients", &["queue", "state"]),
 ];
 
-/// By the name of the directory.
-const LAYERED_CRATES: [(&str, Layers); 4] =
-    [("namespace", NAMESPACE), ("namenode", NAMENODE), ("client", CLIENT), ("s3", S3_GATEWAY)];
+const FUSE_MOUNT: Layers = &[
+    ("model", &[]),
+    ("host", &[]),
+    ("coherence", &["model"]),
+    ("handles", &["model", "coherence"]),
+    ("tree", &["model", "coherence", "handles"]),
+    ("kernel", &["model", "coherence", "handles", "tree"]),
+];
 
-/// Crates that still have a cycle. The test fails if one of them has none, so that it is checked from then on.
-const CYCLIC_CRATES: [&str; 1] = ["fuse-mount"];
+/// By the name of the directory.
+const LAYERED_CRATES: [(&str, Layers); 5] = [
+    ("namespace", NAMESPACE),
+    ("namenode", NAMENODE),
+    ("client", CLIENT),
+    ("s3", S3_GATEWAY),
+    ("fuse-mount", FUSE_MOUNT),
+];
 
 /// The text of each module by its path, such as `rules/tree`; that of a folder is its `mod.rs`.
 type Sources = BTreeMap<String, String>;
@@ -202,11 +213,7 @@ fn crates_follow_their_layers_and_have_no_cycles() {
         let layers =
             LAYERED_CRATES.into_iter().find(|(layered, _)| *layered == name).map_or(&[][..], |(_, layers)| layers);
         let found = violations(layers, &sources(&crate_dir));
-        if !CYCLIC_CRATES.contains(&&*name) {
-            problems.extend(found.iter().map(|violation| format!("{name}: {violation}")));
-        } else if found.is_empty() {
-            problems.push(format!("{name} has no cycle: remove it from CYCLIC_CRATES"));
-        }
+        problems.extend(found.iter().map(|violation| format!("{name}: {violation}")));
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use types::InodeId;
 
-use super::kept::Slot;
+use super::slot::Slot;
 
 /// Names at once, in all directories.
 const ABSENT: usize = 1 << 16;

@@ -11,20 +11,24 @@ use types::{InodeId, WATCHED_NAMES};
 use write_back::Ticket;
 
 use super::absent::NegativeDentries;
-use super::notices::Notice;
 use super::own::OwnDirectories;
 use super::recent::RecentlyBare;
+use super::slot::Slot;
 
 /// Names that the kernel keeps for long: some 300 bytes each here, and more than a kilobyte in the kernel.
 pub(super) const KEPT: usize = 1 << 20;
 /// Names that are given up together, before there is no room left.
 pub(super) const GIVEN_UP: usize = KEPT / 32;
 
-/// A name in a directory.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Slot {
-    pub(crate) directory: InodeId,
-    pub(crate) name: Vec<u8>,
+/// An invalidation of names or pages in the kernel. It waits for requests that are under way, so threads that serve none send it.
+#[derive(Debug)]
+pub(super) enum Notice {
+    Name(Slot),
+    Pages(InodeId),
+    /// A name, and the attributes of what it stands for: there is no room for it any more.
+    GivenUp(Slot, InodeId),
+    /// The kernel has dropped everything that was said before this: it need not be watched any more.
+    Unwatch(InodeId),
 }
 
 #[derive(Debug, Default)]

@@ -8,25 +8,12 @@ use std::sync::Weak;
 use fuser::{INodeNo, Notifier};
 use tokio::sync::mpsc;
 use tracing::debug;
-use types::InodeId;
 
 use super::Coherence;
-use super::kept::Slot;
+use super::kept::Notice;
 
 /// Notices on their way to the kernel.
 pub(super) const NOTICES: usize = 1 << 12;
-
-/// What the kernel is to drop, besides attributes. It waits for requests that are under way, so it is told by threads that
-/// serve none.
-#[derive(Debug)]
-pub(super) enum Notice {
-    Name(Slot),
-    Pages(InodeId),
-    /// A name, and the attributes of what it stands for: there is no room for it any more.
-    GivenUp(Slot, InodeId),
-    /// The kernel has dropped everything that was said before this: it need not be watched any more.
-    Unwatch(InodeId),
-}
 
 /// What [`Coherence::serve`] passes on.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 
 use types::InodeId;
 
-use super::kept::Slot;
+use super::slot::Slot;
 
 /// Names in all of them.
 const NAMES: usize = 1 << 16;

@@ -18,8 +18,8 @@ use types::{Code, InodeId, SessionId};
 use write_back::Actor;
 
 use crate::coherence::Coherence;
-use crate::errno::Failure;
-use crate::signals;
+use crate::model::errno::Failure;
+use crate::model::signals;
 
 /// A lock request of the kernel; the range includes its last byte.
 #[derive(Debug, Clone, Copy)]

@@ -13,7 +13,7 @@ use types::InodeId;
 use write_back::{Outage, WriteBack};
 
 use crate::coherence::Coherence;
-use crate::errno::Failure;
+use crate::model::errno::Failure;
 
 /// How long a sample counts.
 const FRESH: Duration = Duration::from_secs(1);

@@ -2,7 +2,7 @@
 
 use client::User;
 
-use crate::caller::NOBODY;
+use crate::model::caller::NOBODY;
 
 /// The two numbers of the user and of its first group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

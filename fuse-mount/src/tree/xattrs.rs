@@ -4,8 +4,8 @@ use client::{User, XattrMode};
 use fuser::{Errno, INodeNo};
 use types::Code;
 
-use crate::errno::Failure;
-use crate::names::Names;
+use crate::model::errno::Failure;
+use crate::tree::names::Names;
 
 const CAPABILITY: &[u8] = b"security.capability";
 const LABEL: &[u8] = b"security.selinux";

@@ -9,9 +9,11 @@ use futures::future::try_join_all;
 use types::InodeId;
 use write_back::Outage;
 
-use crate::errno::Failure;
-use crate::last_known::Freshness;
+use crate::model::errno::Failure;
+use crate::tree::last_known::Freshness;
 
+/// The unit in which `statfs` counts.
+pub(crate) const BLOCK: u32 = 4096;
 /// Programs ask often; disks fill slowly.
 const FRESH: Duration = Duration::from_secs(5);
 /// There is no bound on the number of files: this many more fit, whatever there is.

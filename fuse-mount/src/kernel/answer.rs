@@ -17,11 +17,11 @@ use tracing::debug;
 use types::Code;
 use write_back::{AttributeCache as _, Outage};
 
-use crate::attributes::{self, Numbers};
 use crate::coherence::{Coherence, Slot, Ticket};
-use crate::errno::Failure;
-use crate::filesystem::Mounted;
-use crate::signals;
+use crate::kernel::mounted::Mounted;
+use crate::model::attributes::{self, Numbers};
+use crate::model::errno::Failure;
+use crate::model::signals;
 
 /// The kernel identifies an inode by number and generation; our numbers are never reused.
 pub(crate) const GENERATION: Generation = Generation(0);

@@ -12,7 +12,7 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Signal, set_parent_process_death_signal};
 
-use crate::mount_table;
+use crate::host::mount_table;
 
 /// Writes to its standard output on `SIGUSR1`. It survives the signals with which a mount is ended in order.
 const SCRIPT: &str = "trap '' HUP INT TERM; trap 'echo 1; exit' USR1; echo >&2; read -r line";

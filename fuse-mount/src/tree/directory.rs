@@ -13,7 +13,7 @@ use types::{Code, InodeId};
 use write_back::AttributeCache as _;
 
 use crate::coherence::{Coherence, CompleteListing, Ticket};
-use crate::errno::Failure;
+use crate::model::errno::Failure;
 
 /// `.` and `..` come first.
 const DOTS: u64 = 2;

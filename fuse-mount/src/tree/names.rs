@@ -11,18 +11,17 @@ use client::{
 use fuser::{Errno, FileHandle, INodeNo, RenameFlags, Request, TimeOrNow};
 use types::{Code, InodeId, Name};
 
-use crate::attributes::Numbers;
-use crate::caller;
 use crate::coherence::{Coherence, Slot};
-use crate::directory::{Directory, Part};
-use crate::errno::Failure;
-use crate::files::Files;
-use crate::filesystem::BLOCK;
-use crate::last_known::LastKnown;
-use crate::removed_directories::RemovedDirectories;
-use crate::room::{FreeSpace, RoomCache};
-use crate::stale_retries::RETRY_WINDOW;
-use crate::users::UserMap;
+use crate::handles::files::Files;
+use crate::model::attributes::Numbers;
+use crate::model::caller;
+use crate::model::errno::Failure;
+use crate::model::users::UserMap;
+use crate::tree::directory::{Directory, Part};
+use crate::tree::last_known::LastKnown;
+use crate::tree::removed_directories::RemovedDirectories;
+use crate::tree::stale_retries::RETRY_WINDOW;
+use crate::tree::statfs::{BLOCK, FreeSpace, RoomCache};
 
 /// What `setattr` asks for.
 #[derive(Debug, Clone, Copy)]

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use client::User;
 use write_back::Actor;
 
-use crate::caller::NOBODY;
+use crate::model::caller::NOBODY;
 
 /// Maps the users of this machine to those of the cluster.
 #[derive(Debug, Clone)]

@@ -10,15 +10,15 @@ use fuser::{Errno, FileHandle};
 use types::{InodeId, WATCHED_NAMES};
 use write_back::{Actor, BufferedFile, FOREVER, Outage, WriteBack};
 
-use crate::accesses::Accesses;
-use crate::admission::Admission;
-use crate::closed_files::ClosedFiles;
 use crate::coherence::{Coherence, Ticket};
-use crate::errno::Failure;
-use crate::holds::Holds;
-use crate::io::Flags;
-use crate::locks::Locks;
-use crate::options::{AccessTimes, Options};
+use crate::handles::accesses::Accesses;
+use crate::handles::admission::Admission;
+use crate::handles::closed_files::ClosedFiles;
+use crate::handles::holds::Holds;
+use crate::handles::locks::Locks;
+use crate::model::errno::Failure;
+use crate::model::flags::Flags;
+use crate::model::options::{AccessTimes, Options};
 
 /// One `open` of a file.
 #[derive(Debug)]
@@ -73,14 +73,14 @@ impl Drop for Opening {
 
 #[derive(Debug)]
 pub(crate) struct Files {
-    pub(super) client: Client,
+    pub(crate) client: Client,
     pub(crate) coherence: Arc<Coherence>,
     pub(crate) outage: Arc<Outage>,
     pub(crate) write_back: Arc<WriteBack>,
     /// Whether access times are kept up at all.
     notes: bool,
     /// Mounted with `-o sync`: writes are durable when they return.
-    pub(super) synchronous: bool,
+    pub(crate) synchronous: bool,
     open: Mutex<HashMap<u64, Arc<OpenFile>>>,
     by_inode: Mutex<HashMap<InodeId, KnownFile>>,
     /// The number of mappable handles of each file that has any.
@@ -90,7 +90,7 @@ pub(crate) struct Files {
     pub(crate) holds: Arc<Holds>,
     pub(crate) accesses: Arc<Accesses>,
     pub(crate) locks: Arc<Locks>,
-    pub(super) admission: Admission,
+    pub(crate) admission: Admission,
 }
 
 impl Files {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use write_back::Outage;
 
-use crate::errno::Failure;
+use crate::model::errno::Failure;
 
 /// How long a query waits for a new value if an older one is known.
 const PATIENCE: Duration = Duration::from_secs(1);

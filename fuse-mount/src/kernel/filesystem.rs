@@ -8,10 +8,8 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use client::User;
 use fuser::{
     BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, FileType, FopenFlags, INodeNo, InitFlags, IoctlFlags,
     KernelConfig, LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
@@ -19,54 +17,21 @@ use fuser::{
     ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
 use tracing::debug;
-use write_back::{AttributeCache as _, Outage};
+use write_back::AttributeCache as _;
 
-use crate::answer::GENERATION;
-use crate::attributes;
-use crate::coherence::{Coherence, Slot};
-use crate::errno::Failure;
-use crate::files::{Files, Opening};
-use crate::io::{Flags, WriteTerms};
-use crate::locks::LockCall;
-use crate::names::{AttributesWanted, Names, NewObject};
-use crate::stale_retries::StaleRetries;
+use crate::handles::files::Opening;
+use crate::handles::io::WriteTerms;
+use crate::handles::locks::LockCall;
+use crate::kernel::answer::GENERATION;
+use crate::kernel::mounted::Mounted;
+use crate::model::attributes;
+use crate::model::errno::Failure;
+use crate::model::flags::Flags;
+use crate::tree::names::{AttributesWanted, NewObject};
+use crate::tree::statfs::BLOCK;
 
-/// `statfs` counts in these.
-pub(crate) const BLOCK: u32 = 4096;
 /// Requests that the kernel has under way on its own account: read-ahead and write-back.
 const BACKGROUND: u16 = 256;
-
-/// A mounted directory of the namespace.
-#[derive(Debug)]
-pub(crate) struct Mounted {
-    pub(crate) names: Arc<Names>,
-    files: Arc<Files>,
-    pub(crate) coherence: Arc<Coherence>,
-    pub(crate) outage: Arc<Outage>,
-    pub(crate) stale_retries: Arc<StaleRetries>,
-    pub(crate) runtime: tokio::runtime::Handle,
-}
-
-impl Mounted {
-    pub(crate) fn new(names: Names, files: Arc<Files>) -> Self {
-        let (coherence, outage, names) = (files.coherence.clone(), files.outage.clone(), Arc::new(names));
-        // So that df(1) has something to show if the cluster is lost before anybody has called it.
-        let asking = names.clone();
-        tokio::spawn(async move { asking.room(&User::of_process(), INodeNo::ROOT).await.map(drop).ok() });
-        Self {
-            names,
-            files,
-            coherence,
-            outage,
-            stale_retries: Arc::default(),
-            runtime: tokio::runtime::Handle::current(),
-        }
-    }
-
-    fn slot(&self, directory: INodeNo, name: &[u8]) -> Slot {
-        Slot { directory: self.names.numbers.of_kernel(directory), name: name.to_vec() }
-    }
-}
 
 /// How the kernel is to treat its pages of a file. `kept`: those that it has are good.
 fn page_cache(flags: Flags, kept: bool) -> FopenFlags {

@@ -17,6 +17,7 @@ mod kept;
 mod notices;
 mod own;
 mod recent;
+mod slot;
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -30,13 +31,13 @@ use types::{InodeId, Name};
 pub(crate) use write_back::Ticket;
 use write_back::{Actor, AttributeCache};
 
-pub(crate) use kept::Slot;
-use kept::{Directory, State};
+use kept::{Directory, Notice, State};
 pub(crate) use notices::Notices;
-use notices::{NOTICES, Notice, pass_on};
+use notices::{NOTICES, pass_on};
+pub(crate) use slot::Slot;
 
-use crate::attributes::Numbers;
-use crate::users::UserMap;
+use crate::model::attributes::Numbers;
+use crate::model::users::UserMap;
 
 /// Directories that are watched at once; the namenode allows more to one client.
 const WATCHED: usize = 1 << 14;

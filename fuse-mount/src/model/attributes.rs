@@ -6,7 +6,7 @@ use client::{Attributes, Kind};
 use fuser::{FileAttr, FileType, INodeNo};
 use types::InodeId;
 
-use crate::personal::PersonalIds;
+use crate::model::personal::PersonalIds;
 
 /// What `stat` gives as the size of an efficient read.
 const PREFERRED_IO: u32 = 1 << 20;

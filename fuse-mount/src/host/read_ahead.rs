@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use crate::mount_table;
+use crate::host::mount_table;
 
 /// Four of the longest requests.
 const KIB: u32 = 4096;

@@ -1,0 +1,10 @@
+//! The key of a cached name.
+
+use types::InodeId;
+
+/// A name in a directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Slot {
+    pub(crate) directory: InodeId,
+    pub(crate) name: Vec<u8>,
+}

@@ -1,0 +1,9 @@
+//! Open files: handles, reads and writes, locks and access times.
+
+pub(crate) mod accesses;
+pub(crate) mod admission;
+pub(crate) mod closed_files;
+pub(crate) mod files;
+pub(crate) mod holds;
+pub(crate) mod io;
+pub(crate) mod locks;

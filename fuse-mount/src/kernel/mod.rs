@@ -1,0 +1,5 @@
+//! Decodes the requests of the kernel and sends the replies.
+
+pub(crate) mod answer;
+pub(crate) mod filesystem;
+pub(crate) mod mounted;

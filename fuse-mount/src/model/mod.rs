@@ -1,0 +1,10 @@
+//! Options, identities, attributes and error numbers, shared by all other layers.
+
+pub(crate) mod attributes;
+pub(crate) mod caller;
+pub(crate) mod errno;
+pub(crate) mod flags;
+pub(crate) mod options;
+pub(crate) mod personal;
+pub(crate) mod signals;
+pub(crate) mod users;

@@ -1,0 +1,9 @@
+//! The directory tree: names, attributes, listings and free space.
+
+pub(crate) mod directory;
+pub(crate) mod last_known;
+pub(crate) mod names;
+pub(crate) mod removed_directories;
+pub(crate) mod stale_retries;
+pub(crate) mod statfs;
+pub(crate) mod xattrs;
