@@ -2,8 +2,8 @@
 
 use clap::{Parser, Subcommand};
 
-use crate::cluster::ClusterArgs;
-use crate::{admin, bench, fs, manual, mount, object, serve};
+use crate::cluster::args::ClusterArgs;
+use crate::{admin, bench, fs, init, manual, mount, object, serve};
 
 const EXAMPLES: &str = "\
 Try it:
@@ -28,7 +28,7 @@ pub(crate) enum Command {
     /// Run a whole cluster in one process, on this machine
     Quickstart(serve::quickstart::QuickstartArgs),
     /// Create the configuration files and directories of a cluster whose nodes run as separate processes
-    Init(serve::init::InitArgs),
+    Init(init::command::InitArgs),
     /// Run a namenode
     Namenode(serve::ServerArgs),
     /// Run a datanode

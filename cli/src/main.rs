@@ -2,24 +2,20 @@
 //!
 //! Names, files, JSON keys and exit codes are an interface: scripts depend on them (see `docs/operations/cli.md`).
 
-mod address_source;
 mod admin;
 mod allocator;
 mod args;
+mod base;
 mod bench;
 mod cluster;
 mod config;
-mod confirm;
-mod exit;
+mod copy;
 mod fs;
-mod logging;
+mod init;
 mod manual;
 mod mount;
 mod object;
-mod output;
-mod progress;
 mod serve;
-mod session;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -27,7 +23,8 @@ use std::time::Duration;
 use clap::{CommandFactory as _, Parser as _};
 
 use args::{Arguments, Command};
-use exit::Failure;
+use base::exit::{self, Failure};
+use base::logging;
 
 /// How long threads that are still reading or writing files may take to clean up at the end.
 const CLEAN_UP: Duration = Duration::from_secs(2);
@@ -52,7 +49,7 @@ fn main() -> ExitCode {
 async fn run(command: Command) -> Result<(), Failure> {
     match command {
         Command::Quickstart(args) => serve::quickstart::run(args).await,
-        Command::Init(args) => serve::init::run(&args).await,
+        Command::Init(args) => init::command::run(&args).await,
         Command::Namenode(args) => serve::namenode::run(args).await,
         Command::Datanode(args) => serve::datanode::run(args).await,
         Command::Restore(args) => serve::restore::run(args).await,
@@ -83,6 +80,6 @@ async fn run(command: Command) -> Result<(), Failure> {
 
 /// A command that people wait for says what matters itself: its log is for those who ask for it.
 fn log_for_clients() -> Result<(), Failure> {
-    logging::to_stderr(logging::filter(None, None, "off")?, config::LogFormat::Auto);
+    logging::to_stderr(logging::filter(None, None, "off")?, logging::LogFormat::Auto);
     Ok(())
 }

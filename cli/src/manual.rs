@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap_complete::Shell;
 
-use crate::exit::Failure;
-use crate::output::Output;
+use crate::base::exit::Failure;
+use crate::base::output::Output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompletionsArgs {

@@ -48,13 +48,28 @@ const FUSE_MOUNT: Layers = &[
     ("kernel", &["model", "coherence", "handles", "tree"]),
 ];
 
+const CLI: Layers = &[
+    ("base", &[]),
+    ("config", &["base"]),
+    ("cluster", &["base", "config"]),
+    ("copy", &["base", "cluster"]),
+    ("fs", &["base", "cluster", "copy"]),
+    ("object", &["base", "cluster", "copy"]),
+    ("admin", &["base", "config", "cluster", "fs"]),
+    ("mount", &["base", "cluster"]),
+    ("init", &["base", "config"]),
+    ("serve", &["base", "config", "init", "mount"]),
+    ("bench", &["base", "config", "init", "serve"]),
+];
+
 /// By the name of the directory.
-const LAYERED_CRATES: [(&str, Layers); 5] = [
+const LAYERED_CRATES: [(&str, Layers); 6] = [
     ("namespace", NAMESPACE),
     ("namenode", NAMENODE),
     ("client", CLIENT),
     ("s3", S3_GATEWAY),
     ("fuse-mount", FUSE_MOUNT),
+    ("cli", CLI),
 ];
 
 /// The text of each module by its path, such as `rules/tree`; that of a folder is its `mod.rs`.

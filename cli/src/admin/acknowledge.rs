@@ -3,8 +3,8 @@
 use client::{Config, Incident, IncidentKind};
 
 use super::admin;
-use crate::exit::Failure;
-use crate::output::{Output, count, local_minutes};
+use crate::base::exit::Failure;
+use crate::base::output::{Output, count, local_minutes};
 
 pub(crate) async fn run(config: Config) -> Result<(), Failure> {
     let admin = admin(&config);

@@ -8,9 +8,9 @@ use client::{Backup, Config};
 use types::ByteSize;
 
 use super::admin;
-use crate::exit::Failure;
-use crate::fs::NewFile;
-use crate::output::Output;
+use crate::base::exit::Failure;
+use crate::base::new_file::NewFile;
+use crate::base::output::Output;
 
 #[derive(Debug, clap::Args)]
 #[command(

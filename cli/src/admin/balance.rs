@@ -7,11 +7,10 @@ use client::{Admin, BalanceOptions, BalanceOutline, Config, JobState, Liveness, 
 use serde::Serialize;
 use types::ByteSize;
 
-use super::admin;
 use super::job::{Shown, progress};
-use crate::admin::nodes;
-use crate::exit::{Failure, complain};
-use crate::output::{Align, Output, Sizes, Table, count};
+use super::{admin, nodes};
+use crate::base::exit::{Failure, complain};
+use crate::base::output::{Align, Output, Sizes, Table, count};
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use crate::base::exit::{Failure, complain};
+use crate::base::output::{Align, Output, Table};
 use crate::config::{self, Explained, Setting};
-use crate::exit::{Failure, complain};
-use crate::output::{Align, Output, Table};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckConfigArgs {

@@ -8,10 +8,10 @@ use client::health::Assessment;
 use client::{Admin, Config, KeyPair, PublicKey};
 use tls::key_file;
 
-use crate::cluster::ClusterArgs;
+use crate::base::exit::Failure;
+use crate::base::output::Output;
+use crate::cluster::args::ClusterArgs;
 use crate::config::{ConfigEditor, ConfigError, write_key_like};
-use crate::exit::Failure;
-use crate::output::Output;
 
 const CREDENTIALS: &[&str] = &["credentials"];
 

@@ -4,9 +4,9 @@ use client::health::{Assessment, HealthFinding};
 use client::{Admin, Config};
 use types::shell_word;
 
-use crate::address_source::Source;
-use crate::exit::Failure;
-use crate::output::Output;
+use crate::base::exit::Failure;
+use crate::base::output::Output;
+use crate::cluster::address_source::Source;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -2,8 +2,8 @@
 
 use client::{Admin, Config};
 
-use crate::exit::Failure;
-use crate::output::Output;
+use crate::base::exit::Failure;
+use crate::base::output::Output;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -7,9 +7,9 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use types::Timestamp;
 
-use crate::exit::Failure;
-use crate::fs::{RemotePath, argument};
-use crate::output::{JsonArray, Output, Sizes, count, local_minutes, shown};
+use crate::base::exit::Failure;
+use crate::base::output::{JsonArray, Output, Sizes, count, local_minutes, shown};
+use crate::cluster::remote::{RemotePath, argument};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FsckArgs {

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use client::{Admin, Config, Invitation, KeyPair};
 
 use super::key::client_file::cluster_key;
-use crate::exit::Failure;
-use crate::output::{Output, local_minutes};
+use crate::base::exit::Failure;
+use crate::base::output::{Output, local_minutes};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -50,5 +50,5 @@ pub(crate) async fn run(config: Config, file: Option<PathBuf>, args: InviteArgs)
 
 /// The standard output has the invitation alone, for a pipe to the new node.
 fn explain(text: &str) {
-    crate::exit::to_stderr(&format!("{text}\n"));
+    crate::base::exit::to_stderr(&format!("{text}\n"));
 }

@@ -7,10 +7,9 @@ use client::{BackgroundTask, Config, DatanodeReport, HeldBlock, HoldReason, Job,
 use serde::Serialize;
 use types::{JobId, NodeId};
 
-use super::admin;
-use crate::admin::nodes;
-use crate::exit::Failure;
-use crate::output::{Align, Output, Sizes, Table, count, local_minutes, rfc3339, thousands};
+use super::{admin, nodes};
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Output, Sizes, Table, count, local_minutes, rfc3339, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct JobArgs {

@@ -12,9 +12,9 @@ use client::{Client, Config, KeyOwner, KeyPair, User};
 use serde::Serialize;
 
 use self::client_file::ClientFile;
-use crate::exit::Failure;
-use crate::output::{Align, Output, Table, local_minutes, rfc3339};
-use crate::session;
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Output, Table, local_minutes, rfc3339};
+use crate::cluster::session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct KeyArgs {
@@ -240,7 +240,7 @@ fn read_secret() -> Result<String, Failure> {
     const LONGEST: u64 = 512;
     let mut secret = String::new();
     let read = std::io::stdin().take(LONGEST + 1).read_to_string(&mut secret);
-    read.map_err(|error| Failure::Failed(format!("standard input: {}", crate::exit::reason(&error))))?;
+    read.map_err(|error| Failure::Failed(format!("standard input: {}", crate::base::exit::reason(&error))))?;
     let secret = secret.trim_end_matches(['\n', '\r']);
     match secret.len() {
         1..=512 => Ok(secret.to_owned()),

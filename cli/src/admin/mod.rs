@@ -32,9 +32,10 @@ mod wait;
 
 use client::{Admin, Config};
 
-use crate::cluster::ClusterArgs;
-use crate::exit::Failure;
-use crate::{fs, session};
+use crate::base::accounts;
+use crate::base::exit::Failure;
+use crate::cluster::args::ClusterArgs;
+use crate::cluster::session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AdminArgs {
@@ -136,7 +137,7 @@ fn admin(config: &Config) -> Admin {
 
 /// Has jobs, pauses and the audit log show the name of the configured user, where this machine knows it.
 fn named(admin: Admin, config: &Config) -> Admin {
-    match fs::user_name(config.user.uid) {
+    match accounts::user_name(config.user.uid) {
         Some(name) => admin.on_behalf_of(name),
         None => admin,
     }

@@ -4,7 +4,7 @@ use client::health::{Assessment, Facts, leader_first};
 use client::{Config, DatanodeReport, Service};
 use types::NodeId;
 
-use crate::exit::Failure;
+use crate::base::exit::Failure;
 
 /// Nodes of both kinds.
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ pub(crate) async fn confirm_absence(config: &Config, datanode: &DatanodeReport, 
     if obstacles.is_empty() {
         return Ok(());
     }
-    crate::confirm::confirm(
+    crate::base::confirm::confirm(
         &format!("without {}, {}{advice}", name(datanode), obstacles.join(", and ")),
         "nothing was changed",
     )

@@ -5,8 +5,8 @@ use client::health::Assessment;
 use serde::Serialize;
 
 use super::nodes::Nodes;
-use crate::exit::Failure;
-use crate::output::Output;
+use crate::base::exit::Failure;
+use crate::base::output::Output;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -9,10 +9,10 @@ use serde::Serialize;
 use types::{ByteSize, Path};
 
 use super::admin;
-use crate::exit::Failure;
-use crate::fs;
-use crate::output::{Align, Output, Table, count};
-use crate::session;
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Output, Table, count};
+use crate::cluster::remote::{self, RemotePath};
+use crate::cluster::session;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -47,8 +47,8 @@ enum Command {
     #[command(visible_alias = "show")]
     Ls {
         /// Show the policies for new files in this directory
-        #[arg(long, value_name = "DIR", value_parser = fs::argument())]
-        path: Option<fs::RemotePath>,
+        #[arg(long, value_name = "DIR", value_parser = remote::argument())]
+        path: Option<RemotePath>,
         /// Print a JSON array
         #[arg(long)]
         json: bool,
@@ -59,15 +59,15 @@ enum Command {
         /// A number, a size such as 128MiB, or a duration such as 24h. For spread: two-racks, or spread for one rack per replica
         value: String,
         /// Set replication or spread for new files below this directory
-        #[arg(long, value_name = "DIR", value_parser = fs::argument())]
-        path: Option<fs::RemotePath>,
+        #[arg(long, value_name = "DIR", value_parser = remote::argument())]
+        path: Option<RemotePath>,
     },
     /// Unset a policy, so that the leader's configuration or a parent directory applies
     Unset {
         name: Name,
         /// Unset the policy of this directory
-        #[arg(long, value_name = "DIR", value_parser = fs::argument())]
-        path: Option<fs::RemotePath>,
+        #[arg(long, value_name = "DIR", value_parser = remote::argument())]
+        path: Option<RemotePath>,
     },
 }
 

@@ -7,8 +7,8 @@ use client::{Admin, Config, MemberStatus};
 use serde::Serialize;
 use types::NodeId;
 
-use crate::exit::Failure;
-use crate::output::{Align, Output, Table, thousands};
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Output, Table, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RaftArgs {

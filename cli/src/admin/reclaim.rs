@@ -7,10 +7,10 @@ use client::{Admin, Client, Config, Reclaimed, RemovedSpace, TrashItem};
 use types::{ByteSize, TrashId};
 
 use super::named;
-use crate::confirm::confirm;
-use crate::exit::{Failure, complain};
-use crate::output::{Output, count, local_minutes};
-use crate::session;
+use crate::base::confirm::confirm;
+use crate::base::exit::{Failure, complain};
+use crate::base::output::{Output, count, local_minutes};
+use crate::cluster::session;
 
 /// Between two looks at how far it is.
 const LOOK: Duration = Duration::from_millis(300);

@@ -4,10 +4,9 @@ use client::health::{Assessment, Occupancy};
 use client::{Admin, Config, DatanodeReport, Liveness, Service};
 use serde::Serialize;
 
-use super::reclaim;
-use crate::admin::nodes;
-use crate::exit::Failure;
-use crate::output::{Align, Output, Sizes, Table, rfc3339, thousands};
+use super::{nodes, reclaim};
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Output, Sizes, Table, rfc3339, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReportArgs {

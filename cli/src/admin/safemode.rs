@@ -5,8 +5,8 @@ use client::health::{Facts, leader_first};
 use serde::Serialize;
 
 use super::admin;
-use crate::exit::Failure;
-use crate::output::{Output, rfc3339};
+use crate::base::exit::Failure;
+use crate::base::output::{Output, rfc3339};
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -8,8 +8,8 @@ use serde::Serialize;
 use types::NodeId;
 
 use super::admin;
-use crate::exit::{Failure, complain};
-use crate::output::{Output, Sizes, count};
+use crate::base::exit::{Failure, complain};
+use crate::base::output::{Output, Sizes, count};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ScrubArgs {

@@ -8,11 +8,10 @@ use client::{Config, DatanodeReport, Job, JobPlan, Liveness, Service};
 use types::NodeId;
 
 use super::admin;
-use super::nodes::choose_datanode;
+use super::nodes::{choose_datanode, confirm_absence, leading, name, word};
 use super::volume_drain::{self, DrainOptions};
-use crate::admin::nodes::{confirm_absence, leading, name, word};
-use crate::exit::Failure;
-use crate::output::{Output, count, local_minutes};
+use crate::base::exit::Failure;
+use crate::base::output::{Output, count, local_minutes};
 
 /// Between two looks at what is left.
 const LOOK: Duration = Duration::from_secs(1);

@@ -6,9 +6,9 @@ use client::{ClientSession, Config, SessionId};
 use serde::Serialize;
 
 use super::admin;
-use crate::confirm::confirm;
-use crate::exit::Failure;
-use crate::output::{Align, Output, Table, local_minutes, rfc3339, shown};
+use crate::base::confirm::confirm;
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Output, Table, local_minutes, rfc3339, shown};
 
 /// A client that runs sends four keep-alives in `session_timeout`, a minute by default.
 const LIKELY_GONE: Duration = Duration::from_secs(30);

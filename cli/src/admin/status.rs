@@ -4,9 +4,9 @@ use client::Config;
 use client::health::{Assessment, Datanodes, DetailedOverview, Health, Overview, Severity, Space};
 
 use super::{reclaim, upgrade};
-use crate::address_source::Source;
-use crate::exit::Failure;
-use crate::output::{Align, Output, Sizes, Table, count, thousands};
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Output, Sizes, Table, count, thousands};
+use crate::cluster::address_source::Source;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatusArgs {

@@ -3,10 +3,10 @@
 use client::{Client, Config};
 use serde::Serialize;
 
-use crate::exit::Failure;
-use crate::fs::{gid, group};
-use crate::output::Output;
-use crate::session;
+use crate::base::accounts::{gid, group};
+use crate::base::exit::Failure;
+use crate::base::output::Output;
+use crate::cluster::session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SupergroupArgs {

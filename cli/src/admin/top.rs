@@ -7,8 +7,8 @@ use client::{Admin, Config, DatanodeReport, Job, Liveness, MemberStatus};
 use serde::Serialize;
 
 use super::job;
-use crate::exit::Failure;
-use crate::output::{Align, Output, Sizes, Table, thousands};
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Output, Sizes, Table, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopArgs {

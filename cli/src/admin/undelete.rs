@@ -2,9 +2,9 @@
 
 use client::{BURIED, Config};
 
-use crate::exit::Failure;
+use crate::base::exit::Failure;
+use crate::cluster::session;
 use crate::fs::trash::{self, Form, Restored};
-use crate::session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct UndeleteArgs {

@@ -4,8 +4,8 @@ use client::{Config, NodeLevel, UpgradeStatus};
 use serde::Serialize;
 
 use super::admin;
-use crate::exit::Failure;
-use crate::output::{Align, Output, Table};
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Output, Table};
 
 #[derive(Debug, clap::Args)]
 #[command(

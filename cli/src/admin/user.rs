@@ -3,9 +3,9 @@
 use client::{Client, Config, NamedUser, User, UserChange};
 use serde::Serialize;
 
-use crate::exit::Failure;
-use crate::output::{Align, Output, Table, local_minutes, rfc3339};
-use crate::session;
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Output, Table, local_minutes, rfc3339};
+use crate::cluster::session;
 
 #[derive(Debug, clap::Args)]
 #[command(

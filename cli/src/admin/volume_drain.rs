@@ -7,9 +7,9 @@ use client::{Config, DatanodeReport, VolumeDetails, VolumeDrain};
 use types::StorageId;
 
 use super::admin;
-use crate::admin::nodes::{confirm_absence, leading, name};
-use crate::exit::Failure;
-use crate::output::{Output, count};
+use super::nodes::{confirm_absence, leading, name};
+use crate::base::exit::Failure;
+use crate::base::output::{Output, count};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

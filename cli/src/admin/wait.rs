@@ -6,8 +6,8 @@ use client::Config;
 use client::health::Assessment;
 
 use super::nodes::Nodes;
-use crate::exit::Failure;
-use crate::output::Output;
+use crate::base::exit::Failure;
+use crate::base::output::Output;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

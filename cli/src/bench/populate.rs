@@ -18,7 +18,7 @@ use types::{ByteSize, Name, Path};
 use super::cost::Meter;
 use super::load::drive;
 use super::report::{Measurement, Sample};
-use crate::output::thousands;
+use crate::base::output::thousands;
 
 /// Files between two pauses of all operations under way, at least: so few that Ctrl-C and a new start lose little, and so
 /// many that the pauses do not count.

@@ -17,10 +17,11 @@ use tempfile::TempDir;
 use super::cost::Meter;
 use super::report::Reporter;
 use super::testbed::{Place, Shape};
+use crate::base::exit::Failure;
 use crate::config;
-use crate::exit::Failure;
+use crate::init::layout;
 use crate::serve::quickstart::{Options, claim};
-use crate::serve::{layout, ready};
+use crate::serve::ready;
 
 /// A server that does not stop by then is killed.
 const STOP_PATIENCE: Duration = Duration::from_secs(30);

@@ -10,8 +10,8 @@ use tls::key_file;
 use toml_edit::{DocumentMut, InlineTable, Item, TableLike, Value};
 
 use super::{ConfigError, File, load_as_written};
-use crate::exit::Failure;
-use crate::fs::NewFile;
+use crate::base::exit::Failure;
+use crate::base::new_file::NewFile;
 
 /// Has no `Debug`, because the text may contain a secret key.
 pub(crate) struct ConfigEditor {

@@ -18,7 +18,8 @@ use tls::NodeAddress;
 use types::ClusterId;
 use types::text::{self, TextError};
 
-use crate::exit::Failure;
+use crate::base::exit::Failure;
+use crate::base::logging::LogFormat;
 
 pub(crate) use config_tree::{Node, Origin, Problem};
 pub(crate) use edit::{ConfigEditor, write_key_like};
@@ -28,7 +29,7 @@ pub(crate) use explain::{Explained, explain};
 pub(crate) enum ConfigError {
     #[error("{}: no such file; `ashlar init` and `ashlar quickstart` write one", .0.display())]
     Missing(PathBuf),
-    #[error("{}: cannot be read: {}", .path.display(), crate::exit::reason(.reason))]
+    #[error("{}: cannot be read: {}", .path.display(), crate::base::exit::reason(.reason))]
     Unreadable { path: PathBuf, reason: std::io::Error },
     #[error("{}: {reason}", .path.display())]
     NotText { path: PathBuf, reason: TextError },
@@ -74,18 +75,6 @@ pub(crate) struct Log {
     pub(crate) format: LogFormat,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum LogFormat {
-    /// Text on a terminal, otherwise JSON
-    #[default]
-    Auto,
-    /// Human-readable text
-    Human,
-    /// One JSON object per line
-    Json,
-}
-
 /// `--set SECTION.KEY=VALUE`
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Setting {
@@ -119,6 +108,13 @@ pub(crate) fn load_as_written(path: &Path) -> Result<File, ConfigError> {
 
 fn load_with(path: &Path, variables: Vec<environment::Variable>, flags: &[Setting]) -> Result<File, ConfigError> {
     Ok(read_tree(&load_tree(path, variables, flags)?, path)?)
+}
+
+/// Parses the addresses of the namenodes.
+pub(crate) fn addresses(path: &Path, texts: &[String]) -> Result<Vec<NodeAddress>, ConfigError> {
+    let parse =
+        |text: &String| text.parse().map_err(|_| ConfigError::Address { path: path.to_owned(), text: text.clone() });
+    texts.iter().map(parse).collect()
 }
 
 /// Finds what programs accept and nobody means: a file without settings, or an empty path for a directory.

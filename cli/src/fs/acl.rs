@@ -6,12 +6,12 @@ use client::{Attributes, Client, Kind};
 use types::acl::{Acl, AclEntries, Permissions};
 
 use self::spec::Spec;
-use super::object::{group, user};
-use super::remote::{self, RemotePath};
-use super::walk::Visited;
-use super::{Failures, walk};
-use crate::exit::Failure;
-use crate::output::{Output, shown};
+use super::walk::{self, Visited};
+use crate::base::accounts::{group, user};
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::output::{Output, shown};
+use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetArgs {

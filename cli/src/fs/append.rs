@@ -8,9 +8,9 @@ use bytes::Bytes;
 use client::{AppendOptions, Client, Durability, FileWriter};
 use tokio::sync::mpsc;
 
-use super::remote::{self, RemotePath};
-use super::upload::{StandardInput, pieces};
-use crate::exit::Failure;
+use crate::base::exit::Failure;
+use crate::cluster::remote::{self, RemotePath};
+use crate::copy::upload::{StandardInput, pieces};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AppendArgs {

@@ -2,10 +2,10 @@
 
 use client::Client;
 
-use super::Failures;
-use super::download::to_stdout;
-use super::remote::{self, RemotePath};
-use crate::exit::Failure;
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::cluster::remote::{self, RemotePath};
+use crate::copy::download::to_stdout;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CatArgs {

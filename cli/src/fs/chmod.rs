@@ -2,10 +2,11 @@
 
 use client::{AttrChange, Client};
 
-use super::mode::{ModeChange, umask};
-use super::remote::{self, RemotePath};
-use super::{Failures, walk};
-use crate::exit::Failure;
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::mode::{ModeChange, umask};
+use crate::cluster::remote::{self, RemotePath};
+use crate::fs::walk;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ChmodArgs {

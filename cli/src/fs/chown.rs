@@ -2,10 +2,11 @@
 
 use client::{AttrChange, Client};
 
-use super::object::{gid, uid};
-use super::remote::{self, RemotePath};
-use super::{Failures, walk};
-use crate::exit::Failure;
+use super::walk;
+use crate::base::accounts::{gid, uid};
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ChownArgs {

@@ -1,17 +1,15 @@
 //! `ashlar fs cp`
 
-mod cluster;
-
 use client::Client;
 use types::Path;
 
-use self::cluster::Cluster;
-use super::Failures;
-use super::copy_args::CopyArgs;
-use super::destination::Placement;
-use super::remote::{self, Found, RemotePath};
-use super::remote_trees;
-use crate::exit::Failure;
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::cluster::remote::{self, Found, RemotePath};
+use crate::copy::args::CopyArgs;
+use crate::copy::cluster_target::Cluster;
+use crate::copy::destination::Placement;
+use crate::copy::remote_trees;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CpArgs {

@@ -3,11 +3,11 @@
 use client::{Attributes, Client};
 use serde::Serialize;
 
-use super::Failures;
-use super::remote::{self, Follow, Found, RemotePath};
 use super::walk::LongPath;
-use crate::exit::Failure;
-use crate::output::{Align, Sizes, Table, print_lines, thousands};
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::output::{Align, Sizes, Table, print_lines, thousands};
+use crate::cluster::remote::{self, Follow, Found, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DuArgs {

@@ -1,20 +1,18 @@
 //! `ashlar fs get`
 
-mod this_machine;
-
 use std::path::PathBuf;
 
 use client::Client;
 
-use self::this_machine::ThisMachine;
-use super::Failures;
-use super::copy_args::CopyArgs;
-use super::destination::{Existing, Placement, Wanted};
-use super::download::to_stdout;
-use super::local::local_name;
-use super::remote::{self, Found, RemotePath};
-use super::remote_trees;
-use crate::exit::Failure;
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::cluster::remote::{self, Found, RemotePath};
+use crate::copy::args::CopyArgs;
+use crate::copy::destination::{Existing, Placement, Wanted};
+use crate::copy::download::to_stdout;
+use crate::copy::local::local_name;
+use crate::copy::local_target::ThisMachine;
+use crate::copy::remote_trees;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetArgs {

@@ -6,8 +6,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use client::Client;
 use types::{Name, Path};
 
-use super::remote::{self, RemotePath};
-use crate::exit::Failure;
+use crate::base::exit::Failure;
+use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LnArgs {

@@ -3,12 +3,13 @@
 use client::{Attributes, Client, Entry, Kind, Place};
 use types::Code;
 
-use super::Failures;
-use super::object::{Object, group, load_cluster_users, mode_text, user};
-use super::remote::{self, Follow, Found, RemotePath};
+use super::object::{Object, mode_text};
 use super::walk::LongPath;
-use crate::exit::Failure;
-use crate::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, shown};
+use crate::base::accounts::{group, load_cluster_users, user};
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, shown};
+use crate::cluster::remote::{self, Follow, Found, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LsArgs {

@@ -3,10 +3,10 @@
 use client::{Client, MkdirOptions};
 use types::Code;
 
-use super::Failures;
-use super::mode::{ModeChange, umask};
-use super::remote::{self, RemotePath};
-use crate::exit::{Failure, advise};
+use crate::base::exit::{Failure, advise};
+use crate::base::failures::Failures;
+use crate::base::mode::{ModeChange, umask};
+use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MkdirArgs {

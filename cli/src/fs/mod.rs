@@ -5,29 +5,17 @@ mod append;
 mod cat;
 mod chmod;
 mod chown;
-mod copy_args;
 mod cp;
-mod destination;
-mod download;
 mod du;
-mod extras;
 mod get;
 mod ln;
-mod local;
 mod ls;
 mod mkdir;
-mod mode;
 mod mv;
-mod new_file;
-mod node;
 mod object;
-mod parallel;
-mod preserve;
 mod put;
 mod quota;
 mod recover;
-mod remote;
-mod remote_trees;
 mod rm;
 mod setrep;
 mod stat;
@@ -35,20 +23,12 @@ mod touch;
 pub(crate) mod trash;
 mod truncate;
 mod ttl;
-mod upload;
 mod walk;
 mod xattr;
 
-pub(crate) use download::holes;
-pub(crate) use new_file::NewFile;
-pub(crate) use object::{gid, group, system_file, user_name};
-pub(crate) use parallel::Failures;
-pub(crate) use remote::{RemotePath, argument};
-pub(crate) use upload::{SparsePiece, StandardInput, pieces, sparse_length, sparse_pieces};
-
-use crate::cluster::ClusterArgs;
-use crate::exit::Failure;
-use crate::session;
+use crate::base::exit::Failure;
+use crate::cluster::args::ClusterArgs;
+use crate::cluster::session;
 
 const PATTERNS: &str = "\
 Paths in the cluster start with a slash. They may contain the patterns * ? [a-z] {one,two}; quote them so that the shell \

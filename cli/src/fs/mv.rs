@@ -5,10 +5,10 @@ use std::collections::HashSet;
 use client::Client;
 use types::Code;
 
-use super::Failures;
-use super::destination::{Existing, Placement, Wanted};
-use super::remote::{self, RemotePath};
-use crate::exit::{Failure, advise};
+use crate::base::exit::{Failure, advise};
+use crate::base::failures::Failures;
+use crate::cluster::remote::{self, RemotePath};
+use crate::copy::destination::{Existing, Placement, Wanted};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MvArgs {

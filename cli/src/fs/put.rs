@@ -1,7 +1,5 @@
 //! `ashlar fs put`
 
-mod tree;
-
 use std::collections::HashSet;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
@@ -10,17 +8,17 @@ use std::path::{self, PathBuf};
 use client::{Client, CreateOptions, Durability};
 use types::{ByteSize, Path};
 
-use self::tree::Putter;
-use super::Failures;
-use super::copy_args::CopyArgs;
-use super::destination::{JustMade, Placement, Wanted};
-use super::local::{self, SourceTotals};
-use super::parallel::TaskPool;
-use super::preserve::modified;
-use super::remote::{self, Follow, RemotePath};
-use super::upload::{LocalFile, Uploader};
-use crate::exit::Failure;
-use crate::progress::Progress;
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::progress::Progress;
+use crate::cluster::remote::{self, Follow, RemotePath};
+use crate::copy::args::CopyArgs;
+use crate::copy::destination::{JustMade, Placement, Wanted};
+use crate::copy::local::{self, SourceTotals};
+use crate::copy::local_trees::Putter;
+use crate::copy::parallel::TaskPool;
+use crate::copy::preserve::modified;
+use crate::copy::upload::{LocalFile, Uploader};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PutArgs {

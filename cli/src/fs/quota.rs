@@ -6,10 +6,10 @@ use client::{Attributes, Client, Quota};
 use serde::Serialize;
 use types::{ByteSize, Path};
 
-use super::Failures;
-use super::remote::{self, Found, RemotePath};
-use crate::exit::Failure;
-use crate::output::{Align, Sizes, Table, print_lines, thousands};
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::output::{Align, Sizes, Table, print_lines, thousands};
+use crate::cluster::remote::{self, Found, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct QuotaArgs {

@@ -3,9 +3,9 @@
 use client::Client;
 use types::Code;
 
-use super::Failures;
-use super::remote::{self, RemotePath};
-use crate::exit::{Failure, advise};
+use crate::base::exit::{Failure, advise};
+use crate::base::failures::Failures;
+use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RecoverArgs {

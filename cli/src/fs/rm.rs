@@ -5,10 +5,10 @@ use std::io::{BufRead as _, IsTerminal as _};
 use client::{Attributes, Client};
 use types::ByteSize;
 
-use super::Failures;
-use super::remote::{self, Found, RemotePath};
-use crate::exit::Failure;
-use crate::output::count;
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::output::count;
+use crate::cluster::remote::{self, Found, RemotePath};
 
 /// Removing more files than this at once is asked about.
 const ASK_ABOVE: u64 = 1000;
@@ -110,7 +110,7 @@ pub(super) fn confirm(DeletionTotals { files, bytes }: DeletionTotals) -> Result
     if !std::io::stdin().is_terminal() {
         return Err(Failure::Failed(format!("this would remove {what} for good; add --yes to do it")));
     }
-    crate::exit::to_stderr(&format!("ashlar: remove {what} for good? [y/N] "));
+    crate::base::exit::to_stderr(&format!("ashlar: remove {what} for good? [y/N] "));
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
     match (read, answer.trim().to_lowercase().as_str()) {

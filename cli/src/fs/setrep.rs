@@ -5,11 +5,12 @@ use std::time::Duration;
 use client::{Admin, AttrChange, Client, Found, Kind};
 use types::Path;
 
-use super::remote::{self, RemotePath};
-use super::{Failures, walk};
-use crate::cluster::ClusterArgs;
-use crate::exit::{self, Failure};
-use crate::output::count;
+use super::walk;
+use crate::base::exit::{self, Failure};
+use crate::base::failures::Failures;
+use crate::base::output::count;
+use crate::cluster::args::ClusterArgs;
+use crate::cluster::remote::{self, RemotePath};
 
 /// Between two looks whether the replicas are there.
 const LOOK: Duration = Duration::from_secs(1);

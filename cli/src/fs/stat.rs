@@ -3,11 +3,12 @@
 use client::{Client, DirectoryPolicy, Kind};
 use types::ByteSize;
 
-use super::Failures;
-use super::object::{Object, group, kind_text, load_cluster_users, mode_text, user};
-use super::remote::{self, Found, RemotePath};
-use crate::exit::Failure;
-use crate::output::{Align, JsonArray, Output, Sizes, Table, count, local_exact, shown, thousands};
+use super::object::{Object, mode_text};
+use crate::base::accounts::{group, load_cluster_users, user};
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::output::{Align, JsonArray, Output, Sizes, Table, count, kind_text, local_exact, shown, thousands};
+use crate::cluster::remote::{self, Found, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatArgs {

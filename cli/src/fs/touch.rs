@@ -4,11 +4,11 @@ use bytes::Bytes;
 use client::{AttrChange, Client, CreateOptions};
 use types::{Code, Path};
 
-use super::Failures;
-use super::mode::umask;
-use super::remote::{self, RemotePath};
-use super::upload::failed;
-use crate::exit::Failure;
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::mode::umask;
+use crate::cluster::remote::{self, RemotePath};
+use crate::copy::upload::failed;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TouchArgs {

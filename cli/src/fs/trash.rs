@@ -7,12 +7,12 @@ use client::{Client, TrashItem};
 use serde::Serialize;
 use types::{Path, TrashId};
 
-use super::Failures;
-use super::object::{uid, user};
-use super::remote::{self, RemotePath};
 use super::rm::{self, DeletionTotals};
-use crate::exit::Failure;
-use crate::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, rfc3339, shown};
+use crate::base::accounts::{uid, user};
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, rfc3339, shown};
+use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TrashArgs {

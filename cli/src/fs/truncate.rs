@@ -4,10 +4,11 @@ use bytes::Bytes;
 use client::{Client, ContentOptions};
 use types::{ByteSize, Code, Path};
 
-use super::remote::{self, RemotePath};
-use super::upload::failed;
-use super::{Failures, touch};
-use crate::exit::Failure;
+use super::touch;
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::cluster::remote::{self, RemotePath};
+use crate::copy::upload::failed;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TruncateArgs {

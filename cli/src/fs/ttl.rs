@@ -6,10 +6,10 @@ use client::Client;
 use serde::Serialize;
 use types::Path;
 
-use super::Failures;
-use super::remote::{self, Found, RemotePath};
-use crate::exit::Failure;
-use crate::output::{Align, JsonArray, Output, Table, shown};
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::output::{Align, JsonArray, Output, Table, shown};
+use crate::cluster::remote::{self, Found, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TtlArgs {

@@ -5,9 +5,9 @@ use std::fmt;
 use client::{Attributes, Client, Kind, Place};
 use types::{Name, Path};
 
-use super::Failures;
-use super::remote::{Found, is_absent};
-use crate::exit::Failure;
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::cluster::remote::{Found, is_absent};
 
 /// Where a walk has found something, for people: directories can be deeper than a path may be long.
 #[derive(Debug, Clone, PartialEq, Eq)]

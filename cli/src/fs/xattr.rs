@@ -5,10 +5,10 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use client::{Client, XattrMode};
 
-use super::Failures;
-use super::remote::{self, Found, RemotePath};
-use crate::exit::Failure;
-use crate::output::{Output, shown};
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::output::{Output, shown};
+use crate::cluster::remote::{self, Found, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetArgs {

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::{READY, helper_arguments};
-use crate::exit::{Failure, reason};
-use crate::output::Output;
+use crate::base::exit::{Failure, reason};
+use crate::base::output::Output;
 
 /// Starts the process and waits until it has mounted. It reports what goes wrong until then on our stderr.
 pub(super) fn start(log: Option<&Path>) -> Result<(), Failure> {

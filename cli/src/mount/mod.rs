@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 use client::Client;
 use fuse_mount::{Mount, Options};
 
-use crate::cluster::ClusterArgs;
-use crate::exit::Failure;
-use crate::logging;
-use crate::output::Output;
-use crate::serve::Stop;
+use crate::base::exit::Failure;
+use crate::base::logging;
+use crate::base::output::Output;
+use crate::base::stop::Stop;
+use crate::cluster::args::ClusterArgs;
 use options::MountOption;
 
 /// What a script may wait for, and what the process that started this one in the background does wait for.
@@ -151,7 +151,7 @@ pub(crate) async fn run(mut args: MountArgs) -> Result<(), Failure> {
             logging::to_file(file, logging::filter(None, None, LOG_DEFAULT)?);
         }
         None if args.detached => logging::to_system_log(logging::filter(None, None, LOG_DEFAULT)?),
-        None => logging::to_stderr(logging::filter(None, None, LOG_DEFAULT)?, crate::config::LogFormat::Auto),
+        None => logging::to_stderr(logging::filter(None, None, LOG_DEFAULT)?, logging::LogFormat::Auto),
     }
     serve(&args, options).await
 }

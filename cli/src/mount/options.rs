@@ -8,7 +8,7 @@ use fuse_mount::{AccessTimes, Durability, Options, Refused};
 use rustix::mount::MountFlags;
 use types::{ByteSize, Path};
 
-use crate::exit::Failure;
+use crate::base::exit::Failure;
 
 /// One of them.
 #[derive(Debug, Clone, PartialEq, Eq)]

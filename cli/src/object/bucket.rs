@@ -4,8 +4,8 @@ use client::{Client, MkdirOptions};
 use types::{Code, Name, Path};
 
 use super::name;
-use crate::exit::{Failure, advise};
-use crate::fs::Failures;
+use crate::base::exit::{Failure, advise};
+use crate::base::failures::Failures;
 
 /// Where gateways make buckets, unless they are told otherwise.
 const ROOT: &str = s3_gateway::DEFAULT_ROOT;

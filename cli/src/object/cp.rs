@@ -5,7 +5,7 @@ use client::objects::Condition;
 use types::Code;
 
 use super::name::{ObjectName, Prefix};
-use crate::exit::{Failure, advise};
+use crate::base::exit::{Failure, advise};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CpArgs {

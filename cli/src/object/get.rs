@@ -8,9 +8,10 @@ use client::Client;
 use client::objects::ObjectReader;
 
 use super::name::ObjectName;
-use crate::exit::Failure;
-use crate::fs::{NewFile, holes};
-use crate::output::Output;
+use crate::base::exit::Failure;
+use crate::base::new_file::NewFile;
+use crate::base::output::Output;
+use crate::copy::download::holes;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct GetArgs {

@@ -12,9 +12,9 @@ mod put;
 mod rm;
 mod stat;
 
-use crate::cluster::ClusterArgs;
-use crate::exit::Failure;
-use crate::session;
+use crate::base::exit::Failure;
+use crate::cluster::args::ClusterArgs;
+use crate::cluster::session;
 
 const NAMES: &str = "\
 Objects are named BUCKET/KEY, or s3://BUCKET/KEY. They are stored as files below /s3/BUCKET, unless the bucket was created elsewhere.";

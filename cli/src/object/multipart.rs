@@ -5,8 +5,8 @@ use client::objects::{ListUploads, MAX_KEYS, Part, Upload, UploadId, UploadItem,
 use serde::Serialize;
 
 use super::name::{ObjectName, Prefix};
-use crate::exit::Failure;
-use crate::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, rfc3339, shown};
+use crate::base::exit::Failure;
+use crate::base::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, rfc3339, shown};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct MultipartArgs {

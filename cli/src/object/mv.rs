@@ -5,7 +5,7 @@ use client::objects::{Condition, RenameConditions};
 use types::Code;
 
 use super::name::ObjectName;
-use crate::exit::{Failure, advise};
+use crate::base::exit::{Failure, advise};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct MvArgs {

@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 use s3_gateway::Presign;
 
 use super::name::ObjectName;
-use crate::exit::Failure;
-use crate::output::Output;
+use crate::base::exit::Failure;
+use crate::base::output::Output;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PresignArgs {

@@ -8,8 +8,8 @@ use client::objects::{Condition, PutOptions};
 use types::Code;
 
 use super::name::ObjectName;
-use crate::exit::{Failure, advise};
-use crate::fs::{SparsePiece, StandardInput, pieces, sparse_length, sparse_pieces};
+use crate::base::exit::{Failure, advise};
+use crate::copy::upload::{SparsePiece, StandardInput, pieces, sparse_length, sparse_pieces};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PutArgs {

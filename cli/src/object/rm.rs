@@ -5,8 +5,8 @@ use client::objects::{ListKeys, MAX_KEYS};
 use futures::{StreamExt as _, stream};
 
 use super::name::Prefix;
-use crate::exit::Failure;
-use crate::fs::Failures;
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
 
 /// Objects removed at a time.
 const AT_ONCE: usize = 16;

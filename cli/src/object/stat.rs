@@ -7,9 +7,9 @@ use client::objects::{Found, Properties};
 use serde::Serialize;
 
 use super::name::ObjectName;
-use crate::exit::Failure;
-use crate::fs::Failures;
-use crate::output::{Align, JsonArray, Output, Sizes, Table, local_exact, rfc3339};
+use crate::base::exit::Failure;
+use crate::base::failures::Failures;
+use crate::base::output::{Align, JsonArray, Output, Sizes, Table, local_exact, rfc3339};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct StatArgs {

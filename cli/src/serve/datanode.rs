@@ -7,10 +7,11 @@ use datanode::{Config, Datanode};
 use futures::TryFutureExt as _;
 use prometheus_client::registry::Registry;
 
-use super::{ServerArgs, Stop, addresses, http, say_ready};
-use crate::config::File;
-use crate::exit::Failure;
-use crate::output::Output;
+use super::{ServerArgs, http, say_ready};
+use crate::base::exit::Failure;
+use crate::base::output::Output;
+use crate::base::stop::Stop;
+use crate::config::{File, addresses};
 
 /// How long a datanode that has failed takes to end in order.
 const LAST_WORDS: Duration = Duration::from_secs(10);

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use web::{Cluster, HttpServer, Pages, Role, Settings, Verdict};
 
 use super::certificate;
-use crate::exit::Failure;
+use crate::base::exit::Failure;
 
 fn failed(error: web::Error) -> Failure {
     Failure::Failed(format!("http: {error}"))

@@ -1,17 +1,9 @@
 //! The servers: every role in one process, or each in its own.
 
-mod add_keys;
 mod certificate;
 pub(crate) mod datanode;
-mod hosts;
 mod http;
-pub(crate) mod init;
-mod join;
-mod join_datanode;
-mod keys;
-pub(crate) mod layout;
 pub(crate) mod namenode;
-mod ports;
 pub(crate) mod quickstart;
 pub(crate) mod ready;
 pub(crate) mod restore;
@@ -19,15 +11,12 @@ pub(crate) mod s3;
 mod superuser;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use tls::NodeAddress;
-use tokio::signal::unix::{Signal, SignalKind, signal};
-
-use crate::config::{self, ConfigError, File, LogFormat, Setting};
-use crate::exit::{Failure, reason};
-use crate::logging;
-use crate::output::Output;
+use crate::base::exit::Failure;
+use crate::base::logging::{self, LogFormat};
+use crate::base::output::Output;
+use crate::config::{self, File, Setting};
 
 /// Ours, and of the libraries below what a person may have to look at.
 const LOG_DEFAULT: &str = "info,raft_engine=warn,raft=warn,s3s=off";
@@ -62,53 +51,6 @@ impl ServerArgs {
         logging::to_stderr(filter, self.log.log_format.unwrap_or(file.log.format));
         file.use_credentials(&self.config)?;
         Ok(file)
-    }
-}
-
-/// Parses the addresses of the namenodes.
-fn addresses(path: &Path, texts: &[String]) -> Result<Vec<NodeAddress>, ConfigError> {
-    let parse =
-        |text: &String| text.parse().map_err(|_| ConfigError::Address { path: path.to_owned(), text: text.clone() });
-    texts.iter().map(parse).collect()
-}
-
-/// The signals that ask a process to stop: Ctrl-C and SIGTERM. One that comes before anybody waits for it is kept: made
-/// before the process says that it is ready, this leaves no moment at which a signal ends it half-way. SIGHUP, which comes
-/// with the end of a terminal and from logrotate(8), ends no server.
-#[derive(Debug)]
-pub(crate) struct Stop {
-    terminate: Signal,
-    interrupt: Signal,
-    hangup: Signal,
-}
-
-impl Stop {
-    pub(crate) fn listen() -> Result<Self, Failure> {
-        let failed = |error: std::io::Error| Failure::Failed(format!("cannot wait for signals: {}", reason(&error)));
-        let terminate = signal(SignalKind::terminate()).map_err(failed)?;
-        let interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
-        let hangup = signal(SignalKind::hangup()).map_err(failed)?;
-        Ok(Self { terminate, interrupt, hangup })
-    }
-
-    /// Resolves when somebody wants this process to stop, with what that was.
-    pub(crate) async fn wanted(&mut self) -> &'static str {
-        loop {
-            tokio::select! {
-                _ = self.terminate.recv() => return "SIGTERM",
-                _ = self.interrupt.recv() => return "Ctrl-C",
-                _ = self.hangup.recv() => tracing::info!("SIGHUP changes nothing: configuration is read at the start"),
-            }
-        }
-    }
-
-    /// What `starting` comes to, unless the process is to stop before. What has started by then is dropped, which must be
-    /// as safe as a crash.
-    pub(crate) async fn or<T>(&mut self, starting: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        tokio::select! {
-            started = starting => started,
-            reason = self.wanted() => Err(Failure::Failed(format!("stopped by {reason} before it was ready"))),
-        }
     }
 }
 

@@ -4,8 +4,10 @@ use futures::TryFutureExt as _;
 use namenode::{Config, Namenode};
 use prometheus_client::registry::Registry;
 
-use super::{ServerArgs, Stop, addresses, http, say_ready};
-use crate::exit::Failure;
+use super::{ServerArgs, http, say_ready};
+use crate::base::exit::Failure;
+use crate::base::stop::Stop;
+use crate::config::addresses;
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     let file = args.load()?;

@@ -19,15 +19,17 @@ use prometheus_client::registry::Registry;
 use s3_gateway::Gateway;
 use web::HttpServer;
 
-use super::keys::CLUSTER_KEY;
-use super::layout::{self, Layout};
-use super::ports::{Ports, is_free};
-use super::{LOG_DEFAULT, Stop, http, ready, s3, superuser};
+use super::{LOG_DEFAULT, http, ready, s3, superuser};
+use crate::base::exit::Failure;
+use crate::base::logging;
+use crate::base::output::{Align, Output, Table};
+use crate::base::stop::Stop;
 use crate::config::{self, Setting};
-use crate::exit::Failure;
-use crate::logging;
+use crate::init::keys::CLUSTER_KEY;
+use crate::init::layout::{self, Layout};
+use crate::init::ports::{Ports, is_free};
+use crate::init::s3_files;
 use crate::mount::Mounted;
-use crate::output::{Align, Output, Table};
 
 /// A log that has grown beyond this is set aside at the next start.
 const LOG_LIMIT: u64 = 64 << 20;
@@ -80,7 +82,7 @@ pub(crate) async fn run(args: QuickstartArgs) -> Result<(), Failure> {
     };
     let supergroup = superuser::appoint(cluster.client_config()).await.unwrap_or_else(|failure| {
         // The cluster serves all the same.
-        crate::exit::complain(&format!("you are not superuser of this cluster: {failure}"));
+        crate::base::exit::complain(&format!("you are not superuser of this cluster: {failure}"));
         None
     });
     match announce(&cluster, &dir, point.as_deref(), supergroup.as_deref()) {
@@ -262,7 +264,7 @@ impl Cluster {
             let path = layout::node_file(dir, &name);
             let file = config::load(&path, &options.settings)?;
             let (cluster, texts) = file.membership(&path)?;
-            let namenodes = super::addresses(&path, &texts)?;
+            let namenodes = config::addresses(&path, &texts)?;
             let Some(settings) = file.namenode.clone() else { return Err(file.other_role(&path, "namenode").into()) };
             let mut registry = Registry::default();
             let (credentials, old_key) = (file.credentials(&path)?, file.old_key()?);
@@ -278,7 +280,7 @@ impl Cluster {
             let path = layout::node_file(dir, &name);
             let file = config::load(&path, &[])?;
             let (cluster, texts) = file.membership(&path)?;
-            let namenodes = super::addresses(&path, &texts)?;
+            let namenodes = config::addresses(&path, &texts)?;
             let Some(settings) = file.datanode.clone() else { return Err(file.other_role(&path, "datanode").into()) };
             let mut registry = Registry::default();
             let config = datanode::Config { cluster, namenodes, credentials: file.credentials(&path)?, settings };
@@ -294,7 +296,7 @@ impl Cluster {
 
     async fn start_gateway(&mut self, options: &Options, layout: &Layout) -> Result<(), Failure> {
         let Some(address) = options.s3 else { return Ok(()) };
-        s3::prepare(&options.dir, &layout.head(s3::FILE_SAYS, CLUSTER_KEY))?;
+        s3_files::prepare(&options.dir, &layout.head(s3_files::FILE_HEADING, CLUSTER_KEY))?;
         self.gateway = Some(s3::quickstart(&options.dir, address, self.client_config()).await?);
         Ok(())
     }

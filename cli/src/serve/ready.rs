@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use client::{Client, Config, CreateOptions, Liveness};
 use types::{ErrorKind, Path};
 
-use crate::exit::Failure;
+use crate::base::exit::Failure;
 
 /// A cluster on one machine that is not ready by then has a reason that a person must look at.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 
 use namenode::Config;
 
-use super::{ServerArgs, addresses};
-use crate::exit::Failure;
-use crate::output::{Output, local_exact};
+use super::ServerArgs;
+use crate::base::exit::Failure;
+use crate::base::output::{Output, local_exact};
+use crate::config::addresses;
 
 #[derive(Debug, clap::Args)]
 #[command(

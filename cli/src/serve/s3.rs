@@ -9,19 +9,18 @@ use std::fs;
 use std::io::Write as _;
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use access_keys::SealingKey;
 use client::{Client, User};
 use s3_gateway::{Gateway, Settings};
 use types::Code;
 
-use super::{ServerArgs, Stop, certificate, say_ready};
+use super::{ServerArgs, certificate, say_ready};
+use crate::base::exit::Failure;
+use crate::base::stop::Stop;
 use crate::config;
-use crate::exit::Failure;
-
-/// The first line of the file.
-pub(crate) const FILE_SAYS: &str = "An S3 gateway. Run it: ashlar s3 -c node-s3.toml";
+use crate::init::s3_files::{node_file, secrets_file};
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     let file = args.load()?;
@@ -42,34 +41,6 @@ pub(crate) async fn start(settings: Settings, config: client::Config) -> Result<
     let gateway = started.map_err(|error| Failure::Failed(format!("s3 gateway: {error}")))?;
     certificate::watch(gateway.certificate(), "S3 gateway", gateway.address(), &config);
     Ok(gateway)
-}
-
-pub(crate) fn node_file(dir: &Path) -> PathBuf {
-    dir.join("node-s3.toml")
-}
-
-pub(crate) fn secrets_file(dir: &Path) -> PathBuf {
-    dir.join("secrets.key")
-}
-
-/// Draws the key that seals the secrets of access keys, where there is none.
-pub(crate) fn make_sealing_key(dir: &Path) -> Result<(), Failure> {
-    let secrets = secrets_file(dir);
-    if !secrets.exists() {
-        SealingKey::create(&secrets).map_err(|error| Failure::Failed(error.to_string()))?;
-    }
-    Ok(())
-}
-
-/// Writes what a gateway needs, where it is missing. `head` is what the files of all nodes begin with.
-pub(crate) fn prepare(dir: &Path, head: &str) -> Result<(), Failure> {
-    make_sealing_key(dir)?;
-    let path = node_file(dir);
-    if !path.exists() {
-        let text = format!("{head}\n[s3]\nlisten = \"127.0.0.1:9000\"\nsecrets_key = \"secrets.key\"\n");
-        fs::write(&path, text).map_err(|error| Failure::local(&path, &error))?;
-    }
-    Ok(())
 }
 
 /// Starts the gateway of a cluster in one directory, and gives whoever runs it a key.
@@ -160,6 +131,7 @@ fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::init::s3_files::prepare;
 
     #[test]
     fn a_key_is_found_again_and_a_gateway_s_files_are_made_once() {

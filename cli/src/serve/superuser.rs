@@ -2,8 +2,8 @@
 
 use client::{Client, Config, User};
 
-use crate::exit::Failure;
-use crate::fs::{group, system_file};
+use crate::base::accounts::{group, system_file};
+use crate::base::exit::Failure;
 
 /// Makes the user of this process a superuser, if that is not root and the cluster has no supergroup. The name of the group
 /// that is it now.

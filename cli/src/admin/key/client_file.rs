@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use client::{KeyPair, PublicKey, User};
 
+use crate::base::exit::Failure;
+use crate::base::new_file::NewFile;
 use crate::config;
-use crate::exit::Failure;
-use crate::fs::NewFile;
 
 /// Returns the public key of the cluster, if its configuration has one.
 pub(in crate::admin) fn cluster_key(file: Option<&Path>) -> Result<Option<PublicKey>, Failure> {

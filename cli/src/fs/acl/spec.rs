@@ -2,7 +2,7 @@
 
 use types::acl::{Acl, AclEntries, AclError, Named, Permissions};
 
-use crate::fs::object::{gid, uid};
+use crate::base::accounts::{gid, uid};
 
 /// Whom an entry is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

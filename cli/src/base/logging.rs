@@ -1,0 +1,110 @@
+//! Where the log goes: to stderr, for people on a terminal and as JSON otherwise; in `quickstart` also to a file; of a
+//! mount in the background to the system log.
+
+use std::fs::File;
+use std::io::{self, IsTerminal as _};
+use std::sync::Mutex;
+
+use serde::{Deserialize, Serialize};
+use syslog_tracing::{Facility, Syslog};
+use tracing_subscriber::filter::EnvFilter;
+use tracing_subscriber::fmt::format::{FmtSpan, FormatFields, debug_fn};
+use tracing_subscriber::layer::{Layer, SubscriberExt as _};
+use tracing_subscriber::util::SubscriberInitExt as _;
+use types::{Printable, printable_json};
+
+use super::exit::Failure;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum LogFormat {
+    /// Text on a terminal, otherwise JSON
+    #[default]
+    Auto,
+    /// Human-readable text
+    Human,
+    /// One JSON object per line
+    Json,
+}
+
+/// What is logged: the first that is given of the flag, `RUST_LOG` and the file; then `default`.
+pub(crate) fn filter(flag: Option<&str>, file: Option<&str>, default: &str) -> Result<EnvFilter, Failure> {
+    let environment = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
+    let (text, source) = match (flag, environment.as_deref(), file) {
+        (Some(text), _, _) => (text, "--log-level"),
+        (None, Some(text), _) => (text, "RUST_LOG"),
+        (None, None, Some(text)) => (text, "log.level of the configuration"),
+        (None, None, None) => (default, "the default"),
+    };
+    EnvFilter::try_new(text).map_err(|error| {
+        Failure::Usage(format!("{source}: {text:?} is not a log filter: {error}; write a level such as info or debug"))
+    })
+}
+
+fn stderr_layer<S>(format: LogFormat) -> Box<dyn Layer<S> + Send + Sync>
+where
+    S: tracing::Subscriber + for<'a> tracing_subscriber::registry::LookupSpan<'a>,
+{
+    let terminal = io::stderr().is_terminal();
+    // Where a terminal is gone, complaining about that to the terminal would end the process.
+    let layer = tracing_subscriber::fmt::layer().log_internal_errors(false);
+    let layer = layer.with_span_events(FmtSpan::NONE);
+    let human = match format {
+        LogFormat::Auto => terminal,
+        LogFormat::Human => true,
+        LogFormat::Json => false,
+    };
+    match human {
+        true => layer.with_writer(io::stderr).with_ansi(terminal).fmt_fields(printable_fields()).boxed(),
+        false => layer.with_writer(|| PrintableJson(io::stderr())).json().flatten_event(true).boxed(),
+    }
+}
+
+/// Formats the fields of an event as `message key=value`, escaped.
+fn printable_fields() -> impl for<'a> FormatFields<'a> + Send + Sync + 'static {
+    debug_fn(|out, field, value| {
+        let value = format!("{value:?}");
+        match field.name() {
+            "message" => write!(out, "{} ", Printable::new(&value)),
+            // The origin of an event from the `log` crate.
+            name if name.starts_with("log.") => Ok(()),
+            name => write!(out, "{name}={} ", Printable::new(&value)),
+        }
+    })
+}
+
+/// Escapes the JSON that is written to it. Each write is a whole line.
+struct PrintableJson<W>(W);
+
+impl<W: io::Write> io::Write for PrintableJson<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.0.write_all(printable_json(&String::from_utf8_lossy(line)).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+/// Logs of a server, to stderr.
+pub(crate) fn to_stderr(filter: EnvFilter, format: LogFormat) {
+    tracing_subscriber::registry().with(stderr_layer(format).with_filter(filter)).init();
+}
+
+/// Logs of all roles to a file as JSON; what a person must see also to stderr.
+pub(crate) fn to_file(file: File, filter: EnvFilter) {
+    let json = tracing_subscriber::fmt::layer().json().flatten_event(true).with_writer(Mutex::new(PrintableJson(file)));
+    tracing_subscriber::registry()
+        .with(json.with_filter(filter))
+        .with(stderr_layer(LogFormat::Human).with_filter(EnvFilter::new("error,s3s=off,fuser=off")))
+        .init();
+}
+
+/// Logs to the system log, and to stderr for as long as the process has one.
+pub(crate) fn to_system_log(filter: EnvFilter) {
+    let writer = Syslog::new(c"ashlar", syslog_tracing::Options::LOG_PID, Facility::Daemon);
+    let layer = tracing_subscriber::fmt::layer().without_time().with_ansi(false).fmt_fields(printable_fields());
+    let system_log = layer.with_writer(writer.expect("a process opens the system log once"));
+    tracing_subscriber::registry().with(filter).with(system_log).with(stderr_layer(LogFormat::Auto)).init();
+}

@@ -1,0 +1,12 @@
+//! Output, exit codes, signals and local files, used by all commands.
+
+pub(crate) mod accounts;
+pub(crate) mod confirm;
+pub(crate) mod exit;
+pub(crate) mod failures;
+pub(crate) mod logging;
+pub(crate) mod mode;
+pub(crate) mod new_file;
+pub(crate) mod output;
+pub(crate) mod progress;
+pub(crate) mod stop;

@@ -1,0 +1,228 @@
+//! Permission bits as chmod(1) reads them, and the umask of this process.
+
+use std::sync::LazyLock;
+
+const ALL: u32 = 0o7777;
+const SETUID_AND_SETGID: u32 = 0o6000;
+
+/// What is to become of permission bits: `755`, or changes such as `u+x,go-w`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ModeChange(Vec<Step>);
+
+/// One operator of a clause and what follows it, such as `+rX`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Step {
+    /// The bits of the classes that are named. None: those of everybody that the umask leaves.
+    classes: Option<u32>,
+    operator: Operator,
+    bits: Bits,
+    /// Directories keep setuid and setgid unless these are among the bits that were written.
+    written: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Operator {
+    Add,
+    Remove,
+    Set,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Bits {
+    Exactly(u32),
+    /// `X`: and execution, if somebody has it already, or of directories.
+    OrExecute(u32),
+    /// `u`, `g` or `o`: what that class, of which these are the bits, may do.
+    Of(u32),
+}
+
+impl ModeChange {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let changes = match octal(text) {
+            Some(mode) => {
+                // As many digits as `00755` say that the special bits are meant, too.
+                let written = if text.len() < 5 { mode | !SETUID_AND_SETGID } else { ALL };
+                Some(vec![Step { classes: Some(ALL), operator: Operator::Set, bits: Bits::Exactly(mode), written }])
+            }
+            None => text.split(',').try_fold(Vec::new(), |mut steps, clause| {
+                steps.extend(parse_clause(clause)?);
+                Some(steps)
+            }),
+        };
+        changes.map(Self).ok_or_else(|| "write octal bits, such as 755, or changes, such as u+x,go-w".to_owned())
+    }
+
+    pub(crate) fn apply(&self, mode: u32, directory: bool, umask: u32) -> u32 {
+        self.0.iter().fold(mode & ALL, |mode, step| step.apply(mode, directory, umask))
+    }
+}
+
+impl Step {
+    fn apply(self, mode: u32, directory: bool, umask: u32) -> u32 {
+        let kept = if directory { SETUID_AND_SETGID & !self.written } else { 0 };
+        let bits = match self.bits {
+            Bits::Exactly(bits) => bits,
+            Bits::OrExecute(bits) if directory || mode & 0o111 != 0 => bits | 0o111,
+            Bits::OrExecute(bits) => bits,
+            Bits::Of(class) => [0o444, 0o222, 0o111].into_iter().filter(|right| mode & class & right != 0).sum(),
+        };
+        let bits = bits & self.classes.unwrap_or(!umask) & !kept;
+        match self.operator {
+            Operator::Add => mode | bits,
+            Operator::Remove => mode & !bits,
+            Operator::Set => mode & (self.classes.map_or(0, |classes| !classes) | kept) | bits,
+        }
+    }
+}
+
+fn octal(text: &str) -> Option<u32> {
+    let digits = !text.is_empty() && text.bytes().all(|byte| matches!(byte, b'0'..=b'7'));
+    digits.then(|| u32::from_str_radix(text, 8).ok())?.filter(|mode| *mode <= ALL)
+}
+
+/// `ug+rX-w`: classes, and operators with what they apply.
+fn parse_clause(clause: &str) -> Option<Vec<Step>> {
+    let is_operator = |letter: char| matches!(letter, '+' | '-' | '=');
+    let (names, mut rest) = clause.split_at(clause.find(is_operator)?);
+    let mut classes = None;
+    for name in names.chars() {
+        let bits = match name {
+            'u' => 0o4700,
+            'g' => 0o2070,
+            'o' => 0o1007,
+            'a' => ALL,
+            _ => return None,
+        };
+        classes = Some(classes.unwrap_or(0) | bits);
+    }
+    let mut steps = Vec::new();
+    while let Some(sign) = rest.chars().next() {
+        let operator = match sign {
+            '+' => Operator::Add,
+            '-' => Operator::Remove,
+            _ => Operator::Set,
+        };
+        let end = rest[1..].find(is_operator).map_or(rest.len(), |at| at + 1);
+        let text = &rest[1..end];
+        steps.push(match octal(text) {
+            // `=755` is for everybody, and goes past the umask.
+            Some(mode) if classes.is_none() && end == rest.len() => {
+                Step { classes: Some(ALL), operator, bits: Bits::Exactly(mode), written: ALL }
+            }
+            Some(_) => return None,
+            None => parse_step(classes, operator, text)?,
+        });
+        rest = &rest[end..];
+    }
+    Some(steps)
+}
+
+fn parse_step(classes: Option<u32>, operator: Operator, text: &str) -> Option<Step> {
+    let copied = match text {
+        "u" => Some(0o700),
+        "g" => Some(0o070),
+        "o" => Some(0o007),
+        _ => None,
+    };
+    if let Some(class) = copied {
+        return Some(Step { classes, operator, bits: Bits::Of(class), written: 0 });
+    }
+    let (mut bits, mut execute) = (0, false);
+    for letter in text.chars() {
+        match letter {
+            'r' => bits |= 0o444,
+            'w' => bits |= 0o222,
+            'x' => bits |= 0o111,
+            's' => bits |= SETUID_AND_SETGID,
+            't' => bits |= 0o1000,
+            'X' => execute = true,
+            _ => return None,
+        }
+    }
+    let written = bits & classes.unwrap_or(ALL);
+    Some(Step { classes, operator, bits: if execute { Bits::OrExecute(bits) } else { Bits::Exactly(bits) }, written })
+}
+
+/// The permission bits that new files and directories do without.
+pub(crate) fn umask() -> u32 {
+    static UMASK: LazyLock<u32> = LazyLock::new(|| {
+        // umask(2) tells it only to who sets another, which files that are made meanwhile would get.
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let umask = status.lines().find_map(|line| line.strip_prefix("Umask:"));
+        umask.and_then(|text| u32::from_str_radix(text.trim(), 8).ok()).unwrap_or(0o022)
+    });
+    *UMASK
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn changed(text: &str, old: u32, directory: bool) -> u32 {
+        ModeChange::parse(text).expect("a mode").apply(old, directory, 0o022)
+    }
+
+    /// What chmod(1) of coreutils 9.1 makes of them with a umask of 022.
+    #[test]
+    fn files_get_the_bits_that_chmod_gives() {
+        for (text, old, new) in [
+            ("640", 0o777, 0o640),
+            ("0755", 0o6644, 0o755),
+            ("u+x", 0o644, 0o744),
+            ("+x", 0o644, 0o755),
+            ("+w", 0o444, 0o644),
+            ("-w", 0o666, 0o466),
+            ("=rw", 0o777, 0o644),
+            ("=", 0o777, 0),
+            ("a+w", 0o444, 0o666),
+            ("go-rw,u=rx", 0o666, 0o500),
+            ("a+X", 0o644, 0o644),
+            ("a+X", 0o744, 0o755),
+            ("u=rwx,go=rx", 0o4755, 0o755),
+            ("a=rx", 0o6755, 0o555),
+            ("g=u", 0o640, 0o660),
+            ("go=u-w", 0o700, 0o755),
+            ("o+t", 0o777, 0o1777),
+            ("u+t", 0o777, 0o777),
+            ("+t", 0o777, 0o1777),
+            ("g+s", 0o755, 0o2755),
+            ("o+s", 0o755, 0o755),
+            ("+s", 0o755, 0o6755),
+            ("u-s", 0o6755, 0o2755),
+            ("u+r-w+x", 0o200, 0o500),
+            ("=755", 0o2644, 0o755),
+            ("+111", 0o644, 0o755),
+            ("-222", 0o666, 0o444),
+        ] {
+            assert_eq!(changed(text, old, false), new, "{text} on {old:o}");
+        }
+    }
+
+    #[test]
+    fn directories_keep_setgid_unless_it_is_written() {
+        for (text, old, new) in [
+            ("755", 0o2775, 0o2755),
+            ("0755", 0o2775, 0o2755),
+            ("00755", 0o2775, 0o755),
+            ("=755", 0o2775, 0o755),
+            ("2775", 0, 0o2775),
+            ("a=rx", 0o2775, 0o2555),
+            ("g=rx", 0o2775, 0o2755),
+            ("g=rxs", 0o775, 0o2755),
+            ("g-s", 0o2775, 0o775),
+            ("a+X", 0o644, 0o755),
+            ("755", 0o1777, 0o755),
+        ] {
+            assert_eq!(changed(text, old, true), new, "{text} on {old:o}");
+        }
+    }
+
+    #[test]
+    fn what_is_no_mode_is_refused() {
+        for wrong in
+            ["", "9", "u", "u+q", "z+r", "77777", "u+x,", ",u+x", "u+755", "+7-x", "+75x", "g=uo", "u+8", "+-ä", "ä+x"]
+        {
+            assert!(ModeChange::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+}

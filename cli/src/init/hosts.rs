@@ -1,0 +1,356 @@
+//! `ashlar init --namenode-at .. --datanode-at ..`: a cluster on several hosts. Each gets a directory that is brought there as a
+//! whole, with its configuration, its identity and the directories of its node.
+//!
+//! ```text
+//! D/nn1/node-nn1.toml, client.toml, nn1/    D/dn1/node-dn1.toml, client.toml, dn1/
+//! D/client.toml                             the last file to be written
+//! D/cluster.key, D/nn1/cluster.key, D/dn1/node.key    of a cluster with keys, whose datanodes have no client.toml
+//! ```
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+
+use tls::NodeAddress;
+
+use super::keys::{self, CLUSTER_KEY, ClusterKeys};
+use super::layout::{self, Layout};
+use super::ports::Addresses;
+use super::s3_files;
+use crate::base::exit::Failure;
+use crate::base::output::Output;
+
+/// The file with the key pair of a datanode, on its host.
+const NODE_KEY: &str = "node.key";
+/// The well-known ports, where none is named: each host has its own.
+const NAMENODE: u16 = 8020;
+const DATANODE: u16 = 9866;
+/// How far the ports of the HTTP servers are from these, on the same host.
+pub(super) const NAMENODE_HTTP: i16 = 10;
+pub(super) const DATANODE_HTTP: i16 = -100;
+
+/// Where the HTTP server of a node listens: it has no certificate yet, so other machines do not reach it.
+pub(super) fn http_address(node: &NodeAddress, away: i16, port: Option<u16>) -> SocketAddr {
+    let ip = node.socket().filter(|_| node.is_loopback()).map_or(Ipv4Addr::LOCALHOST.into(), |node| node.ip());
+    SocketAddr::from((ip, port.unwrap_or(node.port().wrapping_add_signed(away))))
+}
+
+/// `[NAME=]HOST[:PORT][,RACK]`
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Host {
+    name: Option<String>,
+    /// With port 0 where none is named.
+    address: NodeAddress,
+    rack: Option<String>,
+}
+
+impl FromStr for Host {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (name, rest) = match text.split_once('=') {
+            Some((name, rest)) => (Some(name.to_owned()), rest),
+            None => (None, text),
+        };
+        let plain = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
+        if name.as_ref().is_some_and(|name| name.is_empty() || !name.chars().all(plain) || name.starts_with('.')) {
+            return Err(format!("{text:?}: a host's name has letters, digits, and - . _"));
+        }
+        let (address, rack) = match rest.split_once(',') {
+            Some((address, rack)) => (address, Some(rack.to_owned())),
+            None => (rest, None),
+        };
+        // The file quotes it as it is.
+        let is_rack = |rack: &str| rack.starts_with('/') && rack.chars().all(|letter| plain(letter) || letter == '/');
+        if rack.as_ref().is_some_and(|rack| !is_rack(rack)) {
+            return Err(format!("{text:?}: a rack is such as /room1/rack7"));
+        }
+        let wrong = || format!("{text:?} is not [NAME=]HOST[:PORT][,RACK], such as dn1=127.0.2.1,/rack1");
+        let address = NodeAddress::parse_with_default_port(address, 0).map_err(|_| wrong())?;
+        if let Some(ip) = address.socket().map(|address| address.ip()).filter(|ip| ip.is_unspecified()) {
+            return Err(format!("{ip} is the address of no host; `listen` in its file can be {ip} later"));
+        }
+        Ok(Self { name, address, rack })
+    }
+}
+
+/// The hosts of a cluster, with a name each.
+#[derive(Debug)]
+struct Plan {
+    layout: Layout,
+    namenodes: Vec<String>,
+    datanodes: Vec<(String, Option<String>)>,
+    /// None: all hosts are this machine, and nobody asked for keys.
+    keys: Option<ClusterKeys>,
+}
+
+impl Plan {
+    fn of(namenodes: &[Host], datanodes: &[Host], http_port: Option<u16>, keys: bool) -> Result<Self, Failure> {
+        if ![1, 3, 5].contains(&namenodes.len()) {
+            return Err(Failure::Usage(format!("{} namenodes: a cluster has 1, 3 or 5 of them", namenodes.len())));
+        }
+        let address = |host: &Host, port| match host.address.port() {
+            0 => host.address.with_port(port),
+            _ => host.address.clone(),
+        };
+        let addresses = |hosts: &[Host], port| hosts.iter().map(|host| address(host, port)).collect::<Vec<_>>();
+        let (namenodes_at, datanodes_at) = (addresses(namenodes, NAMENODE), addresses(datanodes, DATANODE));
+        let all = || namenodes_at.iter().chain(&datanodes_at);
+        let remote = all().find(|address| !address.is_loopback());
+        if let (Some(here), Some(there)) = (all().find(|address| address.is_loopback()), remote) {
+            return Err(Failure::Usage(format!(
+                "{here} is another machine for each host, so {there} cannot reach it; give each the address of its network"
+            )));
+        }
+        let http = namenodes_at.iter().map(|at| http_address(at, NAMENODE_HTTP, http_port)).collect::<Vec<_>>();
+        let http =
+            http.into_iter().chain(datanodes_at.iter().map(|at| http_address(at, DATANODE_HTTP, http_port))).collect();
+        let name = |host: &Host, prefix: &str, at: usize| host.name.clone().unwrap_or(format!("{prefix}{}", at + 1));
+        let keys = (keys || remote.is_some())
+            .then(|| ClusterKeys::generate(datanodes.iter().enumerate().map(|(at, host)| name(host, "dn", at))));
+        let addresses = Addresses { namenodes: namenodes_at, datanodes: datanodes_at, http };
+        let plan = Self {
+            layout: Layout::draw(addresses, keys.as_ref())?,
+            keys,
+            namenodes: namenodes.iter().enumerate().map(|(at, host)| name(host, "nn", at)).collect(),
+            datanodes: datanodes
+                .iter()
+                .enumerate()
+                .map(|(at, host)| (name(host, "dn", at), host.rack.clone()))
+                .collect(),
+        };
+        let mut taken = BTreeSet::new();
+        let nodes = || plan.layout.namenodes.iter().chain(&plan.layout.datanodes).cloned();
+        // Loopback addresses of several machines are the same.
+        let servers = nodes().zip(plan.layout.http.iter().flatten());
+        let servers = servers.map(|(node, http)| node.with_port(http.port()));
+        for address in nodes().chain(servers) {
+            if !taken.insert(address.clone()) {
+                return Err(Failure::Usage(format!("{address} is named twice; give each node its own")));
+            }
+        }
+        let mut names = BTreeSet::new();
+        for name in plan.names() {
+            if !names.insert(name) {
+                return Err(Failure::Usage(format!("two nodes are called {name}; give each its own name")));
+            }
+        }
+        if let Some((name, _)) = plan.keys.iter().flat_map(|keys| &keys.datanodes).find(|(name, _)| !is_key_name(name))
+        {
+            let text = "in a cluster with keys, the name of a datanode has up to 64 letters, digits and - . _, begins with a \
+                        letter or a digit, and is not a number";
+            return Err(Failure::Usage(format!("{name:?}: {text}")));
+        }
+        Ok(plan)
+    }
+
+    fn names(&self) -> impl Iterator<Item = &String> {
+        self.namenodes.iter().chain(self.datanodes.iter().map(|(name, _)| name))
+    }
+
+    /// Makes the directories of all hosts.
+    fn create(&self, dir: &Path) -> Result<(), Failure> {
+        let home = |name: &String| dir.join(name).join(name);
+        self.names().try_for_each(|name| layout::make(&dir.join(name)).map(drop))?;
+        let homes: Vec<PathBuf> = self.namenodes.iter().map(home).collect();
+        namenode::found(&homes, self.layout.cluster).map_err(|error| Failure::Failed(error.to_string()))?;
+        for (name, _) in &self.datanodes {
+            datanode::format(&home(name), self.layout.cluster).map_err(|error| Failure::Failed(error.to_string()))?;
+        }
+        let (client, keys) = (self.layout.client_text(), self.keys.as_ref());
+        s3_files::make_sealing_key(dir)?;
+        let secrets = s3_files::secrets_file(dir);
+        for (name, node) in self.namenodes.iter().zip(1..) {
+            // The web page of each opens the secrets of access keys. The copy is as private as the file.
+            let copy = s3_files::secrets_file(&dir.join(name));
+            fs::copy(&secrets, &copy).map_err(|error| Failure::local(&copy, &error))?;
+            if let Some(keys) = keys {
+                keys::write(&dir.join(name).join(CLUSTER_KEY), &keys.cluster)?;
+            }
+            let head = self.layout.head(&run_it("namenode", name), CLUSTER_KEY);
+            write_node(
+                &dir.join(name),
+                name,
+                &(head + &self.layout.namenode_section(node, name, keys)),
+                Some(&client),
+            )?;
+        }
+        for (at, ((name, rack), listen)) in self.datanodes.iter().zip(&self.layout.datanodes).enumerate() {
+            let server = self.layout.http_section(self.namenodes.len() + at, "");
+            let rack = rack.as_ref().map_or_else(String::new, |rack| format!("rack = \"{rack}\"\n"));
+            let section = format!(
+                "\n[datanode]\nhost = \"{name}\"\n{rack}listen = \"{listen}\"\nvolumes = [\"{name}\"]\n{server}"
+            );
+            if let Some(keys) = keys {
+                keys::write(&dir.join(name).join(NODE_KEY), &keys.datanodes[at].1)?;
+            }
+            let head = self.layout.head(&run_it("datanode", name), NODE_KEY);
+            // Its key is of no use to clients.
+            write_node(&dir.join(name), name, &(head + &section), Some(&client).filter(|_| keys.is_none()))?;
+        }
+        if let Some(keys) = keys {
+            keys::write(&dir.join(CLUSTER_KEY), &keys.cluster)?;
+        }
+        s3_files::prepare(dir, &self.layout.head(s3_files::FILE_HEADING, CLUSTER_KEY))?;
+        let last = layout::client_file(dir);
+        layout::write(&last, &client).map_err(|error| Failure::local(&last, &error))
+    }
+}
+
+/// Whether the cluster takes a key under this name.
+pub(super) fn is_key_name(name: &str) -> bool {
+    let is_number = name.bytes().all(|byte| byte.is_ascii_digit());
+    let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
+    name.len() <= 64 && is_plain && !is_number && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+}
+
+fn run_it(role: &str, name: &str) -> String {
+    format!("Run it on its host: ashlar {role} -c node-{name}.toml")
+}
+
+/// Writes the files of a host.
+fn write_node(host: &Path, name: &str, node: &str, client: Option<&String>) -> Result<(), Failure> {
+    let client = client.map(|text| (layout::client_file(host), text.as_str()));
+    for (path, text) in [(layout::node_file(host, name), node)].into_iter().chain(client) {
+        layout::write(&path, text).map_err(|error| Failure::local(&path, &error))?;
+    }
+    let sync = fs::File::open(host).and_then(|host| host.sync_all());
+    sync.map_err(|error| Failure::local(host, &error))
+}
+
+pub(super) fn run(
+    dir: &Path,
+    namenodes: &[Host],
+    datanodes: &[Host],
+    http_port: Option<u16>,
+    keys: bool,
+) -> Result<(), Failure> {
+    let plan = Plan::of(namenodes, datanodes, http_port, keys)?;
+    let dir = layout::make(dir)?;
+    let _lock = layout::lock(&dir)?;
+    let in_the_way = |name: &String| dir.join(name).exists();
+    if layout::client_file(&dir).exists() || plan.names().any(in_the_way) {
+        let text =
+            "holds a cluster already, or part of one; choose another directory, or remove this one with all its data";
+        return Err(Failure::Failed(format!("{}: {text}", dir.display())));
+    }
+    plan.create(&dir)?;
+    let mut out = Output::stdout();
+    out.line(format!("made the directories of {} hosts in {}", plan.names().count(), dir.display()))?;
+    out.line("bring each to its host, and start its node there:")?;
+    for (name, page) in plan.namenodes.iter().zip(&plan.layout.http) {
+        out.line(format!("  ashlar namenode -c {}", layout::node_file(&dir.join(name), name).display()))?;
+        if let Some(page) = page {
+            out.line(format!("    web page, metrics and health: http://{page}/"))?;
+        }
+    }
+    for ((name, _), metrics) in plan.datanodes.iter().zip(plan.layout.http.iter().skip(plan.namenodes.len())) {
+        out.line(format!("  ashlar datanode -c {}", layout::node_file(&dir.join(name), name).display()))?;
+        if let Some(metrics) = metrics {
+            out.line(format!("    metrics and health: http://{metrics}/"))?;
+        }
+    }
+    if plan.keys.is_some() {
+        let key = dir.join(CLUSTER_KEY);
+        out.line(format!("whoever has {} has all rights, on any host: store it safely", key.display()))?;
+    }
+    let files = if plan.keys.is_some() { "this file, and cluster.key beside it" } else { "this file" };
+    out.line(format!("then use it, from any host that has {files}:"))?;
+    out.line(format!("  export ASHLAR_CONFIG={}", layout::client_file(&dir).display()))?;
+    out.line("  ashlar admin status")?;
+    out.flush()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config;
+
+    fn address(text: &str) -> NodeAddress {
+        text.parse().expect("an address")
+    }
+
+    fn host(text: &str) -> Host {
+        text.parse().expect("it makes sense")
+    }
+
+    #[test]
+    fn hosts_are_named_with_address_and_rack() {
+        let full =
+            Host { name: Some("dn1".to_owned()), address: address("127.0.2.1:99"), rack: Some("/r1".to_owned()) };
+        assert_eq!(host("dn1=127.0.2.1:99,/r1"), full);
+        let least = Host { name: None, address: address("127.0.2.1:0"), rack: None };
+        assert_eq!(host("127.0.2.1"), least);
+        let refused = |text: &str| text.parse::<Host>().expect_err("it makes no sense");
+        for text in ["", "dn1=", "=127.0.0.1", "../x=127.0.0.1", "a/b=127.0.0.1", "127.0.0.1,r1", "127.0.0.1,/r\"1"] {
+            refused(text);
+        }
+        assert!(refused("0.0.0.0").contains("address of no host"));
+    }
+
+    #[test]
+    fn names_and_addresses_are_given_once() {
+        let three = || ["127.0.1.1", "127.0.1.2", "127.0.1.3"].map(host);
+        let failed = |namenodes: &[Host], datanodes: &[Host]| {
+            Plan::of(namenodes, datanodes, None, false).expect_err("it makes no sense").to_string()
+        };
+        assert!(failed(&three()[..2], &[]).contains("1, 3 or 5"));
+        assert!(failed(&three(), &[host("127.0.1.1:8020")]).contains("named twice"));
+        assert!(failed(&three(), &[host("nn1=127.0.2.1")]).contains("called nn1"));
+        // Its key belongs to its name.
+        assert!(failed(&[host("10.0.1.1")], &[host("7=10.0.2.1")]).contains("is not a number"));
+        assert!(failed(&three(), &[host("10.0.2.1")]).contains("10.0.2.1:9866 cannot reach it"));
+    }
+
+    #[test]
+    fn each_host_has_a_directory_that_reads() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let namenodes = [host("meta=127.0.1.1")];
+        let datanodes = [host("127.0.2.1,/r1"), host("127.0.2.2:9000")];
+        let plan = Plan::of(&namenodes, &datanodes, None, false).expect("it makes sense");
+        plan.create(dir.path()).expect("makes them");
+        let load =
+            |name: &str| config::load_as_written(&layout::node_file(&dir.path().join(name), name)).expect("loads");
+        let settings = load("meta").namenode.expect("a namenode's");
+        assert_eq!(
+            (settings.member.node, settings.member.dir, settings.files.replication),
+            (1, dir.path().join("meta/meta"), 2)
+        );
+        let settings = load("dn1").datanode.expect("a datanode's");
+        assert_eq!((settings.rack.as_str(), settings.listen), ("/r1", address("127.0.2.1:9866")));
+        assert_eq!(settings.volumes, [dir.path().join("dn1/dn1")]);
+        assert_eq!(load("dn1").http.listen, Some(([127, 0, 2, 1], 9766).into()));
+        let page = load("meta").http;
+        let secrets = dir.path().join("meta/secrets.key");
+        assert_eq!((page.listen, page.secrets_key), (Some(([127, 0, 1, 1], 8030).into()), Some(secrets.clone())));
+        access_keys::SealingKey::load(&secrets).expect("it is private");
+        assert_eq!(load("dn2").namenodes, ["127.0.1.1:8020"]);
+        assert!(layout::client_file(&dir.path().join("dn2")).exists() && layout::client_file(dir.path()).exists());
+        assert!(!dir.path().join(CLUSTER_KEY).exists());
+    }
+
+    #[test]
+    fn hosts_of_a_network_have_keys() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let (namenodes, datanodes) = ([host("10.0.0.1")], [host("10.0.1.1,/r1"), host("10.0.1.2")]);
+        let plan = Plan::of(&namenodes, &datanodes, None, false).expect("it makes sense");
+        plan.create(dir.path()).expect("makes them");
+        let load = |file: PathBuf| {
+            let loaded = config::load_as_written(&file).expect("loads");
+            assert_eq!(loaded.check(&file), Ok(()));
+            let credentials = loaded.credentials(&file).expect("readable").expect("it has keys");
+            (loaded, credentials.key_pair)
+        };
+        let keys = plan.keys.expect("drawn");
+        assert_eq!(load(layout::client_file(dir.path())).1, keys.cluster);
+        let (file, pair) = load(layout::node_file(&dir.path().join("nn1"), "nn1"));
+        assert_eq!(pair, keys.cluster);
+        assert_eq!(file.http.listen, Some(([127, 0, 0, 1], 8030).into()), "it has no TLS");
+        let (file, pair) = load(layout::node_file(&dir.path().join("dn2"), "dn2"));
+        assert_eq!((file.datanode.expect("its own").listen, &pair), (address("10.0.1.2:9866"), &keys.datanodes[1].1));
+        let on_datanode: Vec<_> = fs::read_dir(dir.path().join("dn2")).expect("a directory").collect();
+        assert_eq!(on_datanode.len(), 3, "its files have nothing that a client could use: {on_datanode:?}");
+    }
+}

@@ -1,0 +1,162 @@
+//! `ashlar init --join`: the directory of a namenode that is to be added to a running cluster.
+
+use std::fs;
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+
+use access_keys::SealingKey;
+use client::{Admin, Config, Credentials, MemberStatus};
+use tls::NodeAddress;
+use types::DiskId;
+
+use super::keys::{self, CLUSTER_KEY};
+use super::{hosts, layout, s3_files};
+use crate::base::exit::Failure;
+use crate::base::output::Output;
+
+/// Where a new node listens: where somebody says, else on a free port, if the cluster is on this machine.
+pub(super) fn listen_address(wanted: Option<&NodeAddress>, seed: &str) -> Result<NodeAddress, Failure> {
+    match wanted {
+        Some(NodeAddress::Ip(listen)) if listen.ip().is_unspecified() => {
+            let ip = listen.ip();
+            return Err(Failure::Usage(format!(
+                "{ip} is the address of no host; `listen` in its file can be {ip} later"
+            )));
+        }
+        Some(listen) => return Ok(listen.clone()),
+        None => {}
+    }
+    if !seed.starts_with("localhost:") && seed.parse().is_ok_and(|seed: NodeAddress| !seed.is_loopback()) {
+        let text = format!("{seed} is another machine, so say where it reaches this one: --listen HOST:PORT");
+        return Err(Failure::Usage(text));
+    }
+    let bound = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
+    bound.map(Into::into).map_err(|error| Failure::Failed(format!("no free port: {error}")))
+}
+
+/// Where the HTTP server of a new member listens: on `port`, else on the usual one, else on a free one of this machine.
+pub(super) fn http_address(node: &NodeAddress, away: i16, port: Option<u16>) -> Result<SocketAddr, Failure> {
+    let usual = hosts::http_address(node, away, port);
+    if port.is_some() || !node.is_loopback() || TcpListener::bind(usual).is_ok() {
+        return Ok(usual);
+    }
+    let bound = TcpListener::bind((usual.ip(), 0)).and_then(|listener| listener.local_addr());
+    bound.map_err(|error| Failure::Failed(format!("{}: no free port: {error}", usual.ip())))
+}
+
+/// What is said of the new namenode.
+#[derive(Debug)]
+pub(super) struct NewNamenode<'a> {
+    pub(super) seed: &'a str,
+    pub(super) listen: Option<&'a NodeAddress>,
+    pub(super) http_port: Option<u16>,
+    pub(super) secrets_key: Option<&'a Path>,
+    /// Of a client of the cluster, if it has keys.
+    pub(super) credentials: Option<&'a Credentials>,
+}
+
+/// Brings the key pair of the cluster into the directory: what the configuration file says of it.
+fn bring_cluster_key(dir: &Path, credentials: &Credentials) -> Result<String, Failure> {
+    let Credentials { cluster_key, key_pair } = credentials;
+    if key_pair.public() != *cluster_key {
+        let text = "a namenode needs the key of the cluster, and this configuration has another one; set ASHLAR_CONFIG to the \
+                    client.toml that ashlar init wrote, or to the file of another namenode";
+        return Err(Failure::Failed(text.to_owned()));
+    }
+    let path = dir.join(CLUSTER_KEY);
+    if !path.exists() {
+        keys::write(&path, key_pair)?;
+    }
+    Ok(keys::credentials(*cluster_key, CLUSTER_KEY))
+}
+
+/// Brings the key that seals the secrets of access keys into the directory. No namenode gives it away over the network, where
+/// anybody could ask. False: there is none.
+fn bring_sealing_key(dir: &Path, from: Option<&Path>) -> Result<bool, Failure> {
+    let own = s3_files::secrets_file(dir);
+    if let Some(from) = from.filter(|_| !own.exists()) {
+        SealingKey::load(from).map_err(|error| Failure::Failed(error.to_string()))?;
+        // The copy is as private as the file.
+        fs::copy(from, &own).map_err(|error| Failure::local(&own, &error))?;
+    }
+    Ok(own.exists())
+}
+
+pub(super) async fn run(dir: &Path, wanted: &NewNamenode<'_>) -> Result<(), Failure> {
+    let seed = wanted.seed;
+    let listen = listen_address(wanted.listen, seed)?;
+    let config = Config { namenodes: vec![seed.to_owned()], ..Config::default() };
+    let mut statuses = Admin::unconnected(&config).status().await;
+    let status = match statuses.pop() {
+        Some((_, status)) => status?,
+        None => unreachable!("one address is asked"),
+    };
+    let (dir, _lock) = (layout::make(dir)?, layout::lock(dir)?);
+    let cluster = status.cluster.ok_or_else(|| Failure::Failed(format!("{seed}: has no cluster yet")))?;
+    let founders: Vec<(u64, DiskId)> = status.founders.iter().map(|(node, disk)| (node.get(), *disk)).collect();
+    if founders.is_empty() {
+        let text = "the directories of its namenodes were made by an older program; its members cannot change";
+        return Err(Failure::Failed(format!("{seed}: {text}")));
+    }
+    let node = next_number(&status);
+    let name = format!("nn{node}");
+    let file = layout::node_file(&dir, &name);
+    if file.exists() {
+        return Err(Failure::Failed(format!("{}: is there already; choose another directory", file.display())));
+    }
+    let http = http_address(&listen, hosts::NAMENODE_HTTP, wanted.http_port)?;
+    let credentials = wanted.credentials.map(|credentials| bring_cluster_key(&dir, credentials)).transpose()?;
+    let credentials = credentials.unwrap_or_default();
+    let has_page = bring_sealing_key(&dir, wanted.secrets_key)?;
+    let secrets_key = if has_page { "secrets_key = \"secrets.key\"\n" } else { "" };
+    let founders: Vec<_> = founders.into_iter().map(|(node, disk)| namenode::Founder { node, disk }).collect();
+    namenode::join(&dir.join(&name), cluster, node, &founders).map_err(|error| Failure::Failed(error.to_string()))?;
+    let settings = settings_of(&config).await;
+    let mut namenodes: Vec<String> = status.members.iter().map(|member| format!("\"{}\"", member.address)).collect();
+    namenodes.push(format!("\"{listen}\""));
+    let head = format!(
+        "# Relative paths are seen from the directory of this file.\ncluster = \"{cluster}\"\nnamenodes = [{}]\n{credentials}",
+        namenodes.join(", "),
+    );
+    let text = format!(
+        "# Namenode {name}. Run it: ashlar namenode -c node-{name}.toml\n{head}\n[namenode]\nnode = {node}\nlisten = \
+         \"{listen}\"\ndir = \"{name}\"\n{settings}\n[http]\nlisten = \"{http}\"\n{secrets_key}",
+    );
+    layout::write(&file, &text).map_err(|error| Failure::local(&file, &error))?;
+    let client = layout::client_file(&dir);
+    if !client.exists() {
+        let text = format!("# For commands on this host: ASHLAR_CONFIG=client.toml\n{head}");
+        layout::write(&client, &text).map_err(|error| Failure::local(&client, &error))?;
+    }
+
+    let mut out = Output::stdout();
+    out.line(format!("made the directory of namenode {node}; start it:"))?;
+    out.line(format!("  ashlar namenode -c {}", file.display()))?;
+    let page = if has_page { "web page, metrics and health" } else { "metrics and health" };
+    out.line(format!("    {page}: http://{http}/"))?;
+    if !has_page {
+        out.line(
+            "    for a web page, copy the secrets.key of another namenode beside this file, and write in [http]:",
+        )?;
+        out.line("    secrets_key = \"secrets.key\"")?;
+    }
+    out.line("then, with the configuration of a client, make it a member:")?;
+    out.line(format!("  ashlar admin raft add {listen}"))?;
+    out.flush()
+}
+
+/// Lines for the settings that the cluster has and that are not the default. Whoever leads, the same should hold.
+async fn settings_of(config: &Config) -> String {
+    let default = namenode::Settings::default().shared();
+    // Older namenodes do not tell.
+    let told = Admin::unconnected(config).describe().await.into_iter().find_map(|(_, details)| details.ok());
+    let settings =
+        told.unwrap_or_default().settings.into_iter().filter(|(name, value)| default.get(name) != Some(value));
+    settings.map(|(name, value)| format!("{name} = {value}\n")).collect()
+}
+
+/// A number that the cluster never had.
+fn next_number(status: &MemberStatus) -> u64 {
+    let members = status.members.iter().map(|member| member.node);
+    members.chain(status.removed.iter().copied()).map(|node| node.get()).max().unwrap_or(0) + 1
+}
