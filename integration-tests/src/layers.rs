@@ -168,9 +168,12 @@ fn imports(module: &str, sources: &Sources) -> BTreeSet<Import> {
     imports
 }
 
+fn top_level(module: &str) -> &str {
+    module.split('/').next().unwrap_or_default()
+}
+
 fn layer(layers: Layers, module: &str) -> Option<(&'static str, &'static [&'static str])> {
-    let folder = module.split('/').next().unwrap_or_default();
-    layers.iter().copied().find(|(layer, _)| *layer == folder)
+    layers.iter().copied().find(|(layer, _)| *layer == top_level(module))
 }
 
 fn show(module: &str, (name, line): &Import) -> String {
@@ -189,12 +192,11 @@ fn violations(layers: Layers, sources: &Sources) -> Vec<String> {
     for (module, imports) in &graph {
         let Some((own, below)) = layer(layers, module).filter(|_| !is_index(module)) else { continue };
         for import in imports {
-            match layer(layers, &import.0) {
-                Some((other, _)) if other == own && is_index(&import.0) => {
-                    found.push(format!("{}: name the module", show(module, import)));
-                }
-                Some((other, _)) if other == own || below.contains(&other) => {}
-                _ => found.push(format!("{}, which is above it", show(module, import))),
+            let other = top_level(&import.0);
+            if other == own && is_index(&import.0) {
+                found.push(format!("{}: name the module", show(module, import)));
+            } else if other != own && !below.contains(&other) {
+                found.push(format!("{}, which is above it", show(module, import)));
             }
         }
     }
