@@ -561,8 +561,8 @@ fn check_blocks(rows: &Rows) {
     }
     let mut leaving = BTreeSet::new();
     for (block, row) in &rows.blocks {
-        assert!(!row.replicas.is_empty() || !row.bad.is_empty(), "{block} has no replica at all");
-        let listed: Vec<_> = row.replicas.iter().chain(&row.bad).chain(&row.leaving).map(|at| at.storage).collect();
+        assert!(row.is_readable() || !row.bad.is_empty(), "{block} has no replica at all");
+        let listed: Vec<_> = row.locations().map(|at| at.storage).collect();
         let distinct: BTreeSet<_> = listed.iter().collect();
         assert_eq!(distinct.len(), listed.len(), "{block} lists a storage twice");
         leaving.extend(row.leaving.iter().map(|at| (at.storage, *block)));

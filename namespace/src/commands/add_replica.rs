@@ -28,8 +28,7 @@ impl Operation for AddReplica {
         if row.replicas.contains(&location) {
             return Ok(Reply::Done);
         }
-        let mut listed = row.replicas.iter().chain(&row.bad).chain(&row.leaving);
-        if listed.any(|other| other.storage == location.storage) {
+        if row.is_listed_on(location.storage) {
             return Err(Error::ReplicaInTheWay { block, storage: location.storage }.into());
         }
         row.replicas.push(location);

@@ -50,9 +50,8 @@ fn drop_one<V: View>(
         }
         return Ok(());
     };
-    let mut listed = row.replicas.iter().chain(&row.bad).chain(&row.leaving);
-    let is_listed = listed.any(|other| other.storage == location.storage);
-    let enough = !row.replicas.is_empty() && row.replicas.len() >= usize::from(row.wanted);
+    let is_listed = row.is_listed_on(location.storage);
+    let enough = row.is_readable() && row.missing() == 0;
     if row.state == BlockState::Committed && !is_listed && enough && generation <= row.generation {
         txn.give_up(block, &mut row, generation, [location]);
         txn.put_block(block, &row);

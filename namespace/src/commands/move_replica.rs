@@ -29,13 +29,12 @@ impl Operation for MoveReplica {
         let Self { block, generation, source, target } = *self;
         let mut row = replicas::committed(txn, block, generation)?;
         if !row.replicas.contains(&target) {
-            let mut listed = row.replicas.iter().chain(&row.bad).chain(&row.leaving);
-            if listed.any(|other| other.storage == target.storage) {
+            if row.is_listed_on(target.storage) {
                 return Err(Error::ReplicaInTheWay { block, storage: target.storage }.into());
             }
             row.replicas.push(target);
         }
-        if row.replicas.len() > usize::from(row.wanted)
+        if row.surplus() > 0
             && source != target.storage
             && let Some(location) = replicas::take(&mut row.replicas, source)
         {

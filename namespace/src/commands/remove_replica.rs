@@ -28,12 +28,12 @@ impl Operation for RemoveReplica {
         let mut row = replicas::committed(txn, block, generation)?;
         let taken = replicas::take(&mut row.replicas, storage).or_else(|| replicas::take(&mut row.bad, storage));
         let Some(location) = taken else { return Ok(Reply::Done) };
-        if row.replicas.is_empty() {
+        if !row.is_readable() {
             return Err(Error::LastReplica { block, storage }.into());
         }
         txn.give_up(block, &mut row, generation, [location]);
         txn.put_block(block, &row);
-        if row.replicas.len() < usize::from(row.wanted) {
+        if row.missing() > 0 {
             txn.effect(Effect::ReplicationShort(block));
         }
         Ok(Reply::Done)

@@ -32,7 +32,7 @@ impl Operation for ReportBadReplica {
         row.bad.push(location);
         replicas::drop_bad_if_enough(txn, block, &mut row);
         txn.put_block(block, &row);
-        if row.replicas.len() < usize::from(row.wanted) {
+        if row.missing() > 0 {
             txn.effect(Effect::ReplicationShort(block));
         }
         Ok(Reply::Done)

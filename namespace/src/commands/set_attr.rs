@@ -107,7 +107,7 @@ fn change_replication<V: View>(
         let shared = row.state == BlockState::Committed && row.live.get() > held;
         row.wanted = if shared { row.wanted.max(replication) } else { replication };
         txn.put_block(block, &row);
-        if row.replicas.len() < usize::from(row.wanted) {
+        if row.missing() > 0 {
             txn.effect(Effect::ReplicationShort(block));
         }
     }

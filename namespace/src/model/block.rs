@@ -97,6 +97,36 @@ impl BlockRow {
         self.spread = spread;
     }
 
+    /// Returns the number of good replicas that the block should have. Compare replica counts with this, not with `wanted`.
+    pub fn copies(&self) -> usize {
+        self.wanted.into()
+    }
+
+    /// Returns how many good replicas the block lacks, whether or not their datanodes are alive.
+    pub fn missing(&self) -> usize {
+        self.copies().saturating_sub(self.replicas.len())
+    }
+
+    /// Returns how many good replicas the block has beyond [`Self::copies`].
+    pub fn surplus(&self) -> usize {
+        self.replicas.len().saturating_sub(self.copies())
+    }
+
+    /// Returns whether the row lists a source for the data, whether or not its datanode is alive.
+    pub fn is_readable(&self) -> bool {
+        !self.replicas.is_empty()
+    }
+
+    /// Returns all replicas that may be on a disk: good, bad and being deleted.
+    pub fn locations(&self) -> impl Iterator<Item = &BlockLocation> {
+        self.replicas.iter().chain(&self.bad).chain(&self.leaving)
+    }
+
+    /// Returns whether any of [`Self::locations`] is on a volume.
+    pub fn is_listed_on(&self, storage: StorageId) -> bool {
+        self.locations().any(|location| location.storage == storage)
+    }
+
     /// The highest generation that a replica of the block may have.
     pub fn newest_generation(&self) -> GenStamp {
         self.recovery.map_or(self.generation, |recovery| recovery.max(self.generation))

@@ -28,5 +28,5 @@ pub fn becomes_unreadable(row: &BlockRow, facts: &Facts, stopping: &BTreeSet<Nod
 /// Returns whether maintenance has left a replicated block unable to survive one more failure.
 pub fn is_exposed(row: &BlockRow, facts: &Facts) -> bool {
     let is_in_maintenance = |location: &BlockLocation| facts.standing(location.node) == Availability::Maintenance;
-    row.wanted > 1 && row.replicas.iter().any(is_in_maintenance) && dependable(row, facts).count() < 2
+    row.copies() > 1 && row.replicas.iter().any(is_in_maintenance) && dependable(row, facts).count() < 2
 }

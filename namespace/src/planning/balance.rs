@@ -195,15 +195,14 @@ fn is_well(row: &BlockRow, facts: &Facts) -> bool {
         && row.bad.is_empty()
         && health.unreachable == 0
         && health.counted == health.wanted
-        && row.replicas.len() == health.wanted
+        && row.surplus() == 0
 }
 
 /// Invariant 2.
 fn keeps_the_rules(row: &BlockRow, source: BlockLocation, target: BlockLocation, facts: &Facts) -> bool {
     let member = |location: &BlockLocation| facts.members.get(&location.storage);
     let Some(new) = member(&target) else { return false };
-    let mut listed = row.replicas.iter().chain(&row.bad).chain(&row.leaving);
-    if listed.any(|location| location.storage == target.storage) {
+    if row.is_listed_on(target.storage) {
         return false;
     }
     let others = || row.replicas.iter().filter(|location| **location != source).filter_map(member);

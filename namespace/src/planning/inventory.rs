@@ -150,7 +150,7 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
         return if fits { Verdict::Leave } else { judge_missing(row, storage) };
     }
     // Invariant 2: until the block is whole, every replica may be the one that somebody needs.
-    if repair::health(row, facts).short() || availability::dependable(row, facts).count() < row.wanted.into() {
+    if repair::health(row, facts).short() || availability::dependable(row, facts).count() < row.copies() {
         return if fits { Verdict::Adopt } else { Verdict::Wait };
     }
     // A newer generation than the state knows is not for this state to judge.
@@ -159,7 +159,7 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
 
 /// Of no use to a block that is complete elsewhere: it was never acknowledged, or its chain was lost since.
 fn judge_left(row: &BlockRow, storage: StorageId, generation: GenStamp, facts: &Facts) -> Verdict {
-    let is_listed = is_in(&row.replicas, storage) || is_in(&row.bad, storage) || is_in(&row.leaving, storage);
+    let is_listed = row.is_listed_on(storage);
     // Invariants 1 and 2.
     let is_whole = row.state == BlockState::Committed && !repair::health(row, facts).short();
     if is_whole && !is_listed && generation <= row.generation { Verdict::Drop } else { Verdict::Wait }

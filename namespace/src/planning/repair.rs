@@ -116,7 +116,7 @@ impl Health {
 pub fn health(row: &BlockRow, facts: &Facts) -> Health {
     let live = row.replicas.iter().filter(|location| facts.live(location).is_some()).count();
     let counted = hosts(row.replicas.iter().filter_map(|location| facts.counted(location)));
-    let (wanted, unreachable) = (usize::from(row.wanted), row.replicas.len() - live);
+    let (wanted, unreachable) = (row.copies(), row.replicas.len() - live);
     Health { wanted, live, counted, unreachable, bad: row.bad.len() }
 }
 
@@ -128,7 +128,7 @@ pub fn is_crowded(row: &BlockRow, facts: &Facts) -> bool {
         return false;
     }
     let counted = || row.replicas.iter().filter_map(|location| facts.counted(location));
-    let wanted = usize::from(row.wanted);
+    let wanted = row.copies();
     let racks: BTreeSet<&str> = counted().map(|member| member.candidate.rack.as_str()).collect();
     hosts(counted()) >= wanted && racks.len() < rule.racks(wanted)
 }
@@ -141,7 +141,7 @@ pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<
     }
     let live: Vec<&Member> = row.replicas.iter().filter_map(|location| facts.live(location)).collect();
     let racks: BTreeSet<&str> = live.iter().map(|member| member.candidate.rack.as_str()).collect();
-    let wanted = usize::from(row.wanted);
+    let wanted = row.copies();
     let urgency = |tidying| Urgency { tidying, live: live.len(), racks: racks.len() };
     if live.is_empty() {
         return None;
@@ -216,9 +216,8 @@ impl Facts {
             !self.draining_volumes.contains(&replica.storage)
                 && self.live(replica).is_some_and(|member| member.candidate.host == volume.host)
         };
-        let mut listed = row.replicas.iter().chain(&row.bad).chain(&row.leaving);
         self.availability(volume.location) == Availability::InService
-            && listed.all(|other| other.storage != volume.location.storage)
+            && !row.is_listed_on(volume.location.storage)
             && !row.replicas.iter().any(occupies_host)
     }
 
@@ -239,7 +238,7 @@ fn spread(
     let used: BTreeSet<&str> = counted.iter().map(|member| member.candidate.rack.as_str()).collect();
     let elsewhere =
         |member: &Member| member.liveness == Liveness::Alive && !used.contains(member.candidate.rack.as_str());
-    let enough = used.len() >= facts.rule(row).racks(row.wanted.into());
+    let enough = used.len() >= facts.rule(row).racks(row.copies());
     if enough { None } else { copy(block, row, facts, (live, counted), &elsewhere, seed) }
 }
 
@@ -281,7 +280,7 @@ fn tidy(row: &BlockRow, facts: &Facts, live: &[&Member], wanted: usize, seed: u6
     if let Some(replica) = row.bad.first() {
         return Some(RepairStep::DropBad { replica: *replica });
     }
-    if row.replicas.len() <= wanted {
+    if row.surplus() == 0 {
         return None;
     }
     let is_lost = |location: &&BlockLocation| facts.live(location).is_none() && facts.counted(location).is_none();

@@ -143,7 +143,7 @@ pub(crate) fn raise<V: View>(
     wanted: BlockRequirements,
 ) {
     row.set_wanted(row.wanted().and(wanted));
-    if row.replicas.len() < usize::from(row.wanted) {
+    if row.missing() > 0 {
         txn.effect(Effect::ReplicationShort(block));
     }
 }

@@ -80,7 +80,7 @@ pub(crate) fn commit<V: View>(txn: &mut Transaction<'_, V>, done: &BlockDone, te
     txn.give_up(block, &mut row, generation, unfinished);
     txn.remove(key);
     txn.put_block(block, &row);
-    if row.replicas.len() < usize::from(row.wanted) {
+    if row.missing() > 0 {
         txn.effect(Effect::ReplicationShort(block));
     }
     Ok(())

@@ -25,7 +25,7 @@ pub(crate) fn take(list: &mut Vec<BlockLocation>, storage: StorageId) -> Option<
 
 /// Sends damaged replicas off once enough good ones exist.
 pub(crate) fn drop_bad_if_enough<V: View>(txn: &mut Transaction<'_, V>, block: BlockId, row: &mut BlockRow) {
-    if row.replicas.len() >= usize::from(row.wanted) && !row.replicas.is_empty() {
+    if row.missing() == 0 && row.is_readable() {
         let bad = std::mem::take(&mut row.bad);
         txn.give_up(block, row, row.generation, bad);
     }

@@ -183,7 +183,7 @@ impl OpenFile {
             let block = BlockId::new(self.inode(), *number);
             // It may have been overwritten since.
             let Some(row) = txn.rows.block(block)? else { continue };
-            if row.replicas.len() < usize::from((*needed).min(row.wanted)) {
+            if row.replicas.len() < usize::from(*needed).min(row.copies()) {
                 let (finished, needed) = (count(row.replicas.len()), u32::from(*needed));
                 return Err(Error::NotEnoughReplicas { block, finished, needed }.into());
             }
@@ -350,7 +350,7 @@ impl OpenFile {
         let extent = ExtentRow { block, length: row.length, block_offset: BlockOffset::ZERO };
         txn.put(key::extent(self.inode(), start), &extent);
         txn.put_block(block, &row);
-        if row.replicas.len() < usize::from(row.wanted) {
+        if row.missing() > 0 {
             txn.effect(Effect::ReplicationShort(block));
         }
         self.lease.block = None;
