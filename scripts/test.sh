@@ -19,9 +19,9 @@ check_dependencies() {
     # Advisories need a database that is not a registry package; run `cargo deny check advisories` where it can be fetched.
     cargo deny --locked --log-level error check bans licenses sources
     local pure
-    pure=$(cargo tree --locked --prefix none -p types -p namespace -p consensus -p transfer)
+    pure=$(cargo tree --locked --prefix none -p types -p namespace -p consensus -p transfer -p cli --no-default-features)
     if grep rocksdb <<<"$pure"; then
-        echo "the pure crates must build without RocksDB"
+        echo "the pure crates and the client-only binary must build without RocksDB"
         return 1
     fi
 }
@@ -83,6 +83,7 @@ all)
     step "licences, sources, banned crates" check_dependencies
     # Tests enable features of dependencies that a release lacks.
     step "features of a release" cargo check -p cli --locked --ignore-rust-version --quiet
+    step "client-only binary" cargo clippy "${workspace[@]}" --no-default-features --bins --examples --quiet -- -D warnings
     step "API of the library" scripts/library-api.sh
     build_and_test default binary releases
     step "documentation" check_documentation

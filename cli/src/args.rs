@@ -2,22 +2,26 @@
 
 use clap::{Parser, Subcommand};
 
-use crate::cluster::args::ClusterArgs;
-use crate::{admin, bench, fs, init, manual, mount, object, serve};
+use crate::{admin, fs, manual, mount, object};
+#[cfg(feature = "servers")]
+use crate::{bench, cluster::args::ClusterArgs, init, serve};
 
+#[cfg(feature = "servers")]
 const EXAMPLES: &str = "\
 Try it:
   ashlar quickstart --dir /tmp/ashlar        a whole cluster on this machine
   export ASHLAR_CONFIG=/tmp/ashlar/client.toml
   ashlar fs put -r ./photos /photos          store a directory
   ashlar fs ls -l /photos
-  ashlar admin status
+  ashlar admin status";
+#[cfg(not(feature = "servers"))]
+const EXAMPLES: &str = "This build has the client commands only. Servers, `init` and `bench` need a full build.";
 
-Exit codes: 0 done, 1 failed, 2 wrong usage or configuration, 3 the cluster is not healthy.";
+const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 wrong usage or configuration, 3 the cluster is not healthy.";
 
 /// Ashlar, a distributed file and object store.
 #[derive(Debug, Parser)]
-#[command(name = "ashlar", version, after_help = EXAMPLES, max_term_width = 110)]
+#[command(name = "ashlar", version, after_help = format!("{EXAMPLES}\n\n{EXIT_CODES}"), max_term_width = 110)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -26,16 +30,22 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a whole cluster in one process, on this machine
+    #[cfg(feature = "servers")]
     Quickstart(serve::quickstart::QuickstartArgs),
     /// Create the configuration files and directories of a cluster whose nodes run as separate processes
+    #[cfg(feature = "servers")]
     Init(init::command::InitArgs),
     /// Run a namenode
+    #[cfg(feature = "servers")]
     Namenode(serve::ServerArgs),
     /// Run a datanode
+    #[cfg(feature = "servers")]
     Datanode(serve::datanode::DatanodeArgs),
     /// Restore a namenode from a metadata backup after all namenodes are lost
+    #[cfg(feature = "servers")]
     Restore(serve::restore::RestoreArgs),
     /// Run an S3 gateway
+    #[cfg(feature = "servers")]
     S3(serve::ServerArgs),
     /// Mount a directory of the cluster on this machine
     Mount(mount::MountArgs),
@@ -46,6 +56,7 @@ pub(crate) enum Command {
     /// Administer the cluster
     Admin(admin::AdminArgs),
     /// Run benchmarks of this machine and the cluster
+    #[cfg(feature = "servers")]
     Bench(BenchCommand),
     /// Print a shell completion script
     Completions(manual::CompletionsArgs),
@@ -53,6 +64,7 @@ pub(crate) enum Command {
     Man(manual::ManArgs),
 }
 
+#[cfg(feature = "servers")]
 #[derive(Debug, clap::Args)]
 pub(crate) struct BenchCommand {
     #[command(flatten)]
@@ -64,5 +76,6 @@ pub(crate) struct BenchCommand {
     pub(crate) cluster: ClusterArgs,
 }
 
+#[cfg(feature = "servers")]
 #[cfg(test)]
 mod tests;

@@ -2,19 +2,24 @@
 //!
 //! Names, files, JSON keys and exit codes are an interface: scripts depend on them (see `docs/operations/cli.md`).
 
+#![cfg_attr(not(feature = "servers"), expect(dead_code, reason = "some shared helpers are only used by servers"))]
+
 mod admin;
 mod allocator;
 mod args;
 mod base;
+#[cfg(feature = "servers")]
 mod bench;
 mod cluster;
 mod config;
 mod copy;
 mod fs;
+#[cfg(feature = "servers")]
 mod init;
 mod manual;
 mod mount;
 mod object;
+#[cfg(feature = "servers")]
 mod serve;
 
 use std::process::ExitCode;
@@ -31,6 +36,7 @@ const CLEAN_UP: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse_from(mount::helper_arguments(std::env::args_os().collect()));
+    #[cfg(feature = "servers")]
     if matches!(arguments.command, Command::S3(_)) {
         allocator::release_memory_early();
     }
@@ -48,11 +54,17 @@ fn main() -> ExitCode {
 
 async fn run(command: Command) -> Result<(), Failure> {
     match command {
+        #[cfg(feature = "servers")]
         Command::Quickstart(args) => serve::quickstart::run(args).await,
+        #[cfg(feature = "servers")]
         Command::Init(args) => init::command::run(&args).await,
+        #[cfg(feature = "servers")]
         Command::Namenode(args) => serve::namenode::run(args).await,
+        #[cfg(feature = "servers")]
         Command::Datanode(args) => serve::datanode::run(args).await,
+        #[cfg(feature = "servers")]
         Command::Restore(args) => serve::restore::run(args).await,
+        #[cfg(feature = "servers")]
         Command::S3(args) => serve::s3::run(args).await,
         Command::Mount(args) => mount::run(args).await,
         Command::Completions(args) => manual::completions(&args, Arguments::command()),
@@ -69,6 +81,7 @@ async fn run(command: Command) -> Result<(), Failure> {
             log_for_clients()?;
             admin::run(args).await
         }
+        #[cfg(feature = "servers")]
         Command::Bench(args) => {
             log_for_clients()?;
             let named = args.cluster.named()?;

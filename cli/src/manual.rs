@@ -36,6 +36,7 @@ fn write_pages(dir: &Path, command: clap::Command) -> std::io::Result<()> {
     clap_mangen::generate_to(command, dir)
 }
 
+#[cfg(feature = "servers")]
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory as _;

@@ -53,6 +53,7 @@ fn walk(tree: &Node, keys: &mut Vec<String>, value: &Value, found: &mut Vec<Expl
     }
 }
 
+#[cfg(feature = "servers")]
 #[cfg(test)]
 mod tests {
     use super::*;
