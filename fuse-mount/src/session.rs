@@ -102,7 +102,7 @@ impl Mount {
         let session = session.await.map_err(|error| failed(io::Error::other(error)))?.map_err(failed)?;
         coherence.serve(session.notifier(), notices).map_err(failed)?;
         if let Err(error) = read_ahead::raise(point) {
-            tracing::debug!(%error, "the kernel reads ahead as little as it does by itself");
+            tracing::debug!(%error, "cannot raise the read-ahead of the kernel");
         }
         let (sender, ended) = oneshot::channel();
         let at = point.to_owned();
@@ -151,7 +151,7 @@ impl Mount {
         match tokio::time::timeout(PATIENCE, self.ended()).await {
             Ok(ended) => ended,
             Err(_) => {
-                tracing::warn!(point = %self.point.display(), "programs still use files here, and lose them now");
+                tracing::warn!(point = %self.point.display(), "unmounting while programs still use files; they will get errors");
                 Ok(self.write_back.drain().await)
             }
         }
@@ -209,7 +209,7 @@ fn resolve(point: &Path) -> io::Result<PathBuf> {
     let point: PathBuf = std::path::absolute(point)?.components().collect();
     match std::fs::metadata(&point) {
         Err(error) if error.raw_os_error() == Some(libc::ENOTCONN) => {
-            tracing::warn!(point = %point.display(), "a mount whose daemon is gone is taken away");
+            tracing::warn!(point = %point.display(), "unmounting a stale mount whose daemon has exited");
             detach(&point)?;
         }
         Ok(found) if !found.is_dir() => return Err(io::ErrorKind::NotADirectory.into()),

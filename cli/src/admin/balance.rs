@@ -74,7 +74,7 @@ pub(crate) async fn run(config: Config, args: BalanceArgs) -> Result<(), Failure
         if args.json {
             out.json(&Shown::of(&job))?;
         } else {
-            out.line(format!("{id} is under way; see ashlar admin job show {}", id.get()))?;
+            out.line(format!("{id} is already running; see ashlar admin job show {}", id.get()))?;
         }
         return out.flush();
     }
@@ -171,7 +171,7 @@ async fn show(outline: &BalanceOutline, admin: &Admin, out: &mut Output) -> Resu
             Sizes::Human.show(capacity),
             percent(volume.used.get(), capacity),
             percent(volume.used_after.get(), capacity),
-            if volume.outside { "still away from the mean".to_owned() } else { String::new() },
+            if volume.outside { "still outside the threshold".to_owned() } else { String::new() },
         ]);
     }
     table.print(out)?;
@@ -184,7 +184,7 @@ async fn show(outline: &BalanceOutline, admin: &Admin, out: &mut Output) -> Resu
             Service::InService => "it has no volume in service",
             other => nodes::word(other),
         };
-        out.line(format!("{} is left out: {reason}", nodes::name(datanode)))?;
+        out.line(format!("{} is skipped: {reason}", nodes::name(datanode)))?;
     }
     let mean = percent(outline.mean_millionths, 1_000_000);
     let moves = count(outline.moves, "replica", "replicas");

@@ -42,7 +42,7 @@ pub(crate) fn run(args: CheckConfigArgs, default: Option<PathBuf>) -> Result<(),
     let path = args
         .file
         .or(default)
-        .ok_or_else(|| Failure::Usage("no file is named; name one, or set ASHLAR_CONFIG".to_owned()))?;
+        .ok_or_else(|| Failure::Usage("no configuration file; pass one, or set ASHLAR_CONFIG".to_owned()))?;
     let (file, found) = config::explain(&path, &args.set)?;
     let mut out = Output::stdout();
     if args.json {

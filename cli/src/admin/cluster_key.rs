@@ -63,7 +63,7 @@ pub(crate) async fn run(args: ClusterKeyArgs, cluster: &ClusterArgs) -> Result<(
             };
             for path in &files {
                 install(path, public, pair.as_ref())?;
-                out.line(format!("{} has the new key; restart what uses this file", path.display()))?;
+                out.line(format!("{} has the new key; restart the processes that use this file", path.display()))?;
             }
         }
         Command::Status => return status(cluster.client_config()?, out).await,
@@ -82,7 +82,7 @@ fn install(path: &Path, public: PublicKey, pair: Option<&KeyPair>) -> Result<(),
         return Ok(());
     }
     if credentials.key_pair.public() == credentials.cluster_key {
-        let pair = pair.ok_or_else(|| failed("needs the secret half of the new key; name its file"))?;
+        let pair = pair.ok_or_else(|| failed("needs the secret half of the new key; pass its file"))?;
         if editor.file.old_key()?.is_some_and(|old| old != *pair) {
             let file = types::shell_word(&path.display().to_string());
             return Err(failed(&format!("has two keys already; run first: ashlar admin cluster-key retire {file}")));
@@ -106,7 +106,7 @@ fn retire(path: &Path) -> Result<String, Failure> {
     };
     editor.remove(CREDENTIALS, "old_key_file");
     editor.save()?;
-    Ok(format!("{} does not use {} any more; restart what uses this file", path.display(), old.display()))
+    Ok(format!("{} no longer uses {}; restart the processes that use this file", path.display(), old.display()))
 }
 
 async fn status(config: Config, mut out: Output) -> Result<(), Failure> {

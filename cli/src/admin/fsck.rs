@@ -66,7 +66,7 @@ impl Tally {
         let parts = [
             (broken, "broken invariant", "broken invariants"),
             (missing, "missing block", "missing blocks"),
-            (under_replicated, "block with too few copies", "blocks with too few copies"),
+            (under_replicated, "under-replicated block", "under-replicated blocks"),
             (corrupt_replicas, "damaged copy", "damaged copies"),
             (unverified_replicas, "copy that could not be read", "copies that could not be read"),
         ];
@@ -310,6 +310,6 @@ mod tests {
         tally.add(&Found::Block(block(0, 1)));
         tally.add(&Found::Block(block(1, 0)));
         tally.add(&Found::Broken(String::new()));
-        assert_eq!(tally.line(), "1 broken invariant, 1 missing block, 1 block with too few copies, 1 damaged copy");
+        assert_eq!(tally.line(), "1 broken invariant, 1 missing block, 1 under-replicated block, 1 damaged copy");
     }
 }

@@ -77,13 +77,13 @@ fn work(text: &str) -> Result<Work, String> {
         Err(_) if text.starts_with(|first: char| first.is_ascii_lowercase()) && !text.starts_with("job_") => {
             Ok(Work::Task(text.to_owned()))
         }
-        Err(reason) => Err(format!("{reason}, nor the name of a background task; see ashlar admin job tasks")),
+        Err(reason) => Err(format!("{reason}, or the name of a background task; see ashlar admin job tasks")),
     }
 }
 
 /// `7` or `job_7`.
 fn number(text: &str) -> Result<JobId, String> {
-    let wrong = || format!("{text:?} is not the number of a job, such as 7");
+    let wrong = || format!("{text:?} is not a job number, such as 7");
     text.parse::<u64>().map(JobId::new).or_else(|_| text.parse()).map_err(|_| wrong())
 }
 
@@ -98,7 +98,7 @@ pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), Failure> {
             if json {
                 out.json(&jobs.iter().map(Shown::of).collect::<Vec<_>>())?;
             } else if jobs.is_empty() {
-                out.line("there is no job")?;
+                out.line("there are no jobs")?;
             } else {
                 table(&jobs, &admin.report().await?).print(&mut out)?;
             }
@@ -111,7 +111,7 @@ pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), Failure> {
                 out.line("no namenode leads")?;
             } else {
                 let since = Duration::from_secs(leads_for.as_secs());
-                out.line(format!("since {} ago, when this leader began:", humantime::format_duration(since)))?;
+                out.line(format!("since this leader was elected {} ago:", humantime::format_duration(since)))?;
                 task_table(&tasks).print(&mut out)?;
             }
         }
@@ -126,7 +126,7 @@ pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), Failure> {
         }
         Command::Pause { job: Work::Job(job) } => {
             admin.control_job(job, JobAction::Pause).await?;
-            out.line(format!("{job} is paused; ashlar admin job resume {} has it go on", job.get()))?;
+            out.line(format!("{job} is paused; resume it with ashlar admin job resume {}", job.get()))?;
         }
         Command::Pause { job: Work::Task(task) } => {
             admin.pause_task(&task, true).await?;
@@ -278,7 +278,7 @@ fn about(plan: &JobPlan, datanodes: &[DatanodeReport]) -> String {
     match plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {
             let percent = f64::from(*threshold_permille) / 10.0;
-            format!("within {percent}%, {} in a second", Sizes::Human.show(bandwidth.get()))
+            format!("within {percent}%, {} per second", Sizes::Human.show(bandwidth.get()))
         }
         JobPlan::Decommission { node } => name(node),
         JobPlan::Maintenance { node, until } => format!("{} until {}", name(node), local_minutes(*until)),

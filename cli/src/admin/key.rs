@@ -151,7 +151,8 @@ async fn check_sealing_key(client: &Client, sealing: &SealingKey, path: &Path) -
         return Ok(());
     }
     Err(Failure::Failed(format!(
-        "{} opens none of the secrets in this cluster; use the secrets.key of its gateways, or add --new-secrets-key if you have replaced that",
+        "{} cannot decrypt any secret in this cluster; use the secrets.key of its gateways, or add \
+         --new-secrets-key if you have replaced it",
         path.display()
     )))
 }
@@ -161,7 +162,7 @@ async fn create(client: &Client, file: Option<&Path>, args: CreateArgs) -> Resul
         args;
     let beside = file.and_then(|file| file.parent().map(|dir| dir.join("secrets.key")));
     let path = secrets_key.or(beside).ok_or_else(|| {
-        Failure::Usage("where the key is that seals secrets is not known; say it with --secrets-key".to_owned())
+        Failure::Usage("cannot find the key that encrypts secrets; pass it with --secrets-key".to_owned())
     })?;
     let failed = |error: access_keys::SecretError| Failure::Failed(error.to_string());
     let sealing = SealingKey::load(&path).map_err(failed)?;
@@ -208,9 +209,7 @@ async fn create(client: &Client, file: Option<&Path>, args: CreateArgs) -> Resul
     if let Some(path) = client_file {
         let path = types::shell_word(&path.display().to_string());
         let whose = name.unwrap_or_else(|| format!("uid {}", owner.uid));
-        out.line(format!(
-            "{path} has the key pair of {whose}, and nobody else has it; whoever is given the file uses it so:"
-        ))?;
+        out.line(format!("{path} has the only copy of the key pair of {whose}; use it like this:"))?;
         out.line(format!("  ASHLAR_CONFIG={path} ashlar fs ls /"))?;
     }
     out.flush()
@@ -255,7 +254,7 @@ fn look_up(text: &str) -> Result<User, Failure> {
     }
     let read = |path: &str| std::fs::read_to_string(path).map_err(|error| Failure::local(Path::new(path), &error));
     find(text, &read("/etc/passwd")?, &read("/etc/group")?).ok_or_else(|| {
-        Failure::Usage(format!("there is no user {text:?}, in the cluster or on this machine; write a number"))
+        Failure::Usage(format!("there is no user {text:?} in the cluster or on this machine; use a numeric uid"))
     })
 }
 

@@ -45,7 +45,7 @@ pub(super) fn choose_datanode(report: Vec<DatanodeReport>, wanted: &str) -> Resu
     let mut on_host = others.into_iter().filter(|datanode| datanode.host == wanted);
     match (on_host.next(), on_host.next()) {
         (Some(found), None) => Ok(found),
-        (Some(_), Some(_)) => Err(format!("{wanted}: several datanodes are there; name one by its number")),
+        (Some(_), Some(_)) => Err(format!("{wanted}: matches several datanodes; select one by its number")),
         (None, _) => Err(format!("there is no datanode {wanted}; see ashlar admin report")),
     }
 }

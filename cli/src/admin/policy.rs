@@ -90,7 +90,7 @@ impl Name {
             Self::TrashExpiry | Self::DeleteGrace => {
                 let time = types::duration::parse(text);
                 let time = time.map_err(|error| Failure::Usage(format!("{}: {error}", self.text())))?;
-                u64::try_from(time.as_nanos()).map_err(|_| wrong("a time that anybody lives to see"))
+                u64::try_from(time.as_nanos()).map_err(|_| wrong("a shorter duration"))
             }
             Self::Spread => Err(self.only_elsewhere()),
         }
@@ -104,9 +104,9 @@ impl Name {
                 let count =
                     text.map(|text| text.parse().map_err(|_| wrong(&format!("{text:?} is not a number such as 3"))));
                 match count.transpose()? {
-                    Some(0) => {
-                        Err(wrong(&"a file has at least one copy; to leave it to the directories above, unset it"))
-                    }
+                    Some(0) => Err(wrong(
+                        &"a file needs at least one replica; unset the value to inherit it from the parent directories",
+                    )),
                     count => Ok(DirectorySetting::Replication(count)),
                 }
             }
@@ -121,11 +121,13 @@ impl Name {
     fn only_elsewhere(self) -> Failure {
         Failure::Usage(match self {
             Self::Spread => {
-                "spread: of the whole cluster this is `placement` in the configuration of the namenodes; or name a directory with \
-                 --path"
+                "spread: the cluster-wide setting is `placement` in the configuration of the namenodes; or \
+                 select a directory with --path"
                     .to_owned()
             }
-            _ => format!("{}: this is for the whole cluster; directories have replication and spread", self.text()),
+            _ => {
+                format!("{}: this is a cluster-wide setting; directories only have replication and spread", self.text())
+            }
         })
     }
 }
@@ -215,10 +217,10 @@ async fn set(client: &Client, name: Name, path: &Path, setting: DirectorySetting
     client.set_directory_policy(path, setting).await?;
     let name = name.text();
     let said = match setting {
-        DirectorySetting::Replication(Some(count)) => format!("{name} is {count} for what is made below {path}"),
-        DirectorySetting::Spread(Some(spread)) => format!("{name} is {spread} for what is made below {path}"),
+        DirectorySetting::Replication(Some(count)) => format!("{name} is {count} for new files below {path}"),
+        DirectorySetting::Spread(Some(spread)) => format!("{name} is {spread} for new files below {path}"),
         DirectorySetting::Replication(None) | DirectorySetting::Spread(None) => {
-            format!("{path} says nothing of {name} any more")
+            format!("{path} no longer sets {name}")
         }
     };
     let mut out = Output::stdout();
@@ -292,7 +294,7 @@ async fn of_cluster(config: Config, command: Command) -> Result<(), Failure> {
         Command::Unset { name: Name::Spread, .. } => return Err(Name::Spread.only_elsewhere()),
         Command::Unset { name, .. } => {
             admin.set_policy(name.text(), None).await?;
-            out.line(format!("{} is what the configuration of the leader says", name.text()))?;
+            out.line(format!("{} is taken from the configuration of the leader", name.text()))?;
         }
     }
     out.flush()

@@ -71,7 +71,7 @@ pub(crate) async fn run(config: Config, args: RaftArgs) -> Result<(), Failure> {
         Command::Add { address } => add(&config, &address, &mut out).await?,
         Command::Remove { node } => {
             Admin::unconnected(&known(&config).await).remove_member(NodeId::new(node)).await?;
-            out.line(format!("namenode {node} is removed; its directory is of no use any more"))?;
+            out.line(format!("namenode {node} is removed; its directory can be deleted"))?;
             advise_clients(&config, &mut out).await?;
         }
         Command::Snapshot => snapshot(&config, &mut out).await?,
@@ -97,12 +97,12 @@ async fn advise_clients(config: &Config, out: &mut Output) -> Result<(), Failure
     if configured == members || members.contains(&"") {
         return Ok(());
     }
-    out.line(format!("write in the client.toml of every client: namenodes = {members:?}"))
+    out.line(format!("set this in the client.toml of every client: namenodes = {members:?}"))
 }
 
 async fn add(config: &Config, address: &str, out: &mut Output) -> Result<(), Failure> {
     let node = Admin::unconnected(&known(config).await).add_member(address).await?.get();
-    out.line(format!("namenode {node} at {address} gets the log"))?;
+    out.line(format!("namenode {node} at {address} is receiving the log"))?;
     out.flush()?;
     let start = Instant::now();
     while start.elapsed() < JOINING {
@@ -115,7 +115,8 @@ async fn add(config: &Config, address: &str, out: &mut Output) -> Result<(), Fai
         tokio::time::sleep(LOOK).await;
     }
     Err(Failure::Failed(format!(
-        "namenode {node} has no vote after {JOINING:?}; it gets one when it has the log: see ashlar admin raft status"
+        "namenode {node} is not a voter after {JOINING:?}; it becomes one when it has caught up: see \
+         ashlar admin raft status"
     )))
 }
 

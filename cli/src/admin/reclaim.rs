@@ -38,12 +38,13 @@ pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), Failure
         let before = admin.removed_space().await?;
         if !args.yes {
             let removed = if args.keep_trash {
-                "was removed for good".to_owned()
+                "was permanently deleted".to_owned()
             } else {
-                format!("is in the trash of all users or was removed for good ({} in all)", total(&before).human())
+                format!("is in the trash of all users or was permanently deleted ({} in all)", total(&before).human())
             };
             let what = format!(
-                "this deletes what {removed}, so that nobody can have it back, and ends programs that still read removed files"
+                "this irreversibly erases all data that {removed}, and programs that still read removed files \
+                 get errors"
             );
             confirm(&what, "nothing was changed")?;
         }
@@ -83,13 +84,13 @@ async fn empty_trash(client: &Client, keep_trash: bool) -> Result<(), Failure> {
 /// Waits until the datanodes have deleted everything.
 async fn wait(admin: &Admin, mut now: Reclaimed) -> Result<(), Failure> {
     if !now.pause.is_zero() {
-        complain(&format!("the leader is new, and deletes nothing for another {} s", now.pause.as_secs() + 1));
+        complain(&format!("the leader is new, and starts deleting in {} s", now.pause.as_secs() + 1));
     }
     let mut moved = Instant::now();
     while now.left > 0 {
         if moved.elapsed() > PATIENCE + now.pause {
             let left = count(now.left, "replica", "replicas");
-            return Err(Failure::Failed(format!("{left} are not deleted yet; ashlar admin doctor may say why")));
+            return Err(Failure::Failed(format!("{left} are not deleted yet; see ashlar admin doctor")));
         }
         tokio::time::sleep(LOOK).await;
         let next = admin.reclaim(Some(now)).await?;

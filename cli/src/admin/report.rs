@@ -35,7 +35,7 @@ pub(crate) async fn run(config: Config, args: ReportArgs) -> Result<(), Failure>
         table(&report, Sizes::exact(args.bytes)).print(&mut out)?;
         // Programs read the table alone.
         if let Some(held) = occupancy.as_ref().and_then(reclaim::held).filter(|_| out.is_terminal()) {
-            out.line(format!("removed files: {held}; at once: ashlar admin reclaim"))?;
+            out.line(format!("removed files: {held}; to free the space now: ashlar admin reclaim"))?;
         }
     }
     out.flush()

@@ -83,7 +83,7 @@ pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Resu
     }
     let mut out = Output::stdout();
     if args.no_wait {
-        out.line(format!("{} leaves; see ashlar admin report", name(&datanode)))?;
+        out.line(format!("{} is being decommissioned; see ashlar admin report", name(&datanode)))?;
         return out.flush();
     }
     let mut said = String::new();
@@ -97,7 +97,7 @@ pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Resu
             }
             Service::Decommissioning => standing(&now),
             Service::InService | Service::Maintenance { .. } => {
-                let text = format!("{}: somebody has set it to {} meanwhile", name(&now), word(now.service));
+                let text = format!("{}: its state was changed to {} in the meantime", name(&now), word(now.service));
                 return Err(Failure::Failed(text));
             }
         };
@@ -162,10 +162,10 @@ pub(crate) async fn maintenance(config: Config, args: MaintenanceArgs) -> Result
     let mut out = Output::stdout();
     match now.service {
         Service::Maintenance { until } => {
-            out.line(format!("{} may be away until {}", name(&now), local_minutes(until)))?;
+            out.line(format!("{} is in maintenance until {}", name(&now), local_minutes(until)))?;
         }
         Service::InService | Service::Decommissioning | Service::Decommissioned => {
-            let text = format!("{}: somebody has set it to {} meanwhile", name(&now), word(now.service));
+            let text = format!("{}: its state was changed to {} in the meantime", name(&now), word(now.service));
             return Err(Failure::Failed(text));
         }
     }
@@ -187,7 +187,7 @@ pub(super) async fn find(config: &Config, wanted: &str) -> Result<DatanodeReport
 /// What is left of a datanode that leaves, and why.
 fn standing(datanode: &DatanodeReport) -> String {
     let name = name(datanode);
-    let Some(tally) = datanode.tally else { return format!("{name}: the leader has not looked at all blocks yet") };
+    let Some(tally) = datanode.tally else { return format!("{name}: the leader has not scanned all blocks yet") };
     let mut parts = Vec::new();
     let mut part = |number: u64, what: &str| {
         if number > 0 {
@@ -196,10 +196,10 @@ fn standing(datanode: &DatanodeReport) -> String {
     };
     part(tally.waiting, "to be copied");
     part(tally.written, "being written, or allocated for a writer");
-    part(tally.no_target, "stuck: no other datanode in service has room, or a host without a copy");
-    part(tally.no_source, "stuck: no copy can be read, bring back a datanode that has one");
+    part(tally.no_target, "stuck: no other datanode in service has free space on a host without a replica");
+    part(tally.no_source, "stuck: no replica is readable; restore a datanode that has one");
     match tally.left() {
-        0 => format!("{name}: no block is left; the leader looks once more"),
+        0 => format!("{name}: no block is left; the leader is verifying this"),
         left => format!("{name}: {} left: {}", count(left, "block", "blocks"), parts.join("; ")),
     }
 }
@@ -224,7 +224,7 @@ mod tests {
     #[test]
     fn what_is_left_is_told_with_its_reason() {
         let mut datanode = healthy().datanodes.expect("they are known").remove(0);
-        assert!(standing(&datanode).ends_with("has not looked at all blocks yet"));
+        assert!(standing(&datanode).ends_with("has not scanned all blocks yet"));
         datanode.tally = Some(Tally { replicas: 9, waiting: 5, written: 1, no_target: 2, ..Tally::default() });
         assert_eq!(
             standing(&datanode),

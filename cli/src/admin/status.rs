@@ -78,7 +78,7 @@ fn lines(
             row("uploads", format!("{} in parts of incomplete uploads", sizes.show(occupancy.uploads)));
         }
         if let Some(held) = reclaim::held(occupancy) {
-            row("removed", format!("{held}; at once: ashlar admin reclaim"));
+            row("removed", format!("{held}; to free the space now: ashlar admin reclaim"));
         }
     }
     if let Some(writable) = writable {
@@ -100,7 +100,7 @@ fn lines(
             || "not scanned yet".to_owned(),
             |blocks| {
                 format!(
-                    "{} under-replicated, {} corrupt, {} missing, {} copies under way (scanned {:.0} s ago)",
+                    "{} under-replicated, {} corrupt, {} missing, {} copies in progress (scanned {:.0} s ago)",
                     thousands(blocks.under_replicated),
                     thousands(blocks.corrupt_replicas),
                     thousands(blocks.missing),
@@ -160,9 +160,9 @@ mod tests {
                 "datanodes   3 alive, 0 suspect, 0 dead",
                 "space       3.00GiB used by replicas, 150GiB free of 300GiB",
                 "            147GiB taken by other files and the reserve",
-                "removed     120MiB in the trash; at once: ashlar admin reclaim",
+                "removed     120MiB in the trash; to free the space now: ashlar admin reclaim",
                 "files       1,234 files, 5 directories, 3.00MiB in 1,300 blocks",
-                "redundancy  0 under-replicated, 0 corrupt, 0 missing, 0 copies under way (scanned 3 s ago)",
+                "redundancy  0 under-replicated, 0 corrupt, 0 missing, 0 copies in progress (scanned 3 s ago)",
                 "sessions    1",
             ]
         );

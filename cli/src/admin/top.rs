@@ -161,7 +161,7 @@ impl Screen {
         let bytes = self.log_bytes.map_or_else(|| "-".to_owned(), |rate| Sizes::Human.show(rate.round() as u64));
         let copies = self.pending_copies.map_or_else(|| "-".to_owned(), thousands);
         out.line(format!(
-            "{} changes/s, {} syncs/s, {bytes}/s of log; {copies} copies wait",
+            "{} changes/s, {} syncs/s, {bytes}/s of log; {copies} copies queued",
             show(self.commands),
             show(self.syncs)
         ))?;

@@ -106,7 +106,7 @@ async fn order(client: &Client, command: Command) -> Result<(), Failure> {
         Command::Set { name, uid, gid, groups } => {
             let groups = groups.as_deref().map(numbers).transpose()?;
             if uid.is_none() && gid.is_none() && groups.is_none() {
-                return Err(Failure::Usage("say what is to change: --uid, --gid or --groups".to_owned()));
+                return Err(Failure::Usage("nothing to change; pass --uid, --gid or --groups".to_owned()));
             }
             client.change_user(&name, UserChange { uid, gid, groups, disabled: None }).await?;
         }

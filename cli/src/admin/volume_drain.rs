@@ -85,8 +85,8 @@ fn find(volumes: &[VolumeDetails], datanode: &DatanodeReport, path: &Path) -> Re
 fn progress(drain: VolumeDrain) -> String {
     match (drain.left, drain.stuck) {
         _ if drain.complete => " is drained; remove it from `volumes`, and restart the datanode".to_owned(),
-        (None, _) => ": the leader has not looked at all blocks yet".to_owned(),
-        (Some(0), _) => ": no block is left; the leader looks once more".to_owned(),
+        (None, _) => ": the leader has not scanned all blocks yet".to_owned(),
+        (Some(0), _) => ": no block is left; the leader is verifying this".to_owned(),
         (Some(left), 0) => format!(": {} left", count(left, "block", "blocks")),
         (Some(left), stuck) => format!(
             ": {} left, {stuck} of them without a source or a target for a copy",

@@ -17,7 +17,7 @@ pub(crate) async fn load_cluster_users(client: &Client) -> Result<(), client::Er
 /// Returns the name of a user on this machine, else the name in the cluster, else the number.
 pub(crate) fn user(uid: u32) -> String {
     if uid == client::BURIED {
-        return "(removed for good)".to_owned();
+        return "(permanently deleted)".to_owned();
     }
     user_name(uid)
         .or_else(|| CLUSTER_USERS.get()?.get(&uid).map(String::as_str))
@@ -38,12 +38,12 @@ pub(crate) fn group(gid: u32) -> String {
 
 /// The number of a user, given by name or as a number.
 pub(crate) fn uid(text: &str) -> Result<u32, String> {
-    id(text, "/etc/passwd").ok_or_else(|| format!("no user {text:?} is known here; a number works too"))
+    id(text, "/etc/passwd").ok_or_else(|| format!("unknown user {text:?}; use a local name or a numeric uid"))
 }
 
 /// The number of a group, given by name or as a number.
 pub(crate) fn gid(text: &str) -> Result<u32, String> {
-    id(text, "/etc/group").ok_or_else(|| format!("no group {text:?} is known here; a number works too"))
+    id(text, "/etc/group").ok_or_else(|| format!("unknown group {text:?}; use a local name or a numeric gid"))
 }
 
 /// A name goes before a number, as everywhere.

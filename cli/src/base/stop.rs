@@ -29,7 +29,7 @@ impl Stop {
             tokio::select! {
                 _ = self.terminate.recv() => return "SIGTERM",
                 _ = self.interrupt.recv() => return "Ctrl-C",
-                _ = self.hangup.recv() => tracing::info!("SIGHUP changes nothing: configuration is read at the start"),
+                _ = self.hangup.recv() => tracing::info!("ignoring SIGHUP: the configuration is only read at startup"),
             }
         }
     }

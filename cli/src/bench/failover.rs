@@ -49,7 +49,7 @@ impl Pulse {
         let last = self.last_nanos.load(Ordering::Relaxed);
         let until = Instant::now() + PATIENCE;
         while self.last_nanos.load(Ordering::Relaxed) == last {
-            ensure!(Instant::now() < until, "nothing was answered for {PATIENCE:?}");
+            ensure!(Instant::now() < until, "no reply for {PATIENCE:?}");
             tokio::time::sleep(LOOK).await;
         }
         Ok(())
@@ -136,11 +136,11 @@ pub(super) async fn measure(cluster: &mut Processes, kills: u32, reporter: &mut 
     reporter.print(&measurement("meta.failover", &killed, errors)?)?;
     reporter.print(&measurement("meta.transfer", &transferred, errors)?)?;
     if let Some(error) = failed {
-        return Err(error.context(format!("{errors} operations failed; the first of them")));
+        return Err(error.context(format!("{errors} operations failed; the first error")));
     }
     let created = load.created.load(Ordering::Relaxed);
     let there = probe.stat(&base).await?.usage.map_or(0, |usage| usage.files);
-    ensure!(there == created, "{created} files were acknowledged, and {there} are there");
+    ensure!(there == created, "{created} files were acknowledged, but {there} exist");
     probe.delete(&base, true).await?;
     probe.close().await?;
     Ok(())
@@ -249,7 +249,7 @@ async fn steady(admin: &Admin, members: usize, index: u64) -> anyhow::Result<()>
         }
         if Instant::now() >= until {
             return Err(anyhow!(
-                "{} of {members} members answer, and they are not in step after {PATIENCE:?}",
+                "{} of {members} members respond, and they have not caught up after {PATIENCE:?}",
                 answers.len()
             ));
         }

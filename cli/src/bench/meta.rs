@@ -128,18 +128,18 @@ impl MetaArgs {
         let own = self.cluster_dir.is_some();
         anyhow::ensure!(
             !own || self.populate.is_some() || self.failover || self.start,
-            "--cluster-dir goes with --populate, --failover or --start"
+            "--cluster-dir requires --populate, --failover or --start"
         );
         anyhow::ensure!(
             named.is_none() || !(own || self.failover),
-            "servers are killed only in a cluster of the benchmark's own: name none with --cluster or --config"
+            "this benchmark kills servers and needs its own cluster; remove --cluster and --config"
         );
         match (self.populate, named) {
             (Some(files), Some(config)) => {
                 return until_interrupted(self.populate(files, &config, Meter::named(), reporter)).await;
             }
             (Some(_), None) => {
-                anyhow::ensure!(own, "say which cluster: with --config, --cluster or --cluster-dir");
+                anyhow::ensure!(own, "no cluster is specified; use --config, --cluster or --cluster-dir");
             }
             (None, named) if !self.failover && !self.start => {
                 let kills = if named.is_none() && self.members >= 3 { self.kills } else { 0 };

@@ -100,7 +100,7 @@ pub(crate) async fn run(args: BenchArgs, named: Option<client::Config>, json: bo
         What::Repair(args) => {
             anyhow::ensure!(
                 named.is_none(),
-                "a datanode is killed only in a cluster of the benchmark's own: name none"
+                "this benchmark kills a datanode and needs its own cluster; remove --cluster and --config"
             );
             args.run(&mut reporter).await
         }

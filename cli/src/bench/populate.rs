@@ -40,7 +40,7 @@ pub(super) struct Populate {
 impl Populate {
     pub(super) async fn measure(self, clients: &[Client], meter: Meter) -> anyhow::Result<Measurement> {
         let inline_max = clients[0].defaults().inline_max;
-        ensure!(self.size <= inline_max, "--size {}: the cluster keeps up to {inline_max} with the inode", self.size);
+        ensure!(self.size <= inline_max, "--size {}: the cluster stores at most {inline_max} inline", self.size);
         let base = Path::parse(b"/populated")?;
         clients[0].mkdir(&base, MkdirOptions { parents: true, ..MkdirOptions::default() }).await?;
         let summary = Summary(Arc::new(Count::new(self.files)));
@@ -189,12 +189,12 @@ impl Count {
     }
 }
 
-/// `1,500 of 10,000 files, 500 of them were there; 100 files/s, 85 s left`
+/// `1,500 of 10,000 files, 500 of them already existed; 100 files/s, 85 s left`
 fn line((there, made): (u64, u64), total: u64, elapsed: Duration) -> String {
     let rate = made as f64 / elapsed.as_secs_f64().max(0.001);
     let left = total.saturating_sub(there + made) as f64 / rate.max(1e-3);
     let so_far = format!("{} of {} files", thousands(there + made), thousands(total));
-    let found = if there > 0 { format!(", {} of them were there", thousands(there)) } else { String::new() };
+    let found = if there > 0 { format!(", {} of them already existed", thousands(there)) } else { String::new() };
     format!("{so_far}{found}; {} files/s, {left:.0} s left", thousands(rate as u64))
 }
 
@@ -211,7 +211,7 @@ mod tests {
     fn a_line_says_what_was_there_how_fast_it_goes_and_how_long_it_takes() {
         assert_eq!(
             line((500, 1000), 10_000, Duration::from_secs(10)),
-            "1,500 of 10,000 files, 500 of them were there; 100 files/s, 85 s left"
+            "1,500 of 10,000 files, 500 of them already existed; 100 files/s, 85 s left"
         );
         assert_eq!(line((0, 0), 0, Duration::ZERO), "0 of 0 files; 0 files/s, 0 s left");
     }

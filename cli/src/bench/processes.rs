@@ -135,7 +135,7 @@ impl Processes {
 
     /// Ends one server as a power cut would, but for what the kernel holds.
     pub(super) fn kill(&mut self, name: &str) -> anyhow::Result<()> {
-        let mut child = self.running.remove(name).ok_or_else(|| anyhow!("{name} does not run"))?;
+        let mut child = self.running.remove(name).ok_or_else(|| anyhow!("{name} is not running"))?;
         child.kill().with_context(|| format!("cannot kill {name}"))?;
         child.wait().with_context(|| format!("cannot wait for {name}"))?;
         Ok(())

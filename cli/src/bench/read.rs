@@ -94,7 +94,7 @@ impl ReadArgs {
                 let offset = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % places * length;
                 let mut buffer = vec![0; length as usize];
                 let got = reader.read_at(offset, &mut buffer).await?;
-                anyhow::ensure!(got == buffer.len(), "a read at {offset} came back short");
+                anyhow::ensure!(got == buffer.len(), "short read at offset {offset}");
                 Ok(())
             }
         })

@@ -81,11 +81,11 @@ impl RepairArgs {
         let lost = report.iter().find(|datanode| datanode.host == VICTIM).context("the victim has registered")?;
         let held: u64 = lost.storages.iter().map(|storage| storage.used.get()).sum();
         let replicas: u64 = lost.storages.iter().map(|storage| storage.replicas).sum();
-        ensure!(held > 0, "the victim has nothing; write more with --size");
+        ensure!(held > 0, "the datanode to be killed has no replicas; increase --size");
         cluster.kill(VICTIM)?;
-        until(&admin, "the lost replicas are missed", |found| found.under_replicated > 0).await?;
+        until(&admin, "the lost replicas are detected", |found| found.under_replicated > 0).await?;
         let meter = cluster.meter();
-        until(&admin, "all replicas are there again", |found| found.under_replicated == 0).await?;
+        until(&admin, "all replicas are restored", |found| found.under_replicated == 0).await?;
         let cost = meter.stop();
         cluster.check()?;
         let sample = Sample::of_bytes(held, cost.seconds, cost.cpu)
@@ -106,7 +106,7 @@ async fn until(admin: &Admin, what: &str, is_so: impl Fn(&Redundancy) -> bool) -
         if leader.and_then(|leader| leader.redundancy).is_some_and(|found| is_so(&found)) {
             return Ok(());
         }
-        ensure!(Instant::now() < until, "within {PATIENCE:?} it did not come true that {what}");
+        ensure!(Instant::now() < until, "timed out after {PATIENCE:?} waiting until {what}");
         tokio::time::sleep(LOOK).await;
     }
 }

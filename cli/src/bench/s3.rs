@@ -156,7 +156,7 @@ impl<'a> Bench<'a> {
             async move {
                 let target = &targets[number as usize];
                 let received = connection.lock().await.ask(&method, target, (&piece, length)).await?;
-                anyhow::ensure!(method != Method::GET || received == length, "{received} bytes came of {length}");
+                anyhow::ensure!(method != Method::GET || received == length, "received {received} of {length} bytes");
                 Ok(())
             }
         })
@@ -179,7 +179,7 @@ impl<'a> Bench<'a> {
             async move {
                 let target = &targets[number as usize];
                 let received = connection.lock().await.ask(&method, target, (&piece, length)).await?;
-                anyhow::ensure!(method != Method::GET || received == length, "{received} bytes came of {length}");
+                anyhow::ensure!(method != Method::GET || received == length, "received {received} of {length} bytes");
                 Ok(())
             }
         })
@@ -221,7 +221,7 @@ impl<'a> Bench<'a> {
             }
         }
         let cost = meter.stop();
-        anyhow::ensure!(listed == self.args.keys, "{listed} keys were listed of {}", self.args.keys);
+        anyhow::ensure!(listed == self.args.keys, "listed {listed} of {} keys", self.args.keys);
         Ok(Sample::of_ops(listed, cost.seconds, cost.cpu))
     }
 

@@ -75,7 +75,7 @@ async fn get(client: Client, directory: Path, number: u64, expected: usize) -> a
     while let Some(chunk) = reader.next_chunk().await? {
         got += chunk.len();
     }
-    anyhow::ensure!(got == expected, "file {number} came back with {got} bytes of {expected}");
+    anyhow::ensure!(got == expected, "file {number} returned {got} of {expected} bytes");
     Ok(())
 }
 

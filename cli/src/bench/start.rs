@@ -25,7 +25,7 @@ pub(super) async fn measure(
         let client = Client::connect(cluster.client_config()).await?;
         let usage = client.stat(&root).await?.usage.unwrap_or_default();
         let seconds = began.elapsed().as_secs_f64();
-        ensure!(usage.entries > 0, "{} holds no files: make some with --populate N", dir.display());
+        ensure!(usage.entries > 0, "{} has no files; create some with --populate N", dir.display());
         let mut sample = Sample { value: seconds, ..Sample::default() }.with_extra("files", usage.files as f64);
         if let Some(memory) = cluster.namenode_memory_mib() {
             sample = sample.with_extra("namenode_mib", memory);

@@ -27,8 +27,9 @@ pub(crate) struct ClusterArgs {
     read_from: Option<ReadFrom>,
 }
 
-const NO_CLUSTER: &str = "no cluster is named; say which one with `--cluster HOST:PORT,...`, with the environment \
-variable ASHLAR_CLUSTER, or with `--config FILE` (or ASHLAR_CONFIG) and the client.toml that `ashlar quickstart` wrote";
+const NO_CLUSTER: &str = "no cluster is named; specify one with `--cluster HOST:PORT,...`, with the environment variable \
+                 ASHLAR_CLUSTER, or with `--config FILE` (or ASHLAR_CONFIG) and the client.toml that `ashlar \
+                 quickstart` wrote";
 
 impl ClusterArgs {
     /// Names the cluster where the command line did not.
@@ -108,7 +109,7 @@ fn read_from(text: &str) -> Result<ReadFrom, String> {
     match text {
         "leader" => Ok(ReadFrom::Leader),
         "any" => Ok(ReadFrom::Any),
-        _ => Err("reads go to the \"leader\" or to \"any\" namenode".to_owned()),
+        _ => Err("expected \"leader\" or \"any\"".to_owned()),
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct RemotePath {
 pub(crate) enum RemotePathError {
     #[error("paths in the cluster start with a slash, such as /{0}")]
     NotAbsolute(String),
-    #[error("an empty path names nothing; the top directory is /")]
+    #[error("the path is empty; the root directory is /")]
     Empty,
     #[error(transparent)]
     Path(#[from] PathError),

@@ -34,7 +34,7 @@ pub(crate) async fn run(config: Config, work: impl AsyncFnOnce(&Client) -> Resul
     let closing = async { Ok(tokio::time::timeout(CLOSING, close).await) };
     match until_interrupted(closing).await {
         Ok(Ok(Ok(()))) => {}
-        other => tracing::debug!(?other, "the session was not closed in order"),
+        other => tracing::debug!(?other, "cannot close the session"),
     }
     done
 }
@@ -81,7 +81,7 @@ async fn obstacle(config: &Config) -> Option<String> {
         ),
         answering => {
             format!(
-                "{answering} of {} namenodes answer, and none of them leads yet; trying for up to {timeout}",
+                "{answering} of {} namenodes answer, but there is no leader yet; trying for up to {timeout}",
                 namenodes.len()
             )
         }

@@ -59,7 +59,7 @@ impl File {
     pub(crate) fn membership(&self, path: &Path) -> Result<(ClusterId, Vec<String>), ConfigError> {
         let needed = |key, example| ConfigError::Needed { path: path.to_owned(), key, example };
         let cluster = self.cluster.ok_or_else(|| {
-            needed("cluster", "the id that `ashlar init` drew: cluster = \"<32 hexadecimal digits>\"")
+            needed("cluster", "the id that `ashlar init` generated: cluster = \"<32 hexadecimal digits>\"")
         })?;
         Ok((cluster, self.required_namenodes(path)?))
     }

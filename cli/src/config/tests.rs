@@ -180,7 +180,7 @@ fn a_missing_file_and_a_file_of_another_role_say_what_to_do() {
     );
     assert_eq!(
         file.membership(Path::new("f")).expect_err("no cluster").to_string(),
-        "f: \"cluster\" is missing; write the id that `ashlar init` drew: cluster = \"<32 hexadecimal digits>\""
+        "f: \"cluster\" is missing; write the id that `ashlar init` generated: cluster = \"<32 hexadecimal digits>\""
     );
 }
 

@@ -169,7 +169,7 @@ impl Task {
             if let Err(failure) = copied {
                 // The file has no name: if even this fails, it goes with the session.
                 if let Err(error) = writer.abort().await {
-                    tracing::debug!(%error, "an unfinished file was not given up in order");
+                    tracing::debug!(%error, "cannot abort an unfinished file");
                 }
                 return Err(failure);
             }

@@ -33,9 +33,11 @@ impl Wanted {
     /// What is wrong with the destination whatever the sources are: said once, not for each of them.
     pub(crate) const fn check(self) -> Result<Self, &'static str> {
         match (self.several_sources, self.existing) {
-            (true, _) if self.is_new_name => Err("-T takes one source, which gets this name"),
-            (true, Existing::Nothing) => Err("no such directory; several sources need one that exists"),
-            (true, Existing::File) => Err("not a directory; several sources need one"),
+            (true, _) if self.is_new_name => Err("-T takes exactly one source"),
+            (true, Existing::Nothing) => {
+                Err("no such directory; several sources need an existing directory as the destination")
+            }
+            (true, Existing::File) => Err("not a directory; several sources need a directory as the destination"),
             (true, Existing::Directory) | (false, _) => Ok(self),
         }
     }
@@ -47,7 +49,7 @@ impl Wanted {
             Existing::Directory if self.is_new_name => Err("is a directory"),
             Existing::Directory => Ok(Placement::Below),
             Existing::File if self.trailing_slash => Err("not a directory"),
-            Existing::File if source_is_directory => Err("a file is in the way of the directory"),
+            Existing::File if source_is_directory => Err("cannot overwrite a file with a directory"),
             Existing::Nothing if self.trailing_slash && !source_is_directory => Err("no such directory; make it first"),
             Existing::File | Existing::Nothing => Ok(Placement::Itself),
         }
@@ -69,7 +71,11 @@ impl<P: Clone + Ord + Hash> JustMade<P> {
     /// Notes that something is copied to a place; refuses if this command has copied something else there.
     pub(crate) fn note(&mut self, to: &P) -> Result<(), &'static str> {
         let is_new = self.0.as_mut().is_none_or(|made| made.insert(to.clone()));
-        if is_new { Ok(()) } else { Err("another source of this command goes there too, and is not overwritten") }
+        if is_new {
+            Ok(())
+        } else {
+            Err("another source of this command has the same destination, and is not overwritten")
+        }
     }
 }
 

@@ -109,7 +109,7 @@ impl Extras {
                 Err(Errno::PERM | Errno::OPNOTSUPP) if !name.starts_with(b"user.") && !is_acl(name) => {}
                 Err(errno) => {
                     let reason = crate::base::exit::reason(&errno.into());
-                    let text = format!("{} cannot be kept here: {reason}", String::from_utf8_lossy(name));
+                    let text = format!("cannot preserve {}: {reason}", String::from_utf8_lossy(name));
                     return Err(io::Error::other(text));
                 }
                 Ok(()) => {}

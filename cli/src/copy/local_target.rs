@@ -123,7 +123,7 @@ fn make_directory(path: &LocalPath, mode: u32, is_top: bool) -> Result<bool, Fai
         Ok(there) if error.kind() == io::ErrorKind::AlreadyExists => {
             let kind = there.file_type();
             let what = if kind.is_file() { "file" } else { special_name(kind) };
-            Err(Failure::Failed(format!("{}: a {what} is in the way of the directory", path.display())))
+            Err(Failure::Failed(format!("{}: cannot overwrite a {what} with a directory", path.display())))
         }
         _ => Err(Failure::local(path, &error)),
     }

@@ -50,7 +50,7 @@ async fn replace(client: &Client, to: &Path, node: &NewNode) -> Result<Attribute
     let made = node.create(client, &beside).await.map_err(|error| error.about(to))?;
     if let Err(error) = client.rename(&beside, to, true).await {
         if let Err(error) = client.delete(&beside, false).await {
-            crate::base::exit::complain(&format!("{beside}: was left behind: {}", error.brief()));
+            crate::base::exit::complain(&format!("{beside}: cannot remove this temporary file: {}", error.brief()));
         }
         return Err(error.about(to).into());
     }
@@ -75,7 +75,7 @@ pub(crate) async fn make_directory(
         Ok(there) if there.is_directory() => Ok((there, true)),
         Ok(Attributes { kind, .. }) if error.code() == Code::Exists => {
             let what = if kind == Kind::File { "file" } else { kind_text(kind) };
-            Err(Failure::Failed(format!("{path}: a {what} is in the way of the directory")))
+            Err(Failure::Failed(format!("{path}: cannot overwrite a {what} with a directory")))
         }
         _ => Err(super::upload::failed(&error, true)),
     }
@@ -94,7 +94,7 @@ pub(crate) async fn link(client: &Client, copy: &Path, to: &Path, overwrite: boo
 /// A name that nobody has, in the same directory.
 fn beside(to: &Path) -> Result<Path, Failure> {
     let failed = |reason: String| Failure::Failed(format!("{to}: {reason}"));
-    let Some((directory, name)) = to.split_last() else { return Err(failed("is the top directory".to_owned())) };
+    let Some((directory, name)) = to.split_last() else { return Err(failed("is the root directory".to_owned())) };
     let mut random = [0; 4];
     getrandom::fill(&mut random).map_err(|error| failed(format!("no source of randomness: {error}")))?;
     let name = &name.as_bytes()[..name.as_bytes().len().min(NAME_PART)];

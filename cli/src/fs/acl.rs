@@ -127,7 +127,7 @@ async fn set_one(client: &Client, args: &SetArgs, visited: &Visited) -> Result<(
     if changes_default && !directory && !args.recursive {
         return Err(Failure::Failed(format!("{}: only a directory has a default list", visited.path)));
     }
-    let senseless = |reason| Failure::Failed(format!("{}: the list would make no sense: {reason}", visited.path));
+    let senseless = |reason| Failure::Failed(format!("{}: invalid access control list: {reason}", visited.path));
     let before = client.acl(place).await.map_err(failed)?;
     let mut acl = before.clone();
     if args.remove_all {

@@ -37,7 +37,7 @@ pub(crate) async fn run(client: &Client, args: AppendArgs) -> Result<(), Failure
         if let Err(failure) = send(&mut writer, source, pieces).await {
             // What was appended so far stays, and the file is closed.
             if let Err(error) = writer.abort().await {
-                tracing::debug!(%error, "the file was not closed in order");
+                tracing::debug!(%error, "cannot close the file");
             }
             return Err(failure);
         }

@@ -55,9 +55,9 @@ impl Ownership {
             Some(Owner::Number(uid)) => Ok(Some(*uid)),
             Some(Owner::Name(name)) => match client.user(name).await? {
                 Some(found) => Ok(Some(found.user.uid)),
-                None => {
-                    Err(Failure::Usage(format!("no user {name:?} is known here or in the cluster; a number works too")))
-                }
+                None => Err(Failure::Usage(format!(
+                    "unknown user {name:?}; use a name of this machine or the cluster, or a numeric uid"
+                ))),
             },
         }
     }

@@ -41,7 +41,7 @@ async fn place(client: &Client, link: &RemotePath, target: &[u8]) -> Result<Path
     }
     let last = target.split(|byte| *byte == b'/').rfind(|name| !name.is_empty());
     let failed = |problem: String| Failure::Failed(format!("{}: {problem}", link.path));
-    let last = last.ok_or_else(|| failed("is there already; give the link a name".to_owned()))?;
+    let last = last.ok_or_else(|| failed("already exists; specify a name for the link".to_owned()))?;
     let name = Name::new(last).map_err(|error| failed(error.to_string()))?;
     link.path.join(name).map_err(|error| failed(error.to_string()))
 }

@@ -41,7 +41,7 @@ pub(crate) async fn run(client: &Client, args: MvArgs) -> Result<(), Failure> {
             Ok(Placement::Below) => match source.path.last() {
                 Some(name) => to.join(name.clone()).map_err(|error| Failure::Failed(format!("{to}: {error}")))?,
                 None => {
-                    failures.add(Failure::Failed("/: the top directory cannot be moved".to_owned()))?;
+                    failures.add(Failure::Failed("/: the root directory cannot be moved".to_owned()))?;
                     continue;
                 }
             },

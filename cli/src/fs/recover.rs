@@ -21,7 +21,7 @@ pub(crate) async fn run(client: &Client, args: RecoverArgs) -> Result<(), Failur
     let mut failures = Failures::default();
     for RemotePath { path, .. } in &args.paths {
         if let Err(error) = client.recover_lease(path, args.force).await {
-            let advice = [(Code::LeaseHeld, "-f takes it from that writer at once")];
+            let advice = [(Code::LeaseHeld, "-f revokes the lease of that writer immediately")];
             failures.add(advise(&error, if args.force { &[] } else { &advice }))?;
         }
     }

@@ -95,8 +95,8 @@ pub(crate) async fn run(client: &Client, args: RmArgs) -> Result<(), Failure> {
 
 fn refusal(found: &Found, recursive: bool) -> Option<&'static str> {
     match (found.path.is_root(), found.attributes.is_directory()) {
-        (true, _) => Some("the top directory cannot be removed (to empty it: ashlar fs rm -r '/*')"),
-        (false, true) if !recursive => Some("is a directory (use -r to remove it and all that is in it)"),
+        (true, _) => Some("the root directory cannot be removed (to empty it: ashlar fs rm -r '/*')"),
+        (false, true) if !recursive => Some("is a directory (use -r to remove it with its contents)"),
         _ => None,
     }
 }
@@ -108,9 +108,9 @@ pub(super) fn confirm(DeletionTotals { files, bytes }: DeletionTotals) -> Result
     }
     let what = format!("{} ({})", count(files, "file", "files"), ByteSize::new(bytes).human());
     if !std::io::stdin().is_terminal() {
-        return Err(Failure::Failed(format!("this would remove {what} for good; add --yes to do it")));
+        return Err(Failure::Failed(format!("this would permanently delete {what}; add --yes to do it")));
     }
-    crate::base::exit::to_stderr(&format!("ashlar: remove {what} for good? [y/N] "));
+    crate::base::exit::to_stderr(&format!("ashlar: permanently delete {what}? [y/N] "));
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
     match (read, answer.trim().to_lowercase().as_str()) {

@@ -77,7 +77,7 @@ async fn wait(admin: &Admin, paths: &[Path]) -> Result<(), Failure> {
             return Ok(());
         }
         if left != told {
-            exit::complain(&format!("{} with too few or too many copies", count(left, "block", "blocks")));
+            exit::complain(&format!("{} with too few or too many replicas", count(left, "block", "blocks")));
             told = left;
         }
         tokio::time::sleep(LOOK).await;

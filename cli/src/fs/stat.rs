@@ -92,7 +92,7 @@ fn table(Found { attributes, .. }: &Found, sizes: Sizes) -> Table {
     if let Some(DirectoryPolicy { replication, spread }) = attributes.policy {
         let copies = replication.map(|count| format!("replication {count}"));
         let said = copies.into_iter().chain(spread.map(|spread| format!("spread {spread}")));
-        row("for what is made below", said.collect::<Vec<_>>().join(", "));
+        row("for new files below", said.collect::<Vec<_>>().join(", "));
     }
     if let Some(ttl) = attributes.ttl {
         row("time to live", format!("{} after the last modification", humantime::format_duration(ttl)));

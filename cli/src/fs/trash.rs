@@ -222,8 +222,7 @@ fn find(items: &[TrashItem], wanted: &ItemName) -> Result<TrashId, Failure> {
         ItemName::Path(path) => {
             let found = items.iter().rfind(|item| item.from == path.into());
             let missing = || {
-                let text =
-                    format!("{path}: nothing that was removed from there is in the trash; see ashlar fs trash ls");
+                let text = format!("{path}: the trash has no item from this path; see ashlar fs trash ls");
                 Failure::Failed(text)
             };
             found.map(|item| item.item).ok_or_else(missing)
@@ -234,7 +233,7 @@ fn find(items: &[TrashItem], wanted: &ItemName) -> Result<TrashId, Failure> {
 /// Puts back what a user has in the trash.
 pub(crate) async fn restore(client: &Client, uid: u32, args: Restored) -> Result<(), Failure> {
     if args.to.is_some() && args.items.len() > 1 {
-        return Err(Failure::Usage("--to takes one item; restore the others apart".to_owned()));
+        return Err(Failure::Usage("--to takes one item; restore the others separately".to_owned()));
     }
     let by_path = args.items.iter().any(|wanted| matches!(wanted, ItemName::Path(_)));
     let items = if by_path { all(client, uid).await? } else { Vec::new() };

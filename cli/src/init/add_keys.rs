@@ -49,7 +49,7 @@ pub(super) async fn run(dir: &Path, host: Option<&NodeAddress>) -> Result<(), Fa
     let mut out = Output::stdout();
     out.line(format!("{} configuration files in {} have keys", files.len(), dir.display()))?;
     out.line("stop all nodes, gateways and mounts now, and then start them again")?;
-    out.line(format!("whoever has {} has all rights: store it safely", dir.join(CLUSTER_KEY).display()))?;
+    out.line(format!("{} grants all rights: store it safely", dir.join(CLUSTER_KEY).display()))?;
     out.line("other users need files of their own: ashlar admin key create --user NAME --client-file FILE")?;
     out.flush()
 }
@@ -71,7 +71,7 @@ fn node_name(path: &Path) -> Option<&str> {
 /// Refuses a change after which the cluster would not work.
 async fn check(config: &Config, files: &[ConfigEditor], host: Option<&NodeAddress>) -> Result<(), Failure> {
     let admin = Admin::unconnected(config);
-    let not_running = |error| Failure::Failed(format!("{error}; the cluster has to run for --add-keys"));
+    let not_running = |error| Failure::Failed(format!("{error}; --add-keys needs a running cluster"));
     if admin.upgrade().await.map_err(not_running)?.level < LEVEL {
         return Err(Failure::Failed(
             "keys need a finalized upgrade; run first: ashlar admin upgrade finalize".to_owned(),

@@ -165,7 +165,7 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
     s3_files::prepare(&dir, &layout.head(s3_files::FILE_HEADING, CLUSTER_KEY))?;
 
     let mut out = Output::stdout();
-    out.line(format!("made a cluster in {}; start each of its nodes:", dir.display()))?;
+    out.line(format!("created a cluster in {}; start each of its nodes:", dir.display()))?;
     for name in layout.namenode_names() {
         out.line(format!("  ashlar namenode -c {}", layout::node_file(&dir, &name).display()))?;
     }
@@ -174,7 +174,10 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
     }
     out.line(format!("  ashlar s3 -c {}", s3_files::node_file(&dir).display()))?;
     if let Some(page) = layout.http.first().copied().flatten() {
-        out.line(format!("a namenode has a web page: http://{page}/ ; `http` in each file says where metrics are"))?;
+        out.line(format!(
+            "web page of a namenode: http://{page}/ ; the [http] section of each file has the address of the \
+                 metrics"
+        ))?;
     }
     out.line("then use it:")?;
     out.line(format!("  export ASHLAR_CONFIG={}", layout::client_file(&dir).display()))?;

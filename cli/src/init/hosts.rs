@@ -56,7 +56,7 @@ impl FromStr for Host {
         };
         let plain = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
         if name.as_ref().is_some_and(|name| name.is_empty() || !name.chars().all(plain) || name.starts_with('.')) {
-            return Err(format!("{text:?}: a host's name has letters, digits, and - . _"));
+            return Err(format!("{text:?}: a host name may contain letters, digits, and - . _"));
         }
         let (address, rack) = match rest.split_once(',') {
             Some((address, rack)) => (address, Some(rack.to_owned())),
@@ -65,12 +65,14 @@ impl FromStr for Host {
         // The file quotes it as it is.
         let is_rack = |rack: &str| rack.starts_with('/') && rack.chars().all(|letter| plain(letter) || letter == '/');
         if rack.as_ref().is_some_and(|rack| !is_rack(rack)) {
-            return Err(format!("{text:?}: a rack is such as /room1/rack7"));
+            return Err(format!("{text:?}: invalid rack; write a path such as /room1/rack7"));
         }
         let wrong = || format!("{text:?} is not [NAME=]HOST[:PORT][,RACK], such as dn1=127.0.2.1,/rack1");
         let address = NodeAddress::parse_with_default_port(address, 0).map_err(|_| wrong())?;
         if let Some(ip) = address.socket().map(|address| address.ip()).filter(|ip| ip.is_unspecified()) {
-            return Err(format!("{ip} is the address of no host; `listen` in its file can be {ip} later"));
+            return Err(format!(
+                "{ip} is not the address of a host; you can set `listen` to {ip} in the node's file later"
+            ));
         }
         Ok(Self { name, address, rack })
     }
@@ -101,7 +103,7 @@ impl Plan {
         let remote = all().find(|address| !address.is_loopback());
         if let (Some(here), Some(there)) = (all().find(|address| address.is_loopback()), remote) {
             return Err(Failure::Usage(format!(
-                "{here} is another machine for each host, so {there} cannot reach it; give each the address of its network"
+                "{here} is a loopback address, so {there} cannot reach it; give each host its network address"
             )));
         }
         let http = namenodes_at.iter().map(|at| http_address(at, NAMENODE_HTTP, http_port)).collect::<Vec<_>>();
@@ -238,8 +240,8 @@ pub(super) fn run(
     }
     plan.create(&dir)?;
     let mut out = Output::stdout();
-    out.line(format!("made the directories of {} hosts in {}", plan.names().count(), dir.display()))?;
-    out.line("bring each to its host, and start its node there:")?;
+    out.line(format!("created the directories of {} hosts in {}", plan.names().count(), dir.display()))?;
+    out.line("copy each to its host, and start its node there:")?;
     for (name, page) in plan.namenodes.iter().zip(&plan.layout.http) {
         out.line(format!("  ashlar namenode -c {}", layout::node_file(&dir.join(name), name).display()))?;
         if let Some(page) = page {
@@ -254,7 +256,7 @@ pub(super) fn run(
     }
     if plan.keys.is_some() {
         let key = dir.join(CLUSTER_KEY);
-        out.line(format!("whoever has {} has all rights, on any host: store it safely", key.display()))?;
+        out.line(format!("{} grants all rights, on any host: store it safely", key.display()))?;
     }
     let files = if plan.keys.is_some() { "this file, and cluster.key beside it" } else { "this file" };
     out.line(format!("then use it, from any host that has {files}:"))?;
@@ -287,7 +289,7 @@ mod tests {
         for text in ["", "dn1=", "=127.0.0.1", "../x=127.0.0.1", "a/b=127.0.0.1", "127.0.0.1,r1", "127.0.0.1,/r\"1"] {
             refused(text);
         }
-        assert!(refused("0.0.0.0").contains("address of no host"));
+        assert!(refused("0.0.0.0").contains("not the address of a host"));
     }
 
     #[test]

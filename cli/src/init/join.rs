@@ -20,14 +20,15 @@ pub(super) fn listen_address(wanted: Option<&NodeAddress>, seed: &str) -> Result
         Some(NodeAddress::Ip(listen)) if listen.ip().is_unspecified() => {
             let ip = listen.ip();
             return Err(Failure::Usage(format!(
-                "{ip} is the address of no host; `listen` in its file can be {ip} later"
+                "{ip} is not the address of a host; you can set `listen` to {ip} in the node's file later"
             )));
         }
         Some(listen) => return Ok(listen.clone()),
         None => {}
     }
     if !seed.starts_with("localhost:") && seed.parse().is_ok_and(|seed: NodeAddress| !seed.is_loopback()) {
-        let text = format!("{seed} is another machine, so say where it reaches this one: --listen HOST:PORT");
+        let text =
+            format!("{seed} is another machine; specify the address at which it reaches this one: --listen HOST:PORT");
         return Err(Failure::Usage(text));
     }
     let bound = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
@@ -102,7 +103,7 @@ pub(super) async fn run(dir: &Path, wanted: &NewNamenode<'_>) -> Result<(), Fail
     let name = format!("nn{node}");
     let file = layout::node_file(&dir, &name);
     if file.exists() {
-        return Err(Failure::Failed(format!("{}: is there already; choose another directory", file.display())));
+        return Err(Failure::Failed(format!("{}: already exists; choose another directory", file.display())));
     }
     let http = http_address(&listen, hosts::NAMENODE_HTTP, wanted.http_port)?;
     let credentials = wanted.credentials.map(|credentials| bring_cluster_key(&dir, credentials)).transpose()?;
@@ -130,7 +131,7 @@ pub(super) async fn run(dir: &Path, wanted: &NewNamenode<'_>) -> Result<(), Fail
     }
 
     let mut out = Output::stdout();
-    out.line(format!("made the directory of namenode {node}; start it:"))?;
+    out.line(format!("created the directory of namenode {node}; start it:"))?;
     out.line(format!("  ashlar namenode -c {}", file.display()))?;
     let page = if has_page { "web page, metrics and health" } else { "metrics and health" };
     out.line(format!("    {page}: http://{http}/"))?;

@@ -73,7 +73,7 @@ pub(super) async fn run(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(), Fail
     let NewDatanode { seed, name, .. } = *wanted;
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
     if name.is_empty() || name.starts_with('.') || !name.chars().all(plain) {
-        return Err(Failure::Usage(format!("{name:?}: a datanode's name has letters, digits, and - . _")));
+        return Err(Failure::Usage(format!("{name:?}: a datanode name may contain letters, digits, and - . _")));
     }
     // Its key would have the name of a file that namenodes and clients keep.
     if ["cluster", "secrets"].contains(&name) {
@@ -82,14 +82,14 @@ pub(super) async fn run(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(), Fail
         )));
     }
     if wanted.rack.is_some_and(|rack| !rack.starts_with('/') || !rack.chars().all(|at| plain(at) || at == '/')) {
-        return Err(Failure::Usage("a rack is such as /room1/rack7".to_owned()));
+        return Err(Failure::Usage("invalid rack; write a path such as /room1/rack7".to_owned()));
     }
     let listen = listen_address(wanted.listen, seed)?;
     let config = Config { namenodes: vec![seed.to_owned()], ..Config::default() };
     let (dir, _lock) = (layout::make(dir)?, layout::lock(dir)?);
     let file = layout::node_file(&dir, name);
     if file.exists() {
-        return Err(Failure::Failed(format!("{}: is there already; choose another name or directory", file.display())));
+        return Err(Failure::Failed(format!("{}: already exists; choose another name or directory", file.display())));
     }
     let invitation = match (&wanted.invitation, &wanted.credentials) {
         (Some(invitation), _) => Some(invitation.clone()),
@@ -140,10 +140,10 @@ pub(super) async fn run(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(), Fail
     );
     layout::write(&file, &text).map_err(|error| Failure::local(&file, &error))?;
     let mut out = Output::stdout();
-    out.line(format!("made the directory of datanode {name}; start it, and it is part of the cluster:"))?;
+    out.line(format!("created the directory of datanode {name}; start it to join the cluster:"))?;
     out.line(format!("  ashlar datanode -c {}", file.display()))?;
     out.line(format!("    metrics and health: http://{http}/"))?;
-    out.line("then give it its share of what is there:")?;
+    out.line("then move existing data to it:")?;
     out.line("  ashlar admin balance")?;
     out.flush()
 }

@@ -152,8 +152,8 @@ impl Layout {
         match ours(dir).map_err(|error| Failure::local(dir, &error))?.first() {
             None => Ok(false),
             Some(found) => Err(Failure::Failed(format!(
-                "{}: is in the way of a new cluster, and {} is missing, without which it is not known whose it is; \
-                 bring that file back, or choose another directory",
+                "{}: already exists, but {} is missing, which identifies its cluster; restore that file, or \
+                 choose another directory",
                 found.display(),
                 client_file(dir).display()
             ))),

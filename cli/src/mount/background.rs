@@ -36,7 +36,7 @@ pub(super) fn start(log: Option<&Path>) -> Result<(), Failure> {
     child.wait().map_err(failed)?;
     // It has said why on the stderr that is also ours, or in its log.
     Err(match log {
-        Some(path) => Failure::Failed(format!("nothing is mounted; {} says why", path.display())),
+        Some(path) => Failure::Failed(format!("nothing is mounted; see {}", path.display())),
         None => Failure::Reported,
     })
 }
@@ -45,13 +45,13 @@ pub(super) fn start(log: Option<&Path>) -> Result<(), Failure> {
 /// mounted, it ends with the process that waits for it.
 pub(super) fn begin() -> Result<(), Failure> {
     let begun = rustix::process::setsid().and_then(|_| set_parent_process_death_signal(Some(Signal::TERM)));
-    begun.map_err(|error| Failure::Failed(format!("cannot leave the terminal: {}", reason(&error.into()))))
+    begun.map_err(|error| Failure::Failed(format!("cannot detach from the terminal: {}", reason(&error.into()))))
 }
 
 /// What it does before it says that it has mounted: from then on it goes on alone.
 pub(super) fn outlive() -> Result<(), Failure> {
     let alone = set_parent_process_death_signal(None);
-    alone.map_err(|error| Failure::Failed(format!("cannot go on alone: {}", reason(&error.into()))))
+    alone.map_err(|error| Failure::Failed(format!("cannot continue in the background: {}", reason(&error.into()))))
 }
 
 /// What it does when it has mounted: it lets go of everything that others may wait for it to leave. Its log stays.

@@ -214,7 +214,7 @@ impl Mounted {
 async fn outcome(point: &Path, lost: std::io::Result<usize>, client: &Client) -> Result<(), Failure> {
     let lost = lost.map_err(|error| Failure::local(point, &error))?;
     if let Err(error) = client.close().await {
-        tracing::debug!(%error, "the session was not closed in order");
+        tracing::debug!(%error, "cannot close the session");
     }
     match lost {
         0 => Ok(()),

@@ -85,7 +85,7 @@ impl FromStr for MountOption {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (word, value) = text.split_once('=').unwrap_or((text, ""));
-        let wants = |example: &str| format!("{word} wants a value; write {word}={example}");
+        let wants = |example: &str| format!("{word} needs a value; write {word}={example}");
         let size = || value.parse::<ByteSize>().map_err(|_| wants("256MiB"));
         Ok(match word {
             "ro" => Self::ReadOnly(true),
@@ -206,11 +206,11 @@ mod tests {
             refused("allow_others"),
             "\"allow_others\" is not an option of this mount; did you mean allow_other?"
         );
-        assert_eq!(refused("write_memory=much"), "write_memory wants a value; write write_memory=256MiB");
+        assert_eq!(refused("write_memory=much"), "write_memory needs a value; write write_memory=256MiB");
         assert_eq!(
             refused("durability=memory"),
-            "durability wants a value; write durability=fsync or durability=close"
+            "durability needs a value; write durability=fsync or durability=close"
         );
-        assert_eq!(refused("threads=0"), "threads wants a value; write threads=4 (at most 64)");
+        assert_eq!(refused("threads=0"), "threads needs a value; write threads=4 (at most 64)");
     }
 }

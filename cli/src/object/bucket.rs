@@ -60,7 +60,7 @@ pub(super) async fn remove(client: &Client, args: RemoveArgs) -> Result<(), Fail
     let mut failures = Failures::default();
     for bucket in &args.buckets {
         if let Err(error) = client.objects().delete_bucket(bucket).await {
-            failures.add(advise(&error, &[(Code::NotEmpty, "remove what is in it first, with object rm -r")]))?;
+            failures.add(advise(&error, &[(Code::NotEmpty, "remove its objects first, with object rm -r")]))?;
         }
     }
     failures.result()

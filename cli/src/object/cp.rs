@@ -31,7 +31,7 @@ pub(super) async fn run(client: &Client, args: CpArgs) -> Result<(), Failure> {
             &error,
             &[
                 (Code::NoSuchBucket, "make it first, with object mb"),
-                (Code::PreconditionFailed, "something is at the key"),
+                (Code::PreconditionFailed, "the key already exists"),
             ],
         )
     })

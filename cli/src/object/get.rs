@@ -102,7 +102,7 @@ async fn download(
 ) -> Result<(), Failure> {
     let failed = |error: &std::io::Error| Failure::local(to, error);
     if !force && to.exists() {
-        return Err(Failure::Failed(format!("{}: exists already (use -f to replace it)", to.display())));
+        return Err(Failure::Failed(format!("{}: already exists (use -f to replace it)", to.display())));
     }
     let file = NewFile::create(to, 0o666).map_err(|error| failed(&error))?;
     for (mut at, until) in without_holes((start, end), holes) {

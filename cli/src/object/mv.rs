@@ -22,10 +22,11 @@ pub(super) struct MvArgs {
 pub(super) async fn run(client: &Client, args: MvArgs) -> Result<(), Failure> {
     let MvArgs { from, to, if_absent } = args;
     if from.bucket != to.bucket {
-        let message = format!("{} and {} are two buckets: copy the object, and remove it", from.bucket, to.bucket);
+        let message =
+            format!("{} and {} are different buckets: copy the object, and remove it", from.bucket, to.bucket);
         return Err(Failure::Usage(message));
     }
     let conditions = RenameConditions { from: None, to: if_absent.then_some(Condition::Absent) };
     let moved = client.objects().rename(&from.bucket, from.key.as_bytes(), to.key.as_bytes(), conditions).await;
-    moved.map_err(|error| advise(&error, &[(Code::PreconditionFailed, "something is at the new key")]))
+    moved.map_err(|error| advise(&error, &[(Code::PreconditionFailed, "the new key already exists")]))
 }

@@ -40,7 +40,7 @@ pub(super) async fn run(client: &Client, args: PutArgs) -> Result<(), Failure> {
         let file = File::open(&from).map_err(|error| local(&error))?;
         let metadata = file.metadata().map_err(|error| local(&error))?;
         if metadata.is_dir() {
-            return Err(Failure::Failed(format!("{}: is a directory; objects are put one by one", from.display())));
+            return Err(Failure::Failed(format!("{}: is a directory; put takes one file at a time", from.display())));
         }
         if let Some(length) = sparse_length(&file, &metadata).map_err(|error| local(&error))? {
             return put_sparse(client, (&from, file, length), &to, options).await;

@@ -18,7 +18,7 @@ pub(super) fn watch(certificate: Option<ServerCertificate>, role: &str, address:
             if let Some(problem) = certificate.status().warning(SystemTime::now())
                 && let Err(error) = admin.report_certificate(&server, &problem).await
             {
-                tracing::debug!(%error, problem, "a problem with the certificate is not reported");
+                tracing::debug!(%error, problem, "cannot report a problem with the certificate");
             }
             tokio::time::sleep(INTERVAL).await;
         }

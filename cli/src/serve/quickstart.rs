@@ -155,7 +155,7 @@ fn announce(cluster: &Cluster, dir: &Path, point: Option<&Path>, supergroup: Opt
     out.line(format!("  export ASHLAR_CONFIG={}", layout::client_file(dir).display()))?;
     out.line("  ashlar fs ls /")?;
     if let Some(group) = supergroup {
-        out.line(format!("you are its superuser, as all members of the group {group}"))?;
+        out.line(format!("you are its superuser, like all members of the group {group}"))?;
     }
     if let Some(point) = point {
         out.line(format!("its files are in {}", point.display()))?;
@@ -164,7 +164,7 @@ fn announce(cluster: &Cluster, dir: &Path, point: Option<&Path>, supergroup: Opt
         out.line(format!("S3 clients find {} with", gateway.address()))?;
         out.line(format!("  . {}", dir.join("s3.env").display()))?;
     } else if let Some(address) = s3::last_address(dir) {
-        out.line(format!("S3 is not served this time; --s3 {address} serves it as before"))?;
+        out.line(format!("S3 is disabled in this run; enable it again with --s3 {address}"))?;
     }
     if let Some(server) = cluster.http_servers.first().filter(|server| server.has_pages()) {
         out.line(format!("the web page is at http://{}/ ; sign in with a key:", server.address()))?;

@@ -20,7 +20,7 @@ pub(crate) async fn wait(config: Config, replication: usize) -> Result<(), Failu
     let waited = wait_for_writes(&client, replication, until).await;
     // The probe's session is of no use any more; one that cannot be closed ends by itself.
     if let Err(error) = client.close().await {
-        tracing::debug!(%error, "the session of the probe was not closed in order");
+        tracing::debug!(%error, "cannot close the session of the probe");
     }
     waited
 }

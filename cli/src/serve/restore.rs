@@ -52,7 +52,10 @@ pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(
     }
     out.line("start it:")?;
     out.line(format!("  ashlar namenode -c {}", server.config.display()))?;
-    out.line("The cluster is in safe mode. When every datanode is back, see what is missing, and let it go on:")?;
+    out.line(
+        "The cluster is in safe mode. When every datanode is back, check what is missing, and leave safe \
+              mode:",
+    )?;
     out.line("  ashlar admin fsck")?;
     out.line("  ashlar admin safemode leave")?;
     out.line("  ashlar admin acknowledge")?;

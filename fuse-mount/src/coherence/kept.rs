@@ -393,7 +393,7 @@ impl State {
         match watched {
             Ok(()) => known.since = Some(clock),
             Err(error) => {
-                debug!(%directory, %error, "a directory is not watched");
+                debug!(%directory, %error, "cannot watch a directory");
                 known.refused = Some(Instant::now());
             }
         }

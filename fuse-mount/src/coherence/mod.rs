@@ -538,7 +538,7 @@ impl Coherence {
         for inode in inodes {
             if let Err(error) = notifier.inval_inode(self.numbers.to_kernel(inode), -1, 0) {
                 // Nothing is mounted any more.
-                debug!(%inode, %error, "the kernel was not told");
+                debug!(%inode, %error, "cannot invalidate attributes in the kernel");
                 return;
             }
         }
@@ -552,7 +552,7 @@ impl Coherence {
         let watcher = self.watcher.clone();
         self.runtime.spawn(async move {
             if let Err(error) = watcher.unwatch(directory).await {
-                debug!(%directory, %error, "a directory is still watched");
+                debug!(%directory, %error, "cannot stop watching a directory");
             }
         });
     }

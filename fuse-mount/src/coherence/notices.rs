@@ -47,7 +47,7 @@ pub(super) fn pass_on(mut notices: mpsc::Receiver<Notice>, notifier: &Notifier, 
             // A directory that cannot be dropped now, somewhere above what is in use, is looked up again anyway.
             Err(error) if matches!(error.raw_os_error(), Some(libc::ENOTEMPTY | libc::EBUSY | libc::ENOTDIR)) => {}
             Err(error) => {
-                debug!(?notice, %error, "nothing is mounted any more");
+                debug!(?notice, %error, "the file system is unmounted");
                 return;
             }
         }

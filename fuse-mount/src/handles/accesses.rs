@@ -93,7 +93,7 @@ impl Accesses {
             let (_, (_, reader)) = &of_reader[0];
             let times: Vec<_> = of_reader.iter().map(|(inode, (at, _))| (*inode, *at)).collect();
             if let Err(error) = reader.client(&self.client).note_reads(&times).await {
-                debug!(%error, reads = times.len(), "access times are not kept");
+                debug!(%error, reads = times.len(), "cannot store access times");
             }
         }
         let mut noted = self.lock();

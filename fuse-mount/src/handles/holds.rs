@@ -263,7 +263,7 @@ impl Holds {
         match actor.client(&self.client).open_handle(inode, HandleOptions::default()).await {
             Ok((_, session)) => self.known(inode, session, actor),
             // It was removed before it could be said: whoever reads it finds out.
-            Err(error) => debug!(%inode, %error, "an open file is not held"),
+            Err(error) => debug!(%inode, %error, "cannot register an open file"),
         }
     }
 
@@ -278,7 +278,7 @@ impl Holds {
                     join_all(files.chunks(1).map(|file| self.client.close_handles(session, file))).await;
                 }
                 // They are closed with the session at the latest.
-                Err(error) => debug!(%error, files = files.len(), "closed files were not told of"),
+                Err(error) => debug!(%error, files = files.len(), "cannot report closed files"),
             }
         }
     }

@@ -371,7 +371,7 @@ impl Locks {
     async fn release(&self, inode: InodeId, owner: u64) {
         if let Err(error) = self.patient.release_locks(inode, owner).await {
             // The session has expired, and the locks with it.
-            debug!(%inode, owner, %error, "locks were not released");
+            debug!(%inode, owner, %error, "cannot release locks");
         }
     }
 }

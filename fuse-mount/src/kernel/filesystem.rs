@@ -77,11 +77,11 @@ impl fuser::Filesystem for Mounted {
         if let Err(missing) = config.add_capabilities(wanted) {
             // An older kernel: each of them makes something exact that is then nearly so.
             let _ = config.add_capabilities(wanted - missing);
-            debug!(?missing, "this kernel lacks abilities");
+            debug!(?missing, "the kernel lacks some FUSE capabilities");
         }
         let at_most = |set: Result<u32, u32>| set.is_ok();
         if !at_most(config.set_max_write(write_back::MAX_WRITE)) {
-            debug!("this kernel writes less at a time");
+            debug!("the kernel limits the size of writes");
         }
         let _ = config.set_max_background(BACKGROUND);
         Ok(())

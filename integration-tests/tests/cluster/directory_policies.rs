@@ -132,7 +132,7 @@ async fn the_command_shows_what_holds_and_where_it_comes_from() -> Result<()> {
     let both = expected(("2", Some("/d")), ("spread", Some("/d/in")));
     ensure!(show("/d/in/deep")? == both && show("/d/in")? == both, "{}", show("/d/in")?);
     let stat = cluster.ashlar(&["fs", "stat", "/d/in"])?;
-    ensure!(stat.contains("for what is made below") && stat.contains("spread spread"), "{stat}");
+    ensure!(stat.contains("for new files below") && stat.contains("spread spread"), "{stat}");
     let log = cluster.root().join(cluster.leader().await?).join("audit.log");
     until("the audit log knows of it", async || Ok(fs::read_to_string(&log)?.contains("SetDirectoryPolicy"))).await?;
     cluster.ashlar(&["admin", "policy", "unset", "replication", "--path", "/d"])?;

@@ -58,7 +58,7 @@ async fn a_cluster_on_seven_hosts_grows_shrinks_and_heals_by_the_book() -> Resul
     let balanced = cluster.ashlar(&["admin", "balance"])?;
     ensure!(balanced.contains("around the mean"), "{balanced}");
     let again = cluster.ashlar_raw(&add);
-    ensure!(String::from_utf8_lossy(&again.stderr).contains("is there already"), "{again:?}");
+    ensure!(String::from_utf8_lossy(&again.stderr).contains("already exists"), "{again:?}");
 
     // Drain a datanode, and stop it.
     let drained = cluster.ashlar(&["admin", "decommission", "--yes", "dn2"])?;

@@ -24,7 +24,7 @@ fn join(cluster: &mut Cluster) -> Result<(String, String)> {
     let said = cluster.ashlar(&["init", root.to_str().context("a plain name")?, "--join", &seed])?;
     let address =
         said.lines().find_map(|line| line.trim().strip_prefix("ashlar admin raft add ")).context(said.clone())?;
-    let node = said.strip_prefix("made the directory of namenode ").and_then(|rest| rest.split(';').next());
+    let node = said.strip_prefix("created the directory of namenode ").and_then(|rest| rest.split(';').next());
     let name = format!("nn{}", node.context("its number")?);
     cluster.spawn(&name)?;
     Ok((name, address.to_owned()))

@@ -38,7 +38,7 @@ fn cluster_works_while_every_lookup_is_slow() -> Result<()> {
     terminal.run("ashlar admin wait --timeout 1min")?;
     terminal.run("ashlar fs put /tmp/file /file")?;
     let notices = terminal.run("ashlar fs cat /file | cmp - /tmp/file")?;
-    ensure!(!notices.contains("none of them leads"), "{notices}");
+    ensure!(!notices.contains("there is no leader yet"), "{notices}");
     Ok(())
 }
 

@@ -150,7 +150,7 @@ async fn users_and_invited_datanodes_have_keys_that_can_be_revoked() -> Result<(
     until("the new datanode is alive", async || Ok(state_of(&cluster, "dn2")?.is_some_and(|state| state == "alive")))
         .await?;
     let used = join(&mut cluster, &network, "dn2", &invitation).expect_err("it is there");
-    ensure!(used.to_string().contains("is there already"), "{used}");
+    ensure!(used.to_string().contains("already exists"), "{used}");
 
     let local = tempfile::tempdir()?;
     let (file, source) = (local.path().join("alice.toml"), local.path().join("source"));

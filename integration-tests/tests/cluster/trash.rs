@@ -38,7 +38,7 @@ async fn what_was_removed_is_had_back_byte_by_byte() -> Result<()> {
     cluster.until_healthy().await?;
     cluster.ashlar(&["fs", "mkdir", "/a"])?;
     refused(&cluster, &["fs", "trash", "restore", "/a"], "/a already exists")?;
-    refused(&cluster, &["fs", "trash", "restore", "/b"], "nothing that was removed from there")?;
+    refused(&cluster, &["fs", "trash", "restore", "/b"], "the trash has no item from this path")?;
     refused(&cluster, &["fs", "trash", "restore", "999999"], "there is no trash_999999")?;
     refused(&cluster, &["fs", "trash", "restore", "--to", "/x/y", "/a"], "/x: no such file")?;
     cluster.ashlar(&["fs", "rm", "-r", "--skip-trash", "/a"])?;
@@ -99,7 +99,7 @@ async fn what_nobody_wants_back_goes_and_its_blocks_with_it() -> Result<()> {
         Ok(trash(&cluster)?.is_empty() && status["blocks"] == 0)
     })
     .await?;
-    refused(&cluster, &["fs", "trash", "restore", "/f"], "nothing that was removed from there")?;
+    refused(&cluster, &["fs", "trash", "restore", "/f"], "the trash has no item from this path")?;
     cluster.finish(&[]).await
 }
 

@@ -42,7 +42,7 @@ impl ClientFile {
         let known = beside.map(|file| config::load(file, &[])).transpose()?.ok_or_else(keyless)?;
         let cluster_key = known.cluster_key.ok_or_else(keyless)?;
         if path.symlink_metadata().is_ok() {
-            return Err(Failure::Failed(format!("{}: exists already, and is not replaced", path.display())));
+            return Err(Failure::Failed(format!("{}: already exists, and is not replaced", path.display())));
         }
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         // A comment ends with its line.

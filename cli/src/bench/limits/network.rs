@@ -90,7 +90,7 @@ fn hop(
     while left > 0 {
         ground.stop.check()?;
         let got = from.read(&mut buffer)?;
-        anyhow::ensure!(got > 0, "the chain broke");
+        anyhow::ensure!(got > 0, "the pipeline failed");
         file.write_all(&buffer[..got])?;
         if let Some(next) = &mut next {
             next.write_all(&buffer[..got])?;
@@ -136,7 +136,7 @@ pub(super) fn read_all(mut from: impl Read + Write, bytes: ByteSize) -> anyhow::
 
 pub(super) fn await_arrival(from: &mut impl Read) -> anyhow::Result<()> {
     let mut answer = [0_u8; ARRIVED.len()];
-    from.read_exact(&mut answer).context("the other end of the chain gave no answer")
+    from.read_exact(&mut answer).context("no reply from the end of the pipeline")
 }
 
 pub(super) fn joined(thread: thread::ScopedJoinHandle<'_, anyhow::Result<()>>) -> anyhow::Result<()> {

@@ -131,7 +131,10 @@ impl MountArgs {
 
     /// The mount of the cluster, and the limit.
     async fn mount(&self, testbed: &Testbed) -> anyhow::Result<[Subject; 2]> {
-        ensure!(rustix::process::geteuid().is_root(), "only root may mount, and empty the caches of the kernel");
+        ensure!(
+            rustix::process::geteuid().is_root(),
+            "this benchmark needs root, to mount and to drop the caches of the kernel"
+        );
         let client = testbed.connect().await?;
         client.mkdir(testbed.base(), MkdirOptions { parents: true, ..MkdirOptions::default() }).await?;
         client.close().await?;

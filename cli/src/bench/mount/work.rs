@@ -184,7 +184,10 @@ fn read(ground: &WorkTarget) -> anyhow::Result<Done> {
     let mut at = 0;
     while at < ground.bytes {
         let length = file.read_at(&mut buffer, at)?;
-        anyhow::ensure!(length > 0 && buffer[0] == (at % PIECE as u64 % 251) as u8, "the file reads wrong at {at}");
+        anyhow::ensure!(
+            length > 0 && buffer[0] == (at % PIECE as u64 % 251) as u8,
+            "the file has wrong content at offset {at}"
+        );
         at += length as u64;
     }
     Ok(Done { bytes: at, ops: 0, latencies: None })

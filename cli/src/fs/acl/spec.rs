@@ -84,7 +84,7 @@ impl Entry {
             _ => return Err(wrong()),
         };
         if !with_permissions && matches!(tag, Tag::Owner | Tag::OwningGroup | Tag::Others) {
-            return Err(format!("{text:?} cannot be taken away: owner, group and others are in every list"));
+            return Err(format!("{text:?} cannot be removed: every list has entries for owner, group and others"));
         }
         Ok(Self { default, tag, wish })
     }
