@@ -95,9 +95,10 @@ pub use model::placement::{Copies, DirectoryPolicy, DirectorySetting, InForce, P
 // What the signatures of this crate need.
 pub use bytes::Bytes;
 pub use tls::{Credentials, KeyPair, PublicKey};
+pub use types::acl::Acl;
 pub use types::{
     BlockId, ByteSize, ClusterId, ClusterLevel, Code, DiskId, ErrorKind, GenStamp, InodeId, JobId, Name, NodeId, Path,
-    SessionId, StorageId, Timestamp,
+    SessionId, StorageId, Timestamp, TrashId,
 };
 
 /// Compiles the examples of the manual.

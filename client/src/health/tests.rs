@@ -69,7 +69,7 @@ fn datanodes_that_are_gone_or_full_are_named() {
     datanodes[2].storages[0].failed = true;
     let reasons = [
         format!("volume {} of datanode 3 (dn3) is out of service: its log has the reason", "03".repeat(16)),
-        "datanode 1 (dn1) is dead: it is silent since 0s".to_owned(),
+        "datanode 1 (dn1) is dead: no heartbeat for 0s".to_owned(),
         format!(
             "volume {} of datanode 2 (dn2) has 4.00GiB of 100GiB left: 1.00GiB are replicas, 95.0GiB other files and the reserve",
             "02".repeat(16)

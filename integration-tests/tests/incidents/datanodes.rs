@@ -26,7 +26,7 @@ async fn datanodes() -> Result<()> {
 async fn killed(cluster: &mut Cluster) -> Result<()> {
     cluster.kill("dn1")?;
     let finding = diagnosis(cluster, "lost-datanode").await?;
-    ensure!(finding.what.contains("(dn1) is ") && finding.what.contains("silent since"), "{}", finding.what);
+    ensure!(finding.what.contains("(dn1) is ") && finding.what.contains("no heartbeat for"), "{}", finding.what);
     ensure!(finding.way_out.starts_with("start it again"), "{}", finding.way_out);
     cluster.spawn("dn1")?;
     well(cluster).await
@@ -35,7 +35,7 @@ async fn killed(cluster: &mut Cluster) -> Result<()> {
 async fn hanging(cluster: &Cluster) -> Result<()> {
     cluster.pause("dn1")?;
     let finding = diagnosis(cluster, "lost-datanode").await?;
-    ensure!(finding.what.contains("(dn1) is ") && finding.what.contains("silent since"), "{}", finding.what);
+    ensure!(finding.what.contains("(dn1) is ") && finding.what.contains("no heartbeat for"), "{}", finding.what);
     cluster.resume("dn1")?;
     well(cluster).await
 }
@@ -93,7 +93,7 @@ async fn other_version(cluster: &mut Cluster) -> Result<()> {
     cluster.spawn_with("dn4", &other, &[])?;
     let finding = diagnosis(cluster, "version-skew").await?;
     ensure!(finding.what.contains("(dn4) runs ashlar-9"), "{}", finding.what);
-    ensure!(finding.way_out == "bring all to one version", "{}", finding.way_out);
+    ensure!(finding.way_out == "upgrade all nodes to the same version", "{}", finding.way_out);
     cluster.stop("dn4").await?;
     cluster.spawn("dn4")?;
     well(cluster).await

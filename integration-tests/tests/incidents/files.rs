@@ -51,7 +51,7 @@ async fn lost_writer(cluster: &Cluster) -> Result<()> {
     writer.kill()?;
     writer.wait()?;
     let finding = finding?;
-    ensure!(finding.what.starts_with("/held is held by a writer that is silent"), "{}", finding.what);
+    ensure!(finding.what.starts_with("/held is held by a writer that has been silent"), "{}", finding.what);
     for command in finding.by_the_book("Stuck file", &[("PATH", "/held")])? {
         cluster.shell(&command)?;
     }
@@ -96,7 +96,7 @@ async fn wrong_rack(cluster: &mut Cluster) -> Result<()> {
     add_datanode(cluster, "dn4", "/r9")?;
     let finding = diagnosis(cluster, "wrong-rack-map").await?;
     ensure!(finding.what.contains("(dn3)") && finding.what.contains("stand in no rack"), "{}", finding.what);
-    ensure!(finding.way_out == "say where they are, with `rack` in [datanode]", "{}", finding.way_out);
+    ensure!(finding.way_out == "set `rack` in [datanode] on these datanodes", "{}", finding.way_out);
     for name in ["dn1", "dn2", "dn3"] {
         let file = root.join(format!("node-{name}.toml"));
         let text = fs::read_to_string(&file)?;

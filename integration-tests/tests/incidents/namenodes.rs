@@ -186,7 +186,7 @@ async fn lost_directory(cluster: &mut Cluster) -> Result<()> {
 /// `client.toml` names the removed namenode still.
 async fn removed_address(cluster: &Cluster) -> Result<()> {
     let finding = diagnosis(cluster, "wrong-address").await?;
-    let setting = finding.way_out.strip_prefix("write there: ").context(finding.way_out.clone())?;
+    let setting = finding.way_out.strip_prefix("replace it with: ").context(finding.way_out.clone())?;
     let file = cluster.root().join("client.toml");
     let text = fs::read_to_string(&file)?;
     let lines = text.lines().map(|line| if line.starts_with("namenodes = ") { setting } else { line });

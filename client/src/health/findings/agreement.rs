@@ -72,7 +72,7 @@ impl Assessment {
                 who.join(", "),
                 if who.len() == 1 { "runs" } else { "run" }
             );
-            found.push(HealthFinding::notice(Cause::VersionSkew, what, "bring all to one version"));
+            found.push(HealthFinding::notice(Cause::VersionSkew, what, "upgrade all nodes to the same version"));
         }
     }
 

@@ -52,8 +52,8 @@ impl Assessment {
                 return Some(remove(HealthFinding::degraded(Cause::RefusedDatanode, what, way_out), datanode));
             }
             Some(Absence::Stopped) => format!("{name} {state}: it was stopped {silent} ago"),
-            None if datanode.liveness == Liveness::Dead => format!("{name} is dead: it is silent since {silent}"),
-            None => format!("{name} is silent since {silent}"),
+            None if datanode.liveness == Liveness::Dead => format!("{name} is dead: no heartbeat for {silent}"),
+            None => format!("{name} is silent: no heartbeat for {silent}"),
         };
         let way_out = "start it again, after stopping any hung process; if it will not return, decommission it to restore \
                        its replicas elsewhere, and remove it from the lists";

@@ -20,7 +20,7 @@ impl Assessment {
                 );
                 (what, "bring one of them back".to_owned())
             } else {
-                let what = format!("{path} is held by a writer that is silent since {since}: {}", file.writer);
+                let what = format!("{path} is held by a writer that has been silent for {since}: {}", file.writer);
                 (
                     what,
                     "the lease is recovered automatically after a while, or immediately with this command".to_owned(),

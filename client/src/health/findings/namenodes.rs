@@ -133,8 +133,10 @@ impl Assessment {
         let what = format!("{} names {strangers}, where no namenode of this cluster listens", self.origin);
         let members: Vec<&str> = leader.members.iter().map(|member| member.address.as_str()).collect();
         let way_out = match self.origin {
-            AddressOrigin::CommandLine => format!("write there: --cluster {}", members.join(",")),
-            AddressOrigin::Configuration | AddressOrigin::File(_) => format!("write there: namenodes = {members:?}"),
+            AddressOrigin::CommandLine => format!("replace it with: --cluster {}", members.join(",")),
+            AddressOrigin::Configuration | AddressOrigin::File(_) => {
+                format!("replace it with: namenodes = {members:?}")
+            }
         };
         let mut finding = HealthFinding::notice(Cause::WrongAddress, what, way_out);
         finding

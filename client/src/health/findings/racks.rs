@@ -42,7 +42,7 @@ impl Assessment {
             let stand = if who.len() == 1 { "stands" } else { "stand" };
             let what = format!("{} {stand} in no rack ({NO_RACK}), while others have one", who.join(", "));
             let mut finding =
-                HealthFinding::notice(Cause::WrongRackMap, what, "say where they are, with `rack` in [datanode]");
+                HealthFinding::notice(Cause::WrongRackMap, what, "set `rack` in [datanode] on these datanodes");
             finding.explains.push("the loss of one rack may affect more replicas than expected".to_owned());
             found.push(finding);
         }

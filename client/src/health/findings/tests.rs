@@ -190,7 +190,7 @@ fn files_that_nobody_can_write_are_named() {
         nodes: vec![NodeId::new(1), NodeId::new(2)],
     };
     let held = found(|_, examined| all(examined, |seen| seen.stuck = vec![file(false)]));
-    assert_eq!(held[0].what, "/a/b is held by a writer that is silent since 40s: host:1");
+    assert_eq!(held[0].what, "/a/b is held by a writer that has been silent for 40s: host:1");
     assert_eq!(held[0].commands, ["ashlar fs recover -f /a/b"]);
     let lost = found(|_, examined| all(examined, |seen| seen.stuck = vec![file(true)]));
     assert!(lost[0].what.contains("is on datanodes 1, 2 only"), "{lost:?}");
@@ -226,7 +226,7 @@ fn addresses_without_a_namenode_come_with_the_right_ones() {
     let found = cluster.findings();
     let [HealthFinding { cause: Cause::WrongAddress, what, way_out, .. }] = &found[..] else { panic!("{found:?}") };
     assert!(what.contains("names 127.0.0.1:9 (refused), where no namenode"), "{what}");
-    assert_eq!(way_out, "write there: --cluster 127.0.0.1:8020,127.0.0.1:8021,127.0.0.1:8022");
+    assert_eq!(way_out, "replace it with: --cluster 127.0.0.1:8020,127.0.0.1:8021,127.0.0.1:8022");
 }
 
 #[test]
