@@ -28,7 +28,10 @@ pub(crate) struct ClusterKeyArgs {
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     /// Generate a key, write it to a file and print its public key
-    Create { file: PathBuf },
+    Create {
+        /// File to write the new secret key to
+        file: PathBuf,
+    },
     /// Switch configuration files to the new key; namenodes also accept the old key until it is retired
     Install {
         /// File with the new key; datanodes and users need only the public key

@@ -14,7 +14,7 @@ use crate::cluster::address_source::Source;
 datanode, which it deletes again. Exit code 3 if anything is found."
 )]
 pub(crate) struct DoctorArgs {
-    /// Print a JSON array, most severe first
+    /// Print a JSON array, with causes before their consequences
     #[arg(long)]
     json: bool,
 }

@@ -37,6 +37,7 @@ enum Command {
     },
     /// Show the plan, requester, reason and progress of a job
     Show {
+        /// Job number
         #[arg(value_parser = number)]
         job: JobId,
         /// Print a JSON object
@@ -57,6 +58,7 @@ enum Command {
     },
     /// Cancel a job; a datanode that is being drained or is in maintenance returns to service
     Cancel {
+        /// Job number
         #[arg(value_parser = number)]
         job: JobId,
     },

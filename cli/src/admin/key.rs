@@ -34,6 +34,7 @@ enum Command {
     },
     /// Revoke an access key and its key pair; gateways reject it within seconds
     Rm {
+        /// Access key ID
         #[arg(value_name = "ID")]
         access_key: String,
     },

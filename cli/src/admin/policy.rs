@@ -55,6 +55,7 @@ enum Command {
     },
     /// Set a policy for the cluster, or for new files below a directory
     Set {
+        /// Policy name
         name: Name,
         /// A number, a size such as 128MiB, or a duration such as 24h. For spread: two-racks, or spread for one rack per replica
         value: String,
@@ -64,6 +65,7 @@ enum Command {
     },
     /// Unset a policy, so that the leader's configuration or a parent directory applies
     Unset {
+        /// Policy name
         name: Name,
         /// Unset the policy of this directory
         #[arg(long, value_name = "DIR", value_parser = remote::argument())]
@@ -203,7 +205,7 @@ async fn list(client: &Client, path: &Path, json: bool) -> Result<(), Failure> {
         out.json(&rows)?;
     } else {
         let mut table = Table::new(&[Align::Left, Align::Left, Align::Left]);
-        table.row(["POLICY", "VALUE", "SAID BY"]);
+        table.row(["POLICY", "VALUE", "ORIGIN"]);
         for OfDirectory { name, value, from } in rows {
             let value = value.unwrap_or_else(|| "-".to_owned());
             table.row([name.to_owned(), value, from.unwrap_or_else(|| "the cluster".to_owned())]);
@@ -272,7 +274,7 @@ async fn of_cluster(config: Config, command: Command) -> Result<(), Failure> {
                 out.json(&policies.iter().map(Shown::of).collect::<Vec<_>>())?;
             } else {
                 let mut table = Table::new(&[Align::Left, Align::Left, Align::Left]);
-                table.row(["POLICY", "VALUE", "SAID BY"]);
+                table.row(["POLICY", "VALUE", "ORIGIN"]);
                 for policy in &policies {
                     let said = if policy.set.is_some() { "the cluster" } else { "the configuration of the leader" };
                     let value = policy.set.unwrap_or(policy.configured);

@@ -229,7 +229,7 @@ mod tests {
         assert_eq!(
             standing(&datanode),
             "datanode 1 (dn1): 8 blocks left: 5 to be copied; 1 being written, or allocated for a writer; 2 stuck: no other \
-             datanode in service has room, or a host without a copy"
+             datanode in service has free space on a host without a replica"
         );
         datanode.tally = Some(Tally::default());
         assert!(standing(&datanode).contains("no block is left"));

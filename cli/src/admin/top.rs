@@ -154,7 +154,7 @@ impl Screen {
         if out.is_terminal() {
             out.raw(CLEAR)?;
         }
-        let leader = self.leader.map_or_else(|| "nobody leads".to_owned(), |leader| format!("namenode {leader} leads"));
+        let leader = self.leader.map_or_else(|| "no leader".to_owned(), |leader| format!("namenode {leader} leads"));
         let (sessions, files) = (thousands(self.sessions), thousands(self.files));
         out.line(format!("{}; {leader}; {sessions} sessions, {files} files", self.health))?;
         let show = |rate: Option<f64>| rate.map_or_else(|| "-".to_owned(), |rate| thousands(rate.round() as u64));

@@ -21,6 +21,7 @@ pub(crate) struct UserArgs {
 enum Command {
     /// Add a user
     Add {
+        /// User name
         name: String,
         /// User ID, unique in the cluster
         #[arg(long)]
@@ -40,6 +41,7 @@ enum Command {
     },
     /// Show a user and their access keys
     Show {
+        /// User name
         name: String,
         /// Print a JSON object
         #[arg(long)]
@@ -47,9 +49,12 @@ enum Command {
     },
     /// Change a user; omitted values stay unchanged
     Set {
+        /// User name
         name: String,
+        /// New user ID
         #[arg(long)]
         uid: Option<u32>,
+        /// New primary group ID
         #[arg(long)]
         gid: Option<u32>,
         /// Replace the supplementary groups; none clears them
@@ -57,7 +62,10 @@ enum Command {
         groups: Option<String>,
     },
     /// Disable a user: requests with their keys are rejected
-    Disable { name: String },
+    Disable {
+        /// User name
+        name: String,
+    },
     /// Enable a disabled user
     Enable { name: String },
     /// Remove a user who has no access keys

@@ -12,6 +12,39 @@ fn the_command_line_is_consistent() {
     Arguments::command().debug_assert();
 }
 
+fn visible_subcommands(command: &clap::Command) -> impl Iterator<Item = &clap::Command> {
+    command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set())
+}
+
+#[test]
+fn manual_lists_every_command() {
+    let page = include_str!("../../../docs/operations/cli.md");
+    let section = page.split("\n## ").find(|section| section.starts_with("Commands\n")).expect("the section");
+    let rows = section.lines().filter(|line| line.starts_with("| `"));
+    let names =
+        |row: &'static str| row.split('|').take(3).flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    let documented: Vec<Vec<&str>> = rows.map(names).collect();
+    let parser = Arguments::command();
+    let with_subcommands =
+        |command| std::iter::once(command).chain(visible_subcommands(command)).map(clap::Command::get_name).collect();
+    let parsed: Vec<Vec<&str>> = visible_subcommands(&parser).map(with_subcommands).collect();
+    assert_eq!(documented, parsed);
+}
+
+#[test]
+fn every_command_and_argument_has_help() {
+    fn without_help(command: &clap::Command, parent: &str) -> Vec<String> {
+        let path = format!("{parent} {}", command.get_name());
+        let arguments = command.get_arguments().filter(|argument| !argument.is_hide_set());
+        let bare = arguments.filter(|argument| argument.get_help().is_none());
+        let mut found: Vec<String> = bare.map(|argument| format!("{path}: {}", argument.get_id())).collect();
+        found.extend(command.get_about().is_none().then(|| path.clone()));
+        found.extend(visible_subcommands(command).flat_map(|subcommand| without_help(subcommand, &path)));
+        found
+    }
+    assert_eq!(without_help(&Arguments::command(), ""), Vec::<String>::new());
+}
+
 #[test]
 fn the_lines_that_scripts_use_are_understood() {
     for line in [

@@ -16,6 +16,7 @@ const BUCKET_MODE: u32 = 0o700;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct MakeArgs {
+    /// Bucket names
     #[arg(required = true, value_name = "BUCKET", value_parser = name::bucket)]
     buckets: Vec<String>,
     /// Directory in which buckets are created
@@ -25,6 +26,7 @@ pub(super) struct MakeArgs {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RemoveArgs {
+    /// Bucket names
     #[arg(required = true, value_name = "BUCKET", value_parser = name::bucket)]
     buckets: Vec<String>,
 }

@@ -9,6 +9,7 @@ use crate::base::exit::{Failure, advise};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CpArgs {
+    /// Source object
     #[arg(value_name = "BUCKET/KEY")]
     from: ObjectName,
     /// Destination; the last component of the source is appended to a bucket or to a key that ends with a slash

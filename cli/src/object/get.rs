@@ -15,6 +15,7 @@ use crate::copy::download::holes;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct GetArgs {
+    /// Object to download
     #[arg(value_name = "BUCKET/KEY")]
     from: ObjectName,
     /// Local file, or - for standard output; by default the last component of the key

@@ -26,6 +26,7 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct LsArgs {
+    /// Bucket, with an optional key prefix
     #[arg(value_name = "BUCKET[/PREFIX]")]
     of: Prefix,
     /// Print a JSON array
@@ -35,6 +36,7 @@ struct LsArgs {
 
 #[derive(Debug, clap::Args)]
 struct PartsArgs {
+    /// Object that is being uploaded
     #[arg(value_name = "BUCKET/KEY")]
     object: ObjectName,
     /// Upload ID, from `multipart ls`
@@ -50,8 +52,10 @@ struct PartsArgs {
 
 #[derive(Debug, clap::Args)]
 struct AbortArgs {
+    /// Object that is being uploaded
     #[arg(value_name = "BUCKET/KEY")]
     object: ObjectName,
+    /// Upload IDs, as `multipart ls` prints them
     #[arg(required = true, value_name = "ID")]
     ids: Vec<UploadId>,
 }

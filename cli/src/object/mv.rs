@@ -9,6 +9,7 @@ use crate::base::exit::{Failure, advise};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct MvArgs {
+    /// Object to rename
     #[arg(value_name = "BUCKET/KEY")]
     from: ObjectName,
     /// Destination in the same bucket

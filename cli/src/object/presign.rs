@@ -10,6 +10,7 @@ use crate::base::output::Output;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PresignArgs {
+    /// Object that the URL refers to
     #[arg(value_name = "BUCKET/KEY")]
     object: ObjectName,
     /// HTTP method that the URL allows
@@ -21,6 +22,7 @@ pub(super) struct PresignArgs {
     /// URL of an S3 gateway
     #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL", hide_env_values = true)]
     endpoint: String,
+    /// Region to sign the URL for
     #[arg(long, value_name = "NAME", env = "AWS_REGION", hide_env_values = true, default_value = "us-east-1")]
     region: String,
     /// Access key that signs the URL

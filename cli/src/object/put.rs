@@ -16,6 +16,7 @@ pub(super) struct PutArgs {
     /// Local file, or - for standard input
     #[arg(value_name = "FILE")]
     from: PathBuf,
+    /// Destination object
     #[arg(value_name = "BUCKET/KEY")]
     to: ObjectName,
     /// Fail if the key exists

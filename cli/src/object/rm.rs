@@ -13,6 +13,7 @@ const AT_ONCE: usize = 16;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RmArgs {
+    /// Objects to remove, or key prefixes with -r
     #[arg(required = true, value_name = "BUCKET/KEY")]
     objects: Vec<Prefix>,
     /// Remove every object whose key starts with this prefix

@@ -13,6 +13,7 @@ use crate::base::output::{Align, JsonArray, Output, Sizes, Table, local_exact, r
 
 #[derive(Debug, clap::Args)]
 pub(super) struct StatArgs {
+    /// Objects to describe
     #[arg(required = true, value_name = "BUCKET/KEY")]
     objects: Vec<ObjectName>,
     /// Print a JSON array

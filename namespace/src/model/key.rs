@@ -15,7 +15,7 @@
 //! | `q` session slot | [`ResultRow`](crate::model::ResultRow): the answer of an operation |
 //! | `o` session inode | nothing: a file that the session writes |
 //! | `g` inode | [`GarbageRow`](crate::model::GarbageRow): what was removed and is not freed yet |
-//! | `r` storage due block generation | nothing: a replica to delete |
+//! | `r` storage due block generation | a replica to delete: nothing, or from level 2 a `RemovalRow` |
 //! | `p` inode directory name | nothing: a name of an inode with a row under `h` |
 //! | `x` inode name | the value of a long extended attribute |
 //! | `k` inode session family owner | [`LocksRow`](crate::model::LocksRow): what one owner of a session has locked |

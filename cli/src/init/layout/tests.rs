@@ -89,8 +89,8 @@ fn an_unfinished_cluster_is_made_anew_and_a_headless_one_is_left_alone() {
     fs::remove_file(client_file(dir.path())).expect("removes");
     let failure = Layout::exists(dir.path()).expect_err("data is in the way");
     let wanted = format!(
-        "{0}/dn1: is in the way of a new cluster, and {0}/client.toml is missing, without which it is not known whose \
-         it is; bring that file back, or choose another directory",
+        "{0}/dn1: already exists, but {0}/client.toml is missing, which identifies its cluster; \
+         restore that file, or choose another directory",
         dir.path().display()
     );
     assert_eq!(failure.to_string(), wanted);

@@ -352,7 +352,7 @@ impl Running {
             if self.counts.fruitless >= FRUITLESS {
                 warn!(job = %self.job, failed = self.counts.failed_of_plan, "all planned moves of the balance failed");
                 let result = format!(
-                    "no move can be made: all {} of the last plan failed; the logs of the datanodes say why",
+                    "no move can be made: all {} of the last plan failed; see the logs of the datanodes",
                     self.counts.failed_of_plan
                 );
                 self.ended = Some((true, result));
