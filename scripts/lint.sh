@@ -17,7 +17,7 @@ if [ ! -x "$tools/lint/bin/mypy" ]; then
 fi
 "$tools/lint/bin/ruff" check --quiet "${python[@]}"
 # Packages of S3 clients and browsers have no types, or are not installed here. Many a call is made for its effect alone.
-MYPYPATH=scripts:integration-tests/tests/mount/probes "$tools/lint/bin/mypy" --cache-dir "$tools/lint/cache" --no-error-summary \
+MYPYPATH=integration-tests/tests/mount/probes "$tools/lint/bin/mypy" --cache-dir "$tools/lint/cache" --no-error-summary \
     --ignore-missing-imports --check-untyped-defs --no-strict-optional --disable-error-code func-returns-value "${python[@]}"
 
 tsc=$tools/typescript/node_modules/.bin/tsc

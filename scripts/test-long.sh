@@ -34,8 +34,8 @@ step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" clu
 step "deferred changes" search "ASHLAR_DEFERRED_HISTORIES=$seconds" cluster deferred_changes_have_the_results
 step "mount against a local disk" search "ASHLAR_DIFFERENTIAL_SECONDS=$((seconds / 6))" mount differential::
 for mode in close fsync; do
-    step "fsx, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode "ASHLAR_FSX_SECONDS=$((seconds / 6))" scripts/fsx.sh
-    step "programs, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode ASHLAR_LONG=1 scripts/mount-programs.sh
+    step "fsx, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode "ASHLAR_FSX_SECONDS=$((seconds / 6))" testing/mount/fsx.sh
+    step "programs, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode ASHLAR_LONG=1 testing/mount/mount-programs.sh
 done
 step "fuzzing" env "FUZZ_SECONDS=$seconds" testing/fuzz/run.sh
 finish_steps

@@ -3,7 +3,7 @@
 # ASHLAR names the binary. Runs for ASHLAR_FSX_SECONDS (120 unless told otherwise), with a new seed from time to time; with
 # ASHLAR_FSX_SEED, that one alone.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/mounted.sh
 
 may_mount "THE MOUNT WAS NOT HELD AGAINST FSX"
@@ -42,7 +42,7 @@ runs=0
 run() {
     "$tools/bin/fsx" -f "$dir/fsx-$2.toml" -S "$1" -N "$3" -P "$dir/found" "$point/fsx-$2" >"$dir/report" 2>&1 || {
         tail -n 60 "$dir/report"
-        echo "fsx found a difference: ASHLAR_FSX_SEED=$1 scripts/fsx.sh, with files of up to $2 bytes"
+        echo "fsx found a difference: ASHLAR_FSX_SEED=$1 testing/mount/fsx.sh, with files of up to $2 bytes"
         exit 1
     }
     rm -f "$point/fsx-$2"

@@ -2,7 +2,7 @@
 # Holds a mount against pjdfstest, a public suite of claims about POSIX file systems. ASHLAR names the binary. Arguments are
 # patterns of test names; without any, all are run.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/mounted.sh
 
 may_mount "THE MOUNT WAS NOT HELD AGAINST PJDFSTEST"

@@ -2,7 +2,7 @@
 # Opens the web page of a cluster in a real browser, without a window: signs in, looks at every page in light, dark and at a
 # phone's width, uploads, and tries names that are markup. ASHLAR names the binary; the screenshots stay in SCREENSHOTS.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 ashlar=${ASHLAR:?the path of the ashlar binary}
 export SCREENSHOTS=${SCREENSHOTS:-$PWD/target/web-page}
@@ -43,4 +43,4 @@ echo x | "$ashlar" fs put - $'/names/no \xff\xfe text' >/dev/null
 echo x | "$ashlar" fs put - $'/names/two\nlines' >/dev/null
 "$ashlar" fs chmod 750 /logs
 
-python3 scripts/web-page.py "$dir"
+python3 testing/web/web-page.py "$dir"

@@ -4,7 +4,7 @@
 #
 # `scripts/tools.sh mount` installs the programs. One that is missing is reported as skipped.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/mounted.sh
 
 long=${ASHLAR_LONG:-}

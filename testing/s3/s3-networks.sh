@@ -5,7 +5,7 @@ if [ "${1:-}" != --inside ]; then
     unshare --net true || { echo "SKIPPED: THE NETWORKS OF S3 WERE NOT TRIED: no network namespace can be made" >&2; exit 0; }
     exec unshare --net "$0" --inside
 fi
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 ip link set lo up
 for host in 1 2 3; do ip address add "10.77.0.$host/32" dev lo; done
 

@@ -2,7 +2,7 @@
 # Holds the S3 gateway against real clients: boto3 claim by claim, and the AWS CLI with files that are compared. The clients
 # are installed by `scripts/tools.sh cluster`. ASHLAR names the binary.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 . scripts/cluster.sh
 need_tool s3-clients/bin/aws cluster "S3 CLIENTS WERE NOT TRIED"
@@ -16,15 +16,15 @@ printf '%s' "$OTHER_SECRET_ACCESS_KEY" | "$ashlar" admin key create \
     --user 4242 --access-key "$OTHER_ACCESS_KEY_ID" --secret-key-stdin --secrets-key "$dir/cluster/secrets.key" >/dev/null
 "$ashlar" admin user add claims-user --uid 4242 >/dev/null
 
-"$venv/bin/python" scripts/s3-boto3.py
-"$venv/bin/python" scripts/s3-wire.py
-"$venv/bin/python" scripts/s3-gateways.py "$dir/cluster"
+"$venv/bin/python" testing/s3/s3-boto3.py
+"$venv/bin/python" testing/s3/s3-wire.py
+"$venv/bin/python" testing/s3/s3-gateways.py "$dir/cluster"
 
 # A second gateway, with TLS, an access log and narrow limits.
 export TLS_CA=$dir/ca.pem ACCESS_LOG=$dir/access.log GATEWAY_LOG=$dir/tls.out
 start_tls_gateway "$venv/bin/python" "access_log = \"$ACCESS_LOG\"" 'header_timeout = "2s"' 'body_patience = "2s"' \
     'connections_per_address = 16'
-TLS_ENDPOINT_URL=$tls_endpoint "$venv/bin/python" scripts/s3-server.py
+TLS_ENDPOINT_URL=$tls_endpoint "$venv/bin/python" testing/s3/s3-server.py
 
 aws=$venv/bin/aws
 "$aws" s3 mb s3://tree >/dev/null
