@@ -10,7 +10,7 @@ debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
 tiers := test-cli test-cluster test-library test-mount test-s3 test-upgrade test-web
 
-.PHONY: help setup run debug build release deb demo bench docs quick test check $(tiers) test-long thrash fuzz
+.PHONY: help setup run debug build release deb demo bench docs quick test check $(tiers) test-cookbook test-long thrash fuzz
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 
@@ -71,6 +71,9 @@ test-upgrade: ## data, programs and interfaces of all releases
 test-web: ## the web page, in a browser
 $(tiers): test-%: setup
 	@scripts/test.sh $*
+
+test-cookbook: setup ## the recipes of docs/cookbook.md, or those in RECIPES
+	@testing/cookbook/run.sh $(RECIPES)
 
 test-long: setup ## hours of thrashing, fuzzing and heavy programs
 	@scripts/test-long.sh

@@ -37,5 +37,6 @@ for mode in close fsync; do
     step "fsx, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode "ASHLAR_FSX_SECONDS=$((seconds / 6))" testing/mount/fsx.sh
     step "programs, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode ASHLAR_LONG=1 testing/mount/mount-programs.sh
 done
+step "cookbook" testing/cookbook/run.sh
 step "fuzzing" env "FUZZ_SECONDS=$seconds" testing/fuzz/run.sh
 finish_steps

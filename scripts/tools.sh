@@ -56,6 +56,24 @@ from_debian() {
         for package in *.deb; do dpkg -x "$package" .; done && rm -r ./*.deb lists cache)
 }
 
+# from_maven DIRECTORY GROUP:ARTIFACT:VERSION...: collects the jars, with those that they need at run time, in DIRECTORY/jars.
+from_maven() {
+    local coordinates group artifact version
+    rm -rf "${tools:?}/$1"
+    mkdir -p "$tools/$1"
+    {
+        echo '<project><modelVersion>4.0.0</modelVersion>'
+        echo "<groupId>ashlar</groupId><artifactId>$1</artifactId><version>0</version><dependencies>"
+        for coordinates in "${@:2}"; do
+            IFS=: read -r group artifact version <<<"$coordinates"
+            echo "<dependency><groupId>$group</groupId><artifactId>$artifact</artifactId><version>$version</version></dependency>"
+        done
+        echo '</dependencies></project>'
+    } >"$tools/$1/pom.xml"
+    mvn --batch-mode --quiet --file "$tools/$1/pom.xml" -Dmaven.repo.local="$tools/maven" -DincludeScope=runtime \
+        -DoutputDirectory="$tools/$1/jars" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
+}
+
 # optional COMMAND...: for programs whose tests report that they are skipped without them.
 optional() { "$@" || echo "warning: this failed, so some checks will be skipped: $*" >&2; }
 
@@ -106,5 +124,43 @@ install_s3() {
 }
 
 install_web() { optional scripts/packages.sh chromium chromium-driver fonts-dejavu-core; }
+
+install_java() { scripts/packages.sh openjdk-17-jre-headless maven; }
+
+# The version must be that of the Hadoop client, and PySpark bundles one.
+install_s3a() {
+    install_java
+    once from_maven cookbook-s3a org.apache.hadoop:hadoop-aws:3.4.2 software.amazon.awssdk:bundle:2.29.52
+}
+
+# One function for each recipe of docs/cookbook.md. The test compares these versions with those on the page.
+install_cookbook_spark() {
+    install_s3a
+    scripts/packages.sh python3-venv
+    once from_pypi cookbook-spark pyspark==4.1.4
+}
+
+install_cookbook_hadoop() {
+    install_s3a
+    once from_maven cookbook-hadoop org.apache.hadoop:hadoop-common:3.4.2
+}
+
+install_cookbook_kafka() {
+    install_java
+    once from_maven cookbook-kafka org.apache.kafka:kafka_2.13:4.3.1 org.apache.kafka:kafka-tools:4.3.1 org.slf4j:slf4j-simple:1.7.36
+}
+
+install_cookbook_duckdb() {
+    scripts/packages.sh python3-venv
+    once from_pypi cookbook-duckdb duckdb==1.5.5 duckdb-extension-httpfs==1.5.5
+}
+
+install_cookbook_pyarrow() {
+    scripts/packages.sh python3-venv
+    once from_pypi cookbook-pyarrow pyarrow==26.0.1
+}
+
+# Debian's revision is left open: the archive keeps only the latest one.
+install_cookbook_rclone() { once from_debian cookbook-rclone 'rclone=1.60.1*'; }
 
 for name in "$@"; do "install_$name"; done
