@@ -1,11 +1,14 @@
 #!/usr/bin/env bash
-# Installs what a build needs on Debian 12: packages, Rust and, where available, a prebuilt RocksDB.
+# setup.sh [client]: installs what a build needs on Debian 12: packages, Rust and, where available, a prebuilt RocksDB. With `client`, only
+# what the binary without servers needs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
 
+packages=(binutils ca-certificates curl gcc git libc6-dev make pkg-config protobuf-compiler)
 # libclang generates the bindings of RocksDB, and ccache shares its compiled C++ between profiles.
-scripts/packages.sh binutils ca-certificates ccache curl g++ git libclang-dev make pkg-config protobuf-compiler
+[ "${1:-}" = client ] || packages+=(ccache g++ libclang-dev)
+scripts/packages.sh "${packages[@]}"
 
 if ! command -v cargo >/dev/null; then
     echo "installing rustup in ${CARGO_HOME:-$HOME/.cargo}"
@@ -19,4 +22,4 @@ fi
 # The version in rust-toolchain.toml.
 cargo --version >/dev/null 2>&1 || rustup toolchain install --no-self-update
 
-scripts/rocksdb.sh
+[ "${1:-}" = client ] || scripts/rocksdb.sh
