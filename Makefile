@@ -10,7 +10,7 @@ debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
 tiers := test-cli test-cluster test-library test-mount test-s3 test-upgrade test-web
 
-.PHONY: help setup run debug build release deb demo bench docs quick test check $(tiers) test-cookbook test-long thrash fuzz
+.PHONY: help setup run debug build client release deb demo bench bench-docs picture docs quick test check $(tiers) test-cookbook test-long thrash fuzz
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 
@@ -35,6 +35,13 @@ build: setup ## build an optimized binary, with the prebuilt RocksDB if there is
 	@packaging/strip.sh "$(optimized_binary)"
 	@echo "built $(optimized_binary)"
 
+client: ## build an optimized binary with the client commands only; it needs no RocksDB and no C++
+	@scripts/setup.sh client
+	@scripts/claim-target.sh
+	@$(cargo) build $(flags) --release -p cli --no-default-features
+	@packaging/strip.sh "$(optimized_binary)"
+	@echo "built $(optimized_binary)"
+
 release: export ROCKSDB_COMPILE := 1
 release: ## build an optimized binary for distribution, with the bundled RocksDB
 	@$(MAKE) --no-print-directory build
@@ -50,6 +57,15 @@ bench: build ## measure this machine and the store on it
 	"$(optimized_binary)" bench write
 	"$(optimized_binary)" bench read
 	"$(optimized_binary)" bench meta
+
+bench-docs: build ## run all benchmarks as root, and write their tables into docs/benchmarks/ and the README
+	@scripts/tools.sh bench
+	@ASHLAR="$(optimized_binary)" scripts/isolate.sh testing/bench/publish.py
+
+picture: debug ## take the README's picture of the web page
+	@scripts/tools.sh web
+	@ASHLAR="$(debug_binary)" SCREENSHOTS=target/web-page testing/web/web-page.sh
+	cp target/web-page/overview-light.png docs/images/overview.png
 
 docs: setup ## build the API documentation
 	@export RUSTDOCFLAGS="-D warnings"; $(cargo) doc $(flags) --workspace --no-deps

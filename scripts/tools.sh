@@ -125,6 +125,11 @@ install_s3() {
 
 install_web() { optional scripts/packages.sh chromium chromium-driver fonts-dejavu-core; }
 
+install_bench() {
+    scripts/packages.sh iproute2 libfuse3-3
+    once from_debian moosefs moosefs-master moosefs-chunkserver moosefs-client
+}
+
 install_java() { scripts/packages.sh openjdk-17-jre-headless maven; }
 
 # The version must be that of the Hadoop client, and PySpark bundles one.

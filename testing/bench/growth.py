@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Does the same work at two sizes on a mount, and prints the time for each item: growth.py DIR. Needs root, to drop the kernel's caches."""
+"""growth.py DIR [ITEMS..]: does the same work at several sizes, and prints the time for each item. Needs root, to drop the kernel's caches."""
 
 import os
 import subprocess
@@ -10,16 +10,19 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from results import report
+
 PAGE = b"x" * 4096
 TIB = 1 << 40
 
 
 @contextmanager
-def timed(work: str, count: int) -> Iterator[None]:
+def timed(work: str, count: int, items: int | None = None) -> Iterator[None]:
+    """Reports the time for each item of work on a structure of `count` items. The work touches `items` of them, by default all."""
     Path("/proc/sys/vm/drop_caches").write_text("3")
     begun = time.monotonic()
     yield
-    print(f"{work:<20}{count:>10,}{(time.monotonic() - begun) / count * 1e6:>8.0f} us", flush=True)
+    report(work, "us", [(time.monotonic() - begun) / (items or count) * 1e6], column=f"{count:,} items")
 
 
 def entries(directory: Path, count: int) -> None:
@@ -45,13 +48,13 @@ def extents(path: Path, count: int) -> None:
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
         assert all(os.pread(file.fileno(), len(PAGE), offset) == PAGE for offset in offsets)
     sample = offsets[:1000]
-    with timed(f"seek in {count:,}", len(sample)), path.open("rb") as file:
+    with timed("SEEK_HOLE", count, len(sample)), path.open("rb") as file:
         assert all(os.lseek(file.fileno(), offset, os.SEEK_HOLE) == offset + len(PAGE) for offset in sample)
     with timed("truncate extents", count):
         os.truncate(path, 0)
 
 
 with tempfile.TemporaryDirectory(dir=sys.argv[1]) as root:
-    for factor in [1, 10]:
-        extents(Path(root, "sparse"), factor * 10_000)
-        entries(Path(root, "directory"), factor * 100_000)
+    for size in [int(size) for size in sys.argv[2:]] or [10_000, 100_000]:
+        extents(Path(root, "sparse"), size)
+        entries(Path(root, "directory"), size)

@@ -1,13 +1,12 @@
 #!/usr/bin/env python3
 """Measures a cluster whose nodes and client each have a network namespace: throughput, slow links, and hosts that disappear.
-Needs root. ASHLAR names the program. No packet leaves the namespaces."""
+Needs root. ASHLAR names the program. No packet leaves the namespaces. Prints one JSON object per line."""
 
 import argparse
 import collections
 import contextlib
 import fcntl
 import json
-import math
 import os
 import random
 import select
@@ -19,6 +18,8 @@ import subprocess
 import sys
 import tempfile
 import time
+
+from results import parse, report
 
 ASHLAR = os.environ.get("ASHLAR", "ashlar")
 MIB = 1 << 20
@@ -165,19 +166,24 @@ def slow_links(runs):
                 "read": ["sh", "-c", '"$0" fs cat /file | cmp - "$1"', ASHLAR, path],
             }
             times = [[seconds(subprocess.check_output, cluster.on("client", *command)) for command in commands.values()] for _ in range(runs or 3)]
-            rates = [size * MIB / 1e6 / statistics.median(column) for column in zip(*times, strict=True)]
-            shown = (f"{name} {rate:.1f} MB/s ({rate / rates[0]:.0%})" for name, rate in zip(commands, rates, strict=True))
-            print(f"{round_trip} ms, {loss} % loss:", ", ".join(shown), flush=True)
+            tcp, *rates = ([size * MIB / 1e6 / took for took in column] for column in zip(*times, strict=True))
+            case = f"{round_trip} ms round trip, {loss} % loss"
+            for name, samples in zip(["write", "read"], rates, strict=True):
+                report(f"link.{name}", "MB/s", samples, case=case, limit=statistics.median(tcp), limit_metric="limit.link_tcp")
 
 
 def throughput(runs):
     for datanodes in (1, 3):
         with Cluster() as cluster:
             cluster.start(1, datanodes)
-            print(f"replicas: {datanodes}", flush=True)
-            for bench in (["limits"], ["write", f"--config={cluster.dir}/client.toml"], ["read", f"--config={cluster.dir}/client.toml"]):
-                lines = cluster.ashlar("bench", *bench, f"--runs={runs or 3}", "--size=512MiB").decode().splitlines()
-                print(*(line for line in lines if line.startswith(("limit.tls", "write.", "read.seq"))), sep="\n", flush=True)
+            config = f"--config={cluster.dir}/client.toml"
+            outputs = (cluster.ashlar("bench", *bench, f"--runs={runs or 3}", "--size=512MiB", "--json")
+                       for bench in (["limits"], ["write", config], ["read", config]))
+            found = {each["metric"]: each for output in outputs for each in parse(output.decode())}
+            limit = {"limit": found["limit.tls"]["value"], "limit_metric": "limit.tls"}
+            for metric in ("write.memory", "write.close", "read.sequential"):
+                case = {"case": "1 replica" if datanodes == 1 else f"{datanodes} replicas", "ratio": found[metric]["value"] / limit["limit"]}
+                print(json.dumps(found[metric] | limit | case), flush=True)
 
 
 def lost_leader(cluster):
@@ -222,17 +228,15 @@ def lost_hosts(runs, name, shape, *args):
     with Cluster() as cluster:
         cluster.start(*shape)
         trials = lost_datanode(cluster, *args) if args else lost_leader(cluster)
-        times = sorted(next(trials) for _ in range(runs or 100))
-        p50, p99 = (times[math.ceil(share * len(times)) - 1] for share in (0.5, 0.99))
-        print(f"{name}, {len(times)} times: p50 {p50:.2f} s, p99 {p99:.2f} s, longest {times[-1]:.2f} s, no error")
+        report(name, "s", [next(trials) for _ in range(runs or 100)])
 
 
 BENCHMARKS = {
     "throughput": throughput,
     "slow-links": slow_links,
-    "lost-leader": lambda runs: lost_hosts(runs, "leader", (3, 1)),
-    "lost-in-read": lambda runs: lost_hosts(runs, "datanode in a read", (1, 3), False),
-    "lost-in-write": lambda runs: lost_hosts(runs, "datanode in a write", (1, 4), True),
+    "lost-leader": lambda runs: lost_hosts(runs, "lost.leader", (3, 1)),
+    "lost-in-read": lambda runs: lost_hosts(runs, "lost.in_read", (1, 3), False),
+    "lost-in-write": lambda runs: lost_hosts(runs, "lost.in_write", (1, 4), True),
 }
 # What this file does when it runs itself on a host.
 HELPERS: dict = {"relay": relay, "tcp_receive": tcp_receive, "tcp_send": tcp_send}

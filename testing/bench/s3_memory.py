@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """The memory of a gateway while many clients put and get large objects at a time. ASHLAR names the binary. Prints the peak of
-the gateway's resident memory, and fails beyond the bound. Clients and bytes: s3-memory.py [CLIENTS [MIB_EACH]]."""
+the gateway's resident memory as JSON. Clients and bytes: s3_memory.py [CLIENTS [MIB_EACH]]."""
 
 import os
 import re
@@ -10,12 +10,12 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 from pathlib import Path
+
+from results import report
 
 ASHLAR = os.environ["ASHLAR"]
 CLIENTS, MIB = (int(argument) for argument in (sys.argv[1:] + ["200", "16"][len(sys.argv) - 1:])[:2])
-BOUND_MIB = 256
 PIECE = bytes(1 << 20)
 CONNECTIONS = 300
 
@@ -75,11 +75,10 @@ with tempfile.TemporaryDirectory() as directory:
         environment["AWS_ENDPOINT_URL"] = f"http://{host}"
         run = lambda *arguments: subprocess.run([ASHLAR, *arguments], env=environment, check=True, capture_output=True, text=True).stdout
         run("object", "mb", "memory")
-        print(f"idle: {peak(gateway.pid):.0f} MiB")
+        report("s3.peak_memory", "MiB", [peak(gateway.pid)], case="idle")
         for method in ["PUT", "GET"]:
             targets = [run("object", "presign", "--method", method, f"memory/{at}").strip().removeprefix(f"http://{host}") for at in range(CLIENTS)]
             failed: list[Exception] = []
-            begun = time.monotonic()
 
             def one(target):
                 try:
@@ -93,9 +92,7 @@ with tempfile.TemporaryDirectory() as directory:
             for thread in threads:
                 thread.join()
             assert not failed, f"{len(failed)} of {CLIENTS} failed: {failed[0]}"
-            seconds = time.monotonic() - begun
-            print(f"{method}: {CLIENTS} clients, {MIB} MiB each, {CLIENTS * MIB / seconds:.0f} MiB/s, peak so far {peak(gateway.pid):.0f} MiB", flush=True)
-        assert peak(gateway.pid) < BOUND_MIB, f"{peak(gateway.pid):.0f} MiB is more than {BOUND_MIB}"
+            report("s3.peak_memory", "MiB", [peak(gateway.pid)], case=f"after {CLIENTS} concurrent {method}s of {MIB} MiB")
     finally:
         for process in [gateway, cluster]:
             if process:

@@ -1,0 +1,77 @@
+"""Mounts the file systems that `ashlar bench compare` measures. Needs root and a network namespace of its own."""
+
+import os
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+
+MOOSEFS = Path.home() / ".cache/ashlar/tools/moosefs"
+# MooseFS refuses loopback addresses. This one exists only in the benchmark's namespace.
+MOOSEFS_ADDRESS = "10.77.1.1"
+START_TIMEOUT = 60
+
+
+def wait_until(what: str, condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + START_TIMEOUT
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"timed out waiting until {what}")
+        time.sleep(0.1)
+
+
+class Stores(ExitStack):
+    """Servers and mounts with their data in one directory. They stop at the end of the `with` block."""
+
+    def __init__(self, ashlar: str, root: Path) -> None:
+        super().__init__()
+        self.ashlar = ashlar
+        self.root = root
+
+    def directory(self, name: str) -> Path:
+        path = self.root / name
+        path.mkdir()
+        return path
+
+    def start(self, name: str, *command: str | Path) -> Path:
+        """Starts a server, and returns the path of its log."""
+        log = self.root / f"{name}.log"
+        with log.open("w") as output:
+            process = self.enter_context(subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT))
+        self.callback(process.terminate)
+        return log
+
+    def mounted(self, point: Path) -> Path:
+        wait_until(f"{point} is mounted", lambda: os.path.ismount(point))
+        self.callback(lambda: subprocess.run(["umount", point], check=True))
+        return point
+
+    def mount_ashlar(self, name: str, nodes: int, durability: str) -> Path:
+        """Starts a cluster with `nodes` namenodes and as many datanodes, and mounts it."""
+        cluster, point = self.root / f"{name}-cluster", self.directory(name)
+        log = self.start(f"{name}-cluster", self.ashlar, "quickstart", f"--dir={cluster}", f"--namenodes={nodes}", f"--datanodes={nodes}")
+        wait_until(f"the cluster {name} is ready", lambda: "ashlar is ready" in log.read_text())
+        self.start(name, self.ashlar, "mount", "--foreground", f"--config={cluster}/client.toml", "-o", f"durability={durability}", point)
+        return self.mounted(point)
+
+    def mount_moosefs(self) -> Path:
+        """Starts a master and a chunk server with default settings, and mounts them."""
+        subprocess.run(["ip", "address", "replace", f"{MOOSEFS_ADDRESS}/32", "dev", "lo"], check=True)
+        master, chunks, disk, point = map(self.directory, ["moosefs-master", "moosefs-chunks", "moosefs-disk", "moosefs"])
+        (master / "metadata.mfs").write_text("MFSM NEW")
+        (master / "exports").write_text("* / rw,alldirs,admin,maproot=0:0\n")
+        (chunks / "disks").write_text(f"{disk}\n")
+
+        def start_server(program: str, data: Path, **settings: object) -> None:
+            settings |= {"WORKING_USER": "root", "WORKING_GROUP": "root", "DATA_PATH": data, "NICE_LEVEL": 0}
+            (data / "config").write_text("".join(f"{key} = {value}\n" for key, value in settings.items()))
+            log = self.start(program, MOOSEFS / "usr/sbin" / program, "-f", "-c", data / "config")
+            wait_until(f"{program} is ready", lambda: "daemon initialized properly" in log.read_text())
+
+        start_server("mfsmaster", master, EXPORTS_FILENAME=master / "exports")
+        start_server("mfschunkserver", chunks, HDD_CONF_FILENAME=chunks / "disks", MASTER_HOST=MOOSEFS_ADDRESS)
+        self.start("mfsmount", MOOSEFS / "usr/bin/mfsmount", "-f", "-H", MOOSEFS_ADDRESS, "-o", "mfsnice=0", point)
+        self.mounted(point)
+        wait_until("the chunk server has registered", lambda: os.statvfs(point).f_bavail > 0)
+        return point

@@ -1,0 +1,73 @@
+"""The measurements behind the tables of docs/benchmarks/. Each suite is one table."""
+
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from results import Measurement, parse
+from stores import Stores
+
+HERE = Path(__file__).parent
+# The columns of the comparison: the number of namenodes and of datanodes, and the durability of the mount.
+ASHLAR_MOUNTS = {"1+1 fsync": (1, "fsync"), "3+3 fsync": (3, "fsync"), "3+3 close": (3, "close")}
+
+
+def run(*command: str | Path) -> list[Measurement]:
+    return parse(subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout)
+
+
+class Suites:
+    """Runs `ashlar` with its files in `scratch`, an empty directory on the disk to measure."""
+
+    def __init__(self, ashlar: str, scratch: Path) -> None:
+        self.ashlar = ashlar
+        self.scratch = scratch
+
+    def bench(self, arguments: str) -> list[Measurement]:
+        return run(self.ashlar, "bench", *arguments.split(), "--json", f"--dir={self.scratch}")
+
+    def script(self, name: str, *arguments: str | Path) -> list[Measurement]:
+        return run(sys.executable, HERE / name, *arguments)
+
+    def start(self) -> list[Measurement]:
+        meta = [self.ashlar, "bench", "meta", "--json", f"--cluster-dir={self.scratch}/cluster"]
+        return run(*meta, "--populate=1000000") + run(*meta, "--start")
+
+    def s3_without_md5(self) -> list[Measurement]:
+        return [found for found in self.bench("s3 --without-md5 --count=1 --keys=1") if found["metric"] == "s3.put"]
+
+    def compare(self) -> list[Measurement]:
+        with Stores(self.ashlar, self.scratch) as stores:
+            columns = {stores.mount_ashlar(f"ashlar{at}", *shape): name for at, (name, shape) in enumerate(ASHLAR_MOUNTS.items())}
+            columns |= {stores.mount_moosefs(): "MooseFS", stores.directory("local"): "local disk"}
+            found = run(self.ashlar, "bench", "compare", "--json", "--files=1000", "--size=256MiB", *columns)
+        return [measurement | {"column": columns[Path(measurement["directory"])]} for measurement in found]
+
+    def growth(self) -> list[Measurement]:
+        with Stores(self.ashlar, self.scratch) as stores:
+            return self.script("growth.py", stores.mount_ashlar("ashlar", 1, "fsync"))
+
+    def lost_hosts(self) -> list[Measurement]:
+        benchmarks = ["lost-leader", "lost-in-read", "lost-in-write"]
+        return [found for benchmark in benchmarks for found in self.script("network.py", benchmark, "--runs=10")]
+
+
+SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
+    "limits": lambda suites: suites.bench("limits"),
+    "meta": lambda suites: suites.bench("meta --kills=0"),
+    "failover": lambda suites: suites.bench("meta --failover --kills=20"),
+    "start": Suites.start,
+    "large-files": lambda suites: suites.bench("write") + suites.bench("read"),
+    "small-files": lambda suites: suites.bench("small"),
+    "repair": lambda suites: suites.bench("repair --size=4GiB --files=32"),
+    "s3": lambda suites: suites.bench("s3"),
+    "s3-without-md5": Suites.s3_without_md5,
+    "s3-memory": lambda suites: suites.script("s3_memory.py"),
+    "mount": lambda suites: suites.bench("mount"),
+    "compare": Suites.compare,
+    "growth": Suites.growth,
+    "tls": lambda suites: suites.script("network.py", "throughput"),
+    "lost-hosts": Suites.lost_hosts,
+    "slow-links": lambda suites: suites.script("network.py", "slow-links", "--runs=1"),
+}
