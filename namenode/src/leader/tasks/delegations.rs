@@ -67,7 +67,7 @@ impl Task for Delegations {
             }
         }
         let revoke = |session| {
-            warn!(%session, "revoking a delegation that was not returned; the client loses its uncommitted changes");
+            warn!(%session, "a client does not return a delegation; revoking it discards its uncommitted changes");
             RevokeDelegations { session }.into()
         };
         ctx.propose(overdue.into_iter().take(AT_ONCE).map(revoke).collect());
