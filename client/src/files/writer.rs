@@ -221,7 +221,7 @@ impl FileWriter {
         let Self { client, place, shown, options, state, .. } = self;
         let closed = match (state, place) {
             (State::Held(content), Some(place)) => put_inline(&client, &place, content.into(), &options).await,
-            (State::Held(_), None) => Err(Fault::Broken("it has no name".to_owned())),
+            (State::Held(_), None) => Err(Fault::Broken("the file has no name".to_owned())),
             (State::Running(mut running), _) => running.close(Finish::File).await.and_then(Closed::into_file),
         };
         closed.map_err(|fault| Error::new("close", shown, fault))

@@ -129,7 +129,7 @@ pub(crate) enum Fault {
     StillRecovering { after: Duration },
     #[error("its content was changed while it was read; open it again")]
     Changed,
-    #[error("an earlier write to it failed: {0}")]
+    #[error("{0}")]
     Broken(String),
     #[error("a deferred change was lost: {0}")]
     ChangeLost(Arc<Fault>),
