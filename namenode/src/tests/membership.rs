@@ -44,7 +44,7 @@ async fn members_are_added_and_the_first_leader_is_removed() {
 
     eventually("it serves", || async { cluster.transfer(1, 1).await.is_ok() }).await;
     let refused = cluster.remove(1, 1).await.expect_err("it leads");
-    assert!(refused.message().contains("node 1 leads"), "{refused}");
+    assert!(refused.message().contains("node 1 is the leader"), "{refused}");
     eventually("another leads", || async { cluster.transfer(1, 2).await.is_ok_and(|reply| reply.leader == 2) }).await;
     eventually("the new leader removes it", || async { cluster.remove(2, 1).await.is_ok() }).await;
     let reason = cluster.until_failed(1).await;

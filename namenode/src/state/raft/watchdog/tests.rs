@@ -133,7 +133,8 @@ fn a_stopped_process_and_many_short_writes_are_no_stall() {
 /// Runs a test of this module in a process of its own, which must abort; what it logged.
 fn aborts(test: &str) -> String {
     let me = std::env::current_exe().expect("a running test has a path");
-    let name = format!("raft::watchdog::tests::{test}");
+    let (_crate, module) = module_path!().split_once("::").expect("a module of the crate");
+    let name = format!("{module}::{test}");
     let child = Command::new(me).args([&name, "--exact", "--nocapture"]).env(CHILD, "1").stdin(Stdio::null()).output();
     let output = child.expect("it can be started");
     let signal = std::os::unix::process::ExitStatusExt::signal(&output.status);
