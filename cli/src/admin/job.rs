@@ -397,7 +397,7 @@ mod tests {
     fn a_job_is_shown_with_what_it_is_about() {
         let balance = JobPlan::Balance { threshold_permille: 25, bandwidth: ByteSize::mib(100) };
         let lines = table(&[job(balance), job(JobPlan::Scrub { node: None, pass: 3 })], &[]).lines();
-        assert!(lines[1].contains("within 2.5%, 100MiB in a second"), "{lines:?}");
+        assert!(lines[1].contains("within 2.5%, 100MiB per second"), "{lines:?}");
         assert!(lines[1].ends_with("1.00MiB of 4.00MiB (25%)  1m 1s"), "{lines:?}");
         assert!(lines[2].contains("scrub    all datanodes"), "{lines:?}");
         let leaving = Job { total: 0, ..job(JobPlan::Decommission { node: NodeId::new(101) }) };

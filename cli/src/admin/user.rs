@@ -67,9 +67,13 @@ enum Command {
         name: String,
     },
     /// Enable a disabled user
-    Enable { name: String },
+    Enable {
+        /// User name
+        name: String,
+    },
     /// Remove a user who has no access keys
     Rm {
+        /// User name
         name: String,
         /// Also revoke the user's access keys
         #[arg(long)]
