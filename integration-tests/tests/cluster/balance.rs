@@ -65,7 +65,8 @@ async fn an_empty_datanode_in_a_full_cluster_gets_its_share() -> Result<()> {
     cluster.ashlar(&["admin", "job", "pause", &id.to_string()])?;
     until("it waits", async || {
         let job = job(&cluster, id)?;
-        Ok(job["state"] == "paused" && job["note"].as_str().is_some_and(|note| note.contains("; 0 moves are on")))
+        Ok(job["state"] == "paused"
+            && job["note"].as_str().is_some_and(|note| note.contains("; 0 moves are in progress")))
     })
     .await?;
     ensure!(cluster.replicas("dn4")?.len() < 36, "it was paused before the end");

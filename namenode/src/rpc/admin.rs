@@ -401,7 +401,7 @@ impl Admin {
             }
         }
         let plan = JobPlan::Scrub { node: (node != 0).then(|| NodeId::new(node)), pass };
-        let (owner, reason) = (super::jobs::by(by)?, "everything is to be read and checked".to_owned());
+        let (owner, reason) = (super::jobs::by(by)?, "verify all replicas".to_owned());
         // The leader's tasks order it from the datanodes.
         super::jobs::order(service, Command::Job(Job { order: JobOrder::Start { plan, owner, reason, token: pass } }))
             .await?;

@@ -240,11 +240,11 @@ impl Running {
 
     fn progress(&self) -> JobProgress {
         let note = match &self.phase {
-            _ if self.paused => format!("paused; {} moves are on their way", self.under_way.len()),
-            Phase::Weighing { .. } => "adding up what every volume holds".to_owned(),
-            Phase::Planning { .. } => "looking for what to move".to_owned(),
+            _ if self.paused => format!("paused; {} moves are in progress", self.under_way.len()),
+            Phase::Weighing { .. } => "computing the usage of each volume".to_owned(),
+            Phase::Planning { .. } => "planning moves".to_owned(),
             Phase::Waiting { names, .. } => {
-                format!("waits for {}, which is not steadily there", names.join(", "))
+                format!("waits for {}, which is unstable", names.join(", "))
             }
             Phase::Moving { moves } => {
                 let failed = match self.counts.failed_of_plan {
@@ -253,7 +253,10 @@ impl Running {
                 };
                 let (under_way, wait) = (self.under_way.len(), moves.len());
                 let held_back = self.pace.held_back(self.under_way.values().chain(moves));
-                format!("{} replicas moved, {under_way} on their way, {wait} wait{failed}{held_back}", self.counts.made)
+                format!(
+                    "{} replicas moved, {under_way} in progress, {wait} queued{failed}{held_back}",
+                    self.counts.made
+                )
             }
         };
         JobProgress { done: self.counts.done, total: self.counts.total.max(self.counts.done), note, eta: None }
@@ -282,7 +285,7 @@ impl Running {
                 .collect();
             let mean = percent(plan.mean());
             self.ended = Some(if outside.is_empty() {
-                (false, format!("every volume is as full as the threshold wants around the mean of {mean}; {moved}"))
+                (false, format!("every volume is within the threshold around the mean of {mean}; {moved}"))
             } else {
                 let outside = outside.join(", ");
                 let why = match plan.volumes().find(|volume| volume.lacks_room()) {

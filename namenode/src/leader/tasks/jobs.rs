@@ -156,7 +156,7 @@ fn eta(progress: &JobProgress, done_then: u64, took: Duration) -> Option<Duratio
 /// How far a datanode is that is to leave.
 fn drained(row: &JobRow, tally: Option<Tally>) -> JobProgress {
     let Some(tally) = tally else {
-        let note = "the leader has not looked at all blocks yet".to_owned();
+        let note = "the leader has not scanned all blocks yet".to_owned();
         return JobProgress { done: row.done, total: row.total, note, eta: None };
     };
     let left = tally.left();
@@ -166,14 +166,14 @@ fn drained(row: &JobRow, tally: Option<Tally>) -> JobProgress {
     for (number, what) in [
         (tally.waiting, "to be copied"),
         (tally.written, "being written, or allocated for a writer"),
-        (tally.no_target, "stuck: no other datanode in service has room, or a host without a copy"),
-        (tally.no_source, "stuck: no copy can be read, bring back a datanode that has one"),
+        (tally.no_target, "stuck: no other datanode in service has free space on a host without a replica"),
+        (tally.no_source, "stuck: no replica is readable; restore a datanode that has one"),
     ] {
         if number > 0 {
             parts.push(format!("{number} {what}"));
         }
     }
-    let note = if left == 0 { "no block is left; the leader looks once more".to_owned() } else { parts.join("; ") };
+    let note = if left == 0 { "no block is left; the leader is verifying this".to_owned() } else { parts.join("; ") };
     JobProgress { done: total - left, total, note, eta: None }
 }
 
