@@ -25,7 +25,7 @@ use crate::model::wire;
 /// Buffers of a packet's size that are kept for the next writer.
 const KEPT_BUFFERS: usize = 32;
 
-/// How long closing waits for writers that were dropped.
+/// The time that `close` waits for dropped writers.
 const GIVING_UP: Duration = Duration::from_secs(5);
 
 /// A connection to a cluster.

@@ -6,7 +6,7 @@ use crate::rpc;
 use crate::settings::{Config, DatanodeSettings, MemberSettings};
 
 impl Config {
-    /// What is wrong with the files and directories that it names, as the namenode would find out at its start or later.
+    /// Returns the problems that the namenode would have with the configured files and directories.
     pub fn check_files(&self) -> Vec<String> {
         let MemberSettings { dir, node, .. } = &self.settings.member;
         let DatanodeSettings { rack_map, rack_script, .. } = &self.settings.datanodes;

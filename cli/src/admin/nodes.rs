@@ -73,7 +73,7 @@ pub(crate) async fn confirm_absence(config: &Config, datanode: &DatanodeReport, 
     )
 }
 
-/// What a service is called.
+/// Returns the display name of a service state.
 pub(crate) const fn word(service: Service) -> &'static str {
     match service {
         Service::InService => "in-service",

@@ -10,7 +10,7 @@ const TOO_MANY: u64 = 20;
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
     count: u64,
-    /// How many of them were for reasons that concern all files.
+    /// The number of failures whose cause affects all files.
     lasting: u64,
     progress: Option<Progress>,
 }
@@ -21,7 +21,7 @@ impl Failures {
         Self { progress: Some(progress.clone()), ..self }
     }
 
-    /// Reports one failure. Ends the work when the cluster or the disk keeps failing, or when nobody reads our output any more.
+    /// Reports one failure. Ends the work when the cluster or the disk keeps failing, or when the output is closed.
     pub(crate) fn add(&mut self, failure: Failure) -> Result<(), Failure> {
         let (line, lasting) = match failure {
             Failure::Failed(line) | Failure::Usage(line) => (line, false),

@@ -4,9 +4,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::exit::{Failure, reason};
 
-/// The signals that ask a process to stop: Ctrl-C and SIGTERM. One that comes before anybody waits for it is kept: made
-/// before the process says that it is ready, this leaves no moment at which a signal ends it half-way. SIGHUP, which comes
-/// with the end of a terminal and from logrotate(8), ends no server.
+/// Receives Ctrl-C and SIGTERM. A signal that arrives before the first wait is kept, so create this before reporting readiness.
+/// SIGHUP, which a closed terminal and logrotate(8) send, is ignored.
 #[derive(Debug)]
 pub(crate) struct Stop {
     terminate: Signal,
@@ -23,7 +22,7 @@ impl Stop {
         Ok(Self { terminate, interrupt, hangup })
     }
 
-    /// Resolves when somebody wants this process to stop, with what that was.
+    /// Waits for a stop signal, and returns its name.
     pub(crate) async fn wanted(&mut self) -> &'static str {
         loop {
             tokio::select! {
@@ -34,8 +33,7 @@ impl Stop {
         }
     }
 
-    /// What `starting` comes to, unless the process is to stop before. What has started by then is dropped, which must be
-    /// as safe as a crash.
+    /// Runs `starting`, unless a stop signal arrives first. It is then dropped, which must be as safe as a crash.
     pub(crate) async fn or<T>(&mut self, starting: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         tokio::select! {
             started = starting => started,

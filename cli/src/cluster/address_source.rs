@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use client::health::AddressOrigin;
 
-/// What named the cluster of this command.
+/// The flags or the file that selected the cluster of this command.
 pub(crate) static SOURCE: OnceLock<Source> = OnceLock::new();
 
 /// Where the addresses of the namenodes are written, for people who may have to correct them.
@@ -14,7 +14,7 @@ pub(crate) static SOURCE: OnceLock<Source> = OnceLock::new();
 pub(crate) struct Source {
     /// None: on the command line, or in the environment.
     pub(crate) file: Option<PathBuf>,
-    /// What another command needs to reach the same cluster, unless the environment says it.
+    /// The flags that another command needs to reach the same cluster, except those that the environment supplies.
     pub(crate) flags: String,
 }
 

@@ -112,7 +112,7 @@ fn load_with(path: &Path, variables: Vec<environment::Variable>, flags: &[Settin
     Ok(read_tree(&load_tree(path, variables, flags)?, path)?)
 }
 
-/// Finds what programs accept and nobody means: a file without settings, or an empty path for a directory.
+/// Finds values that parse but are certainly mistakes: a file without settings, or an empty path for a directory.
 pub(crate) fn find_blank(path: &Path, flags: &[Setting]) -> Result<Option<&'static str>, ConfigError> {
     fn child<'a>(node: &'a Node, key: &str) -> Option<&'a Node> {
         if let Value::Table(table) = &node.value { table.get(key) } else { None }

@@ -97,7 +97,7 @@ impl File {
         self.s3.as_ref().map_or(Ok(()), s3_gateway::Settings::check).map_err(|error| format!("s3: {error}"))
     }
 
-    /// What is wrong with the files and directories that are named, as a server would find out.
+    /// Returns the problems that a server would have with the configured files and directories.
     pub(crate) fn check_files(&self) -> Vec<String> {
         let mut problems = Vec::new();
         let namenodes: Vec<NodeAddress> = self.namenodes.iter().filter_map(|address| address.parse().ok()).collect();
@@ -121,12 +121,12 @@ impl File {
         self.http.tls.iter().chain(self.s3.iter().flat_map(|settings| &settings.tls))
     }
 
-    /// What a server accepts, and an operator should change.
+    /// Returns warnings about settings that a server accepts but an operator should change.
     pub(crate) fn warnings(&self) -> Vec<String> {
         self.certificates().filter_map(|tls| tls.check_files().ok()).flatten().collect()
     }
 
-    /// What the file is for, to tell a mix-up.
+    /// Returns the role that the file configures, for the error about a file of another role.
     fn role(&self) -> Option<&'static str> {
         match (&self.namenode, &self.datanode, &self.s3) {
             (Some(_), None, None) => Some("namenode"),

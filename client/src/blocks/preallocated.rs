@@ -16,7 +16,7 @@ pub(crate) struct Spares(pub(crate) Mutex<State>);
 pub(crate) struct State {
     pub(crate) ready: VecDeque<Spare>,
     pub(crate) asked: usize,
-    /// How many were asked for last.
+    /// The number of blocks in the last allocation request.
     pub(crate) batch: usize,
 }
 

@@ -6,7 +6,7 @@ use client::health::Health;
 use futures::future::BoxFuture;
 use serde::Serialize;
 
-/// How something is, in one word, and why.
+/// A health state, with its reasons.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Verdict {
     pub health: Health,

@@ -101,7 +101,7 @@ impl Events {
     }
 }
 
-/// What became of a step on one datanode.
+/// The outcome of a step on one datanode.
 #[derive(Debug)]
 pub(in crate::leader) struct StepResult {
     pub(super) replica: Replica,

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use types::JobId;
 
-/// How far a job is.
+/// The progress of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct JobProgress {
     pub(crate) done: u64,
     pub(crate) total: u64,
-    /// What it is at, or waits for.
+    /// The current step, or the reason for waiting.
     pub(crate) note: String,
     pub(crate) eta: Option<Duration>,
 }
 
-/// How far the jobs are that run, as the leader knows it. Empty elsewhere.
+/// The progress of all running jobs. Empty except on the leader.
 #[derive(Debug, Default)]
 pub(crate) struct RunningJobs(Mutex<BTreeMap<JobId, JobProgress>>);
 

@@ -5,7 +5,7 @@ use types::ClusterLevel;
 
 use crate::rpc::Service;
 
-/// What this member says of itself to `to`.
+/// Returns the greeting with which this member identifies itself to `to`.
 pub(super) fn hello(service: &Service, to: u64) -> v1::RaftHello {
     let own = service.member.roster.own();
     v1::RaftHello {

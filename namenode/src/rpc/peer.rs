@@ -16,7 +16,7 @@ pub(super) struct Peer {
     pub(super) identity: PeerIdentity,
 }
 
-/// What a connection proves about its other end.
+/// The authenticated identity of the other end of a connection.
 #[derive(Debug, Clone)]
 pub(super) enum PeerIdentity {
     /// Nothing, and nothing needs to be proven.

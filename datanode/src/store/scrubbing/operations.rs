@@ -40,7 +40,7 @@ impl Volume {
         }
     }
 
-    /// Resolves when somebody has a wish.
+    /// Resolves when a scrub is requested.
     pub(crate) async fn scrub_wished(&self) {
         self.scrubbing.wishes.notified().await;
     }

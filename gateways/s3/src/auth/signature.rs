@@ -101,7 +101,7 @@ fn unsupported() -> S3Error {
     error
 }
 
-/// Whose request it is, as the first pass has found; nothing for one that nobody has signed.
+/// The signer of a request, as the first pass has verified it. An unsigned request has none.
 #[derive(Debug, Clone)]
 pub(crate) struct Verified {
     pub(crate) access_key: Option<String>,

@@ -10,7 +10,7 @@ use crate::protocol::digest::{Digested, Wanted};
 use crate::protocol::failure::{self, not_implemented};
 use crate::protocol::properties::{Algorithm, given_checksums};
 
-/// What came with the body for it to be held against.
+/// The checksums that a request declares for its body.
 #[derive(Debug)]
 pub(crate) struct Expected {
     pub(crate) algorithm: Algorithm,

@@ -1,6 +1,6 @@
 //! The input and errors of the forms on a page.
 
-/// What was typed, and why that did not work.
+/// The submitted values of a form, and the reason why they were rejected.
 #[derive(Default)]
 pub(super) struct Forms {
     pub(super) upload: Vec<String>,
