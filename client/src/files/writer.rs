@@ -475,6 +475,7 @@ impl OpenedFile<'_> {
             replicas: self.attributes.replication.into(),
             min_replicas: min_replicas.into(),
             once: false,
+            slow_hop: None,
         }
     }
 }

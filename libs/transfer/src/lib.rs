@@ -23,6 +23,7 @@ mod writer;
 pub use buffer::{Buffer, Buffers};
 pub use frame::{Flags, Frame, FrameError, Packet, Piece};
 pub use message::{Alive, Control, Failed, Hop, Level, OpenLocal, OpenedLocal, Read, ReadReply, Resume, Setup};
+pub use pace::SlowHop;
 pub use reader::{ReadError, Reader};
 pub use relay::{Extent, Relay};
 pub use writer::{Writer, WriterOptions};

@@ -3,6 +3,7 @@
 //!
 //! 1. A hop is slow only in comparison: what holds up all of them alike evicts nobody.
 //! 2. One good second clears a hop; so does a pause without reports.
+//! 3. A hop that was slow to the end of one block continues its time in the next, so that short blocks do not hide it.
 
 use std::time::Duration;
 
@@ -15,12 +16,22 @@ const WORTH: Duration = Duration::from_millis(100);
 /// Reports further apart than this do not belong together.
 const PAUSE: Duration = Duration::from_secs(3);
 
+/// A hop that was slow in the latest reports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SlowHop {
+    pub storage: StorageId,
+    /// For how long it has been slow without interruption.
+    pub duration: Duration,
+}
+
 /// Watches one chain.
 #[derive(Debug)]
 pub(crate) struct Pace {
     /// A hop that was slow for so long without a pause is to go.
     evict_after: Duration,
     slow: Option<Slow>,
+    /// Taken over from the previous block, until a report clears the hop.
+    earlier: Option<SlowHop>,
 }
 
 #[derive(Debug)]
@@ -31,8 +42,16 @@ struct Slow {
 }
 
 impl Pace {
-    pub(crate) const fn new(evict_after: Duration) -> Self {
-        Self { evict_after, slow: None }
+    pub(crate) const fn new(evict_after: Duration, earlier: Option<SlowHop>) -> Self {
+        Self { evict_after, slow: None, earlier }
+    }
+
+    /// Returns the hop that the latest report showed as slow.
+    pub(crate) fn slow_hop(&self) -> Option<SlowHop> {
+        let slow = self.slow.as_ref()?;
+        let earlier = self.earlier.filter(|earlier| earlier.storage == slow.hop);
+        let earlier = earlier.map_or(Duration::ZERO, |earlier| earlier.duration);
+        Some(SlowHop { storage: slow.hop, duration: earlier + (slow.last - slow.since) })
     }
 
     /// Takes in how long each hop took for a packet at worst, since the report before. The hop that is to go, with its time
@@ -52,12 +71,12 @@ impl Pace {
         let others = hops.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, (time, _))| *time);
         let others = others.max().expect("two hops");
         if time < WORTH || time < others.saturating_mul(FACTOR) {
-            self.slow = None;
+            (self.slow, self.earlier) = (None, None);
             return None;
         }
         let since = self.slow.take().filter(|slow| slow.hop == hop).map_or(now, |slow| slow.since);
         self.slow = Some(Slow { hop, since, last: now });
-        (since + self.evict_after <= now).then_some((hop, time, others))
+        self.slow_hop().filter(|slow| slow.duration >= self.evict_after).map(|_| (hop, time, others))
     }
 }
 
@@ -77,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_hop_ten_times_slower_than_the_others_for_ten_seconds_goes() {
-        let mut pace = Pace::new(Duration::from_secs(10));
+        let mut pace = Pace::new(Duration::from_secs(10), None);
         for second in 100..110 {
             assert_eq!(report(&mut pace, second, &[30, 400, 40]), None, "after {second}");
         }
@@ -88,7 +107,7 @@ mod tests {
     #[test]
     fn a_good_second_another_hop_or_a_pause_begins_anew() {
         for (second, between) in [(105, Some([30, 399, 40])), (105, Some([30, 40, 400])), (0, None)] {
-            let mut pace = Pace::new(Duration::from_secs(10));
+            let mut pace = Pace::new(Duration::from_secs(10), None);
             for second in 100..105 {
                 assert_eq!(report(&mut pace, second, &[30, 400, 40]), None);
             }
@@ -102,10 +121,24 @@ mod tests {
         }
     }
 
+    /// Invariant 3.
+    #[test]
+    fn slowness_accumulates_over_blocks() {
+        let mut first = Pace::new(Duration::from_secs(10), None);
+        assert!((0..=7).all(|second| report(&mut first, second, &[30, 400, 40]).is_none()));
+        let mut second = Pace::new(Duration::from_secs(10), first.slow_hop());
+        assert!((0..3).all(|at| report(&mut second, at, &[30, 400, 40]).is_none()));
+        assert_eq!(report(&mut second, 3, &[30, 400, 40]), Some(CHAIN[1]));
+
+        let mut cleared = Pace::new(Duration::from_secs(10), first.slow_hop());
+        assert_eq!(report(&mut cleared, 0, &[30, 40, 40]), None);
+        assert!((1..11).all(|at| report(&mut cleared, at, &[30, 400, 40]).is_none()));
+    }
+
     /// Invariant 1.
     #[test]
     fn who_is_fast_enough_or_slow_like_another_stays() {
-        let mut pace = Pace::new(Duration::from_secs(10));
+        let mut pace = Pace::new(Duration::from_secs(10), None);
         for second in 0..60 {
             assert_eq!(report(&mut pace, second, &[1, 1, 99]), None, "fast enough");
         }
@@ -116,7 +149,7 @@ mod tests {
             assert_eq!(report(&mut pace, second, &[5000, 1]), None, "it says nothing of the third");
             assert_eq!(report(&mut pace, second, &[]), None);
         }
-        let mut alone = Pace::new(Duration::from_secs(10));
+        let mut alone = Pace::new(Duration::from_secs(10), None);
         let slow = [Duration::from_secs(9)];
         assert!((0..60).all(|at| alone.report(Duration::from_secs(at), CHAIN[..1].iter().copied(), &slow).is_none()));
     }
@@ -125,7 +158,7 @@ mod tests {
         /// Invariant 1: nobody goes who is not ten times as slow as each of the others.
         #[test]
         fn only_outliers_go(rounds in prop::collection::vec(prop::array::uniform3(0_u64..3000), 0..60)) {
-            let mut pace = Pace::new(Duration::from_secs(10));
+            let mut pace = Pace::new(Duration::from_secs(10), None);
             for (second, times) in (0..).zip(&rounds) {
                 if let Some(hop) = report(&mut pace, second, times) {
                     let at = CHAIN.iter().position(|other| *other == hop).expect("one of the chain");

@@ -97,6 +97,10 @@ pub struct Relay {
     slowest: Duration,
     /// and what the hop below said of itself and those below it.
     slowest_below: Vec<u32>,
+    /// The number of hops below this one.
+    downstream: usize,
+    /// How long the latest acknowledgement from below took. No disk below took longer for those packets.
+    below_latency: Duration,
 }
 
 impl Relay {
@@ -117,6 +121,8 @@ impl Relay {
             told: Duration::ZERO,
             slowest: Duration::ZERO,
             slowest_below: Vec::new(),
+            downstream: setup.downstream.len(),
+            below_latency: Duration::ZERO,
         }
     }
 
@@ -238,6 +244,9 @@ impl Relay {
                     return self.fail_below(Code::Incompatible, &format!("{ack:?} matches no packet"), out);
                 }
                 self.below_heard = now;
+                if let Some(acked) = self.pending.iter().find(|pending| pending.sequence == ack.sequence) {
+                    self.below_latency = now.saturating_sub(acked.since);
+                }
                 self.below_next = ack.sequence + 1;
                 self.acknowledge(out);
             }
@@ -302,7 +311,12 @@ impl Relay {
         let at_it = self.pending.iter().find(|pending| !pending.stored);
         let at_it = at_it.map_or(Duration::ZERO, |pending| now.saturating_sub(pending.since));
         let own = std::mem::take(&mut self.slowest).max(at_it);
-        let mut store_times = vec![u32::try_from(own.as_micros()).unwrap_or(u32::MAX)];
+        let micros = |time: Duration| u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
+        // Hops that have stored everything send no reports, and a slow hop above them could not be compared.
+        if self.slowest_below.is_empty() && !self.below_owes() {
+            self.slowest_below = vec![micros(self.below_latency); self.downstream.min(MAX_CHAIN - 1)];
+        }
+        let mut store_times = vec![micros(own)];
         store_times.append(&mut self.slowest_below);
         Alive { store_times }
     }

@@ -11,7 +11,7 @@ use types::{BlockId, BlockOffset, ByteSize, Code, GenStamp, StorageId};
 
 use crate::frame::MAX_DATA;
 use crate::message::{Ack, Alive};
-use crate::pace::Pace;
+use crate::pace::{Pace, SlowHop};
 use crate::{Buffer, Buffers, Control, Failed, Flags, Frame, Hop, Level, Packet, Resume, STALLED_AFTER, Setup};
 
 /// What stays the same for a block, whatever happens to its chain.
@@ -27,13 +27,15 @@ pub struct WriterOptions {
     pub least: usize,
     /// A hop that takes ten times as long as the others for so long is left out.
     pub slow_hop_after: Duration,
+    /// The result of [`Writer::slow_hop`] for an earlier block of the same file.
+    pub slow_before: Option<SlowHop>,
 }
 
 impl WriterOptions {
     /// Packets of 1 MiB; a slow hop is left out as long as another one is there.
     pub fn new(block: BlockId, level: Level, max_length: ByteSize) -> Self {
         let (packet, slow_hop_after) = (MAX_DATA, Duration::from_secs(10));
-        Self { block, level, max_length, packet, least: 1, slow_hop_after }
+        Self { block, level, max_length, packet, least: 1, slow_hop_after, slow_before: None }
     }
 }
 
@@ -150,7 +152,7 @@ impl Writer {
         chain: Vec<Hop>,
         buffers: Buffers,
     ) -> Self {
-        let pace = Pace::new(options.slow_hop_after);
+        let pace = Pace::new(options.slow_hop_after, options.slow_before);
         assert!(!chain.is_empty(), "a chain has at least one hop");
         let packet = options.packet;
         assert!(packet.is_multiple_of(CHUNK) && (CHUNK..=MAX_DATA).contains(&packet), "whole chunks");
@@ -180,6 +182,11 @@ impl Writer {
     pub fn set_packet(&mut self, packet: usize) {
         assert!(packet.is_multiple_of(CHUNK) && (CHUNK..=MAX_DATA).contains(&packet), "whole chunks");
         self.options.packet = packet;
+    }
+
+    /// Returns the hop that is slow, but not yet for long enough to be left out.
+    pub fn slow_hop(&self) -> Option<SlowHop> {
+        self.pace.slow_hop()
     }
 
     /// Whether nothing is on its way. What is held then waits for more bytes, or for the end.
@@ -417,7 +424,7 @@ impl Writer {
         self.generation = generation;
         self.token = token;
         self.chain = chain;
-        self.pace = Pace::new(self.options.slow_hop_after);
+        self.pace = Pace::new(self.options.slow_hop_after, None);
         self.resumed = true;
         self.next_sequence = 0;
         for pending in &mut self.unacked {

@@ -321,6 +321,7 @@ impl FileTask {
         let Some(pipeline) = &mut self.pipeline else { return Ok(()) };
         let done = pipeline.finish().await.map_err(fault)?;
         let lost = pipeline.lost_nodes().to_vec();
+        self.facts.slow_hop = pipeline.slow_hop();
         for (node, code) in lost {
             self.exclude(node, code);
         }

@@ -66,6 +66,7 @@ pub(crate) async fn store(client: &Client, data: Bytes, copies: Copies, level: L
             replicas: copies.replication.into(),
             min_replicas,
             once: true,
+            slow_hop: None,
         };
         let (block, targets) = (taken.new.block, taken.new.targets.len());
         match write(Pipeline::start(client.clone(), facts, taken.new.clone()), data.clone()).await {
@@ -106,6 +107,7 @@ pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), Str
         replicas: 1,
         min_replicas: 1,
         once: true,
+        slow_hop: None,
     };
     match write(Pipeline::start(client.clone(), facts, taken.new.clone()), vec![PROBE_BYTE; PROBE_LENGTH].into()).await
     {

@@ -16,7 +16,7 @@ use tokio_util::io::poll_read_buf;
 use tracing::{info, warn};
 use transfer::frame::MAX_DATA;
 use transfer::machine::{WriterInput as Input, WriterOutput as Output};
-use transfer::{ASKED_AFTER, Control, Failed, Frame, Hop, Level, Writer, WriterOptions};
+use transfer::{ASKED_AFTER, Control, Failed, Frame, Hop, Level, SlowHop, Writer, WriterOptions};
 use types::{BlockId, ByteSize, Code, ErrorKind as Kind, GenStamp, InodeId, NodeId, SessionId, StorageId};
 
 use crate::blocks::datanode::{DataConnection, LinkError};
@@ -42,6 +42,8 @@ pub(super) struct FileFacts {
     pub(super) min_replicas: usize,
     /// The block has one generation: when its chain fails, its bytes go into another block.
     pub(super) once: bool,
+    /// A hop that was slow at the end of an earlier block of the file.
+    pub(super) slow_hop: Option<SlowHop>,
 }
 
 /// Why a block cannot go on.
@@ -111,7 +113,7 @@ impl Pipeline {
         }
         let slow_hop_after = client.0.config.slow_hop_after;
         let defaults = WriterOptions::new(block, facts.level, facts.block_size);
-        let options = WriterOptions { packet, least, slow_hop_after, ..defaults };
+        let options = WriterOptions { packet, least, slow_hop_after, slow_before: facts.slow_hop, ..defaults };
         let machine = Writer::new(options, (generation, token), targets.clone(), client.0.buffers.clone());
         let mut pipeline = Self {
             client,
@@ -174,6 +176,12 @@ impl Pipeline {
     /// Nodes that the chain lost so far, and why.
     pub(super) fn lost_nodes(&self) -> &[(NodeId, Code)] {
         &self.lost
+    }
+
+    /// Returns the slow hop for the next block. One that is not in this pipeline keeps its time.
+    pub(super) fn slow_hop(&self) -> Option<SlowHop> {
+        let is_absent = |slow: &SlowHop| self.hops.iter().all(|hop| hop.storage != slow.storage);
+        self.machine.slow_hop().or(self.facts.slow_hop.filter(is_absent))
     }
 
     /// Whether it takes more bytes now. One write may go past the window. When nothing is on its way no acknowledgement will make

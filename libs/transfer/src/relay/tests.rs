@@ -206,3 +206,12 @@ fn a_hop_that_names_too_many_is_cut_short() {
     };
     assert_eq!(store_times.len(), MAX_CHAIN);
 }
+
+#[test]
+fn slow_hop_reports_for_idle_hops_below() {
+    let mut relay = relay(true, Extent::default());
+    relay.handle(NOW, Input::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
+    relay.handle(NOW + Duration::from_millis(7), Input::Below(ack(0, CHUNK as u64)));
+    assert_eq!(relay.handle(NOW + ALIVE_EVERY, Input::Tick), [alive(&[1_000_000, 7000])]);
+    assert_eq!(relay.handle(NOW + 2 * ALIVE_EVERY, Input::Tick), [alive(&[2_000_000, 7000])]);
+}

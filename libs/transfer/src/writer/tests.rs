@@ -30,6 +30,7 @@ fn writer() -> Writer {
         packet: 2 * CHUNK,
         least: 2,
         slow_hop_after: Duration::from_secs(10),
+        slow_before: None,
     };
     Writer::new(options, (GenStamp::new(1), token(1)), vec![hop(1), hop(2), hop(3)], Buffers::new(2 * CHUNK, 4))
 }
