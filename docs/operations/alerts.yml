@@ -119,6 +119,28 @@ groups:
         annotations:
           summary: "Volume {{ $labels.volume }} of {{ $labels.instance }} has less than a tenth left."
           runbook: Add a datanode or a disk, or remove data. Below 5% the cluster counts as degraded.
+      - alert: AshlarSnapshotSpace
+        expr: max(ashlar_namenode_tree_snapshot_bytes) > sum(ashlar_datanode_volume_free_bytes)
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: Snapshots hold more space than is free on the datanodes.
+          runbook: "`ashlar fs snapshot ls DIR` shows what each snapshot would free. Delete old ones, or add disks."
+      # The next two rules take the minimum, so that one namenode with a stale state does not trigger them.
+      - alert: AshlarSnapshotLate
+        expr: min by (directory) (ashlar_namenode_tree_snapshot_delay_seconds) > 120
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A scheduled snapshot of {{ $labels.directory }} has been due for {{ $value }} s."
+          runbook: Check the snapshot limit of the directory, and that the task `snapshots` is not paused.
+      - alert: AshlarMirrorLate
+        expr: min by (directory) (ashlar_namenode_mirror_lag_seconds) > 2 * max by (directory) (ashlar_namenode_mirror_interval_seconds) + 600
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The mirror into {{ $labels.directory }} is {{ $value }} s behind its source."
+          runbook: Check that `ashlar mirror` is running, and read its output.
       - alert: AshlarScrubLate
         expr: max by (instance, volume) (ashlar_datanode_volume_oldest_unverified_seconds) > 21 * 86400
         for: 1h
