@@ -18,6 +18,8 @@ fn main() -> std::io::Result<()> {
         "identities",
         "health",
         "sessions",
+        "snapshots",
+        "versions",
     ]
     .map(|name| root.join(format!("ashlar/v1/{name}.proto")));
     let out = std::env::var_os("OUT_DIR").expect("cargo sets it");

@@ -3,11 +3,13 @@
 pub(crate) mod acl;
 pub(crate) mod content;
 pub(crate) mod deferral;
+pub(crate) mod difference;
 pub(crate) mod directory_policy;
 pub(crate) mod listing;
 pub(crate) mod operations;
 pub(crate) mod reader;
 pub(crate) mod session;
+pub(crate) mod snapshots;
 pub(crate) mod trash;
 pub(crate) mod unnamed;
 pub(crate) mod watcher;

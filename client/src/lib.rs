@@ -46,6 +46,7 @@ pub mod health;
 mod metadata;
 mod model;
 pub mod objects;
+mod replication;
 
 pub use admin::Admin;
 pub use admin::audit::AuditEntry;
@@ -73,6 +74,7 @@ pub use admin::volumes::{VolumeDetails, VolumeDrain};
 pub use admin::writable::{Writable, WriteRefusal};
 pub use client::Client;
 pub use files::content::{Edit, ExtentMap, Written};
+pub use files::difference::{ChangeKind, SnapshotChange, SnapshotDifference};
 pub use files::listing::Listing;
 pub use files::reader::FileReader;
 pub use files::trash::{BURIED, TrashItem, Trashed};
@@ -91,6 +93,13 @@ pub use model::options::{
 };
 pub use model::place::Place;
 pub use model::placement::{Copies, DirectoryPolicy, DirectorySetting, InForce, ParseSpreadError, Spread};
+pub use model::snapshot::{
+    Snapshot, SnapshotDirectory, SnapshotOrigin, SnapshotSchedule, SnapshotSpace, SnapshotSummary, is_in_snapshot,
+    snapshots_of,
+};
+pub use replication::mirror::{Mirror, MirrorOptions, MirrorRound};
+pub use replication::progress::TransferProgress;
+pub use replication::verify::MirrorMismatch;
 
 // What the signatures of this crate need.
 pub use bytes::Bytes;
@@ -98,7 +107,7 @@ pub use tls::{Credentials, KeyPair, PublicKey};
 pub use types::acl::Acl;
 pub use types::{
     BlockId, ByteSize, ClusterId, ClusterLevel, Code, DiskId, ErrorKind, GenStamp, InodeId, JobId, Name, NodeId, Path,
-    SessionId, StorageId, Timestamp, TrashId,
+    SessionId, SnapshotId, StorageId, Timestamp, TrashId, VersionId,
 };
 
 /// Compiles the examples of the manual.

@@ -8,6 +8,7 @@ mod dial;
 mod follow;
 mod operations;
 pub(crate) mod other_server;
+pub(crate) mod snapshots;
 pub(crate) mod watching;
 
 use std::ops::RangeInclusive;
@@ -30,6 +31,7 @@ use credentials::NamenodeConnector;
 use deferred::Deferral;
 pub(crate) use dial::chain;
 use operations::LatestIndex;
+use snapshots::SnapshotInodes;
 use watching::Watching;
 
 /// Operations that wait to be taken up by the task.
@@ -89,6 +91,7 @@ pub(crate) struct Metadata {
     watching: Arc<Watching>,
     deferral: Arc<OnceLock<Arc<Deferral>>>,
     connector: NamenodeConnector,
+    snapshot_inodes: Arc<SnapshotInodes>,
 }
 
 impl Metadata {
@@ -132,6 +135,7 @@ impl Metadata {
             watching,
             deferral: Arc::default(),
             connector,
+            snapshot_inodes: Arc::default(),
         })
     }
 
@@ -185,6 +189,10 @@ impl Metadata {
 
     pub(crate) fn watching(&self) -> &Watching {
         &self.watching
+    }
+
+    pub(crate) fn snapshot_inodes(&self) -> &SnapshotInodes {
+        &self.snapshot_inodes
     }
 
     pub(crate) fn connector(&self) -> &NamenodeConnector {
@@ -246,7 +254,15 @@ impl Metadata {
     }
 
     /// Sends one operation and waits for its answer.
-    async fn ask(&self, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
+    async fn ask(&self, mut op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
+        match snapshots::is_involved(&mut op) {
+            true => Box::pin(snapshots::call(self, op, scope)).await,
+            false => self.ask_present(op, scope).await,
+        }
+    }
+
+    /// Sends an operation whose places need no translation.
+    async fn ask_present(&self, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
         let scope = match (self.session, scope) {
             (Some(session), Scope::Update) => Scope::Lease(session),
             (Some(session), Scope::Lease(other)) if other != session => return Err(Fault::SessionLost),
@@ -338,6 +354,12 @@ impl Metadata {
             v1::reply::Result::Users(_) => "users",
             v1::reply::Result::Grant(_) => "grant",
             v1::reply::Result::Committed(_) => "committed",
+            v1::reply::Result::Snapshot(_) => "snapshot",
+            v1::reply::Result::SnapshotDirectories(_) => "snapshot directories",
+            v1::reply::Result::Difference(_) => "difference",
+            v1::reply::Result::SnapshotSpace(_) => "snapshot space",
+            v1::reply::Result::Path(_) => "path",
+            v1::reply::Result::VersionPage(_) => "version page",
         };
         Fault::Protocol { peer: "the namenode".to_owned(), problem: format!("unexpected reply of kind {name:?}") }
     }

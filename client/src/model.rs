@@ -8,4 +8,5 @@ pub(crate) mod machine;
 pub(crate) mod options;
 pub(crate) mod place;
 pub(crate) mod placement;
+pub(crate) mod snapshot;
 pub(crate) mod wire;

@@ -7,18 +7,18 @@
 mod attribute;
 #[doc(hidden)]
 pub mod fuzzing;
-mod key;
 mod properties;
 mod reader;
 mod sparse;
 mod tags;
 mod uploads;
+mod versions;
 mod writer;
 
 use bytes::Bytes;
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use types::{Code, InodeId, Path, Timestamp};
+use types::{Code, InodeId, Path, Timestamp, object_key as key};
 
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
@@ -31,10 +31,13 @@ pub use crate::files::writer::StoredPart;
 pub use properties::{Algorithm, Checksum, Properties};
 pub use reader::ObjectReader;
 pub use sparse::SparseObjectWriter;
+pub use types::lifecycle;
+pub use types::versioning::{DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod, Versioning};
 pub use uploads::{
     Completion, ListUploads, ParseUploadIdError, Part, PartPage, PartWriter, Upload, UploadId, UploadItem, UploadName,
     UploadPage,
 };
+pub use versions::{BucketDetails, ObjectVersion, VersionItem, VersionPage, Versioned};
 pub use writer::ObjectWriter;
 
 /// The maximum number of keys in one page of a listing.
@@ -137,7 +140,7 @@ pub struct Source {
 impl Source {
     fn wire(&self) -> v1::Source {
         let Self { bucket, key, inode, etag } = self.clone();
-        v1::Source { bucket, key: key::to_path(&key), inode: inode.get(), etag }
+        v1::Source { bucket, key: key::to_path(&key), inode: inode.get(), etag, snapshot: None }
     }
 }
 
@@ -312,11 +315,7 @@ impl Objects {
     ///
     /// - [`Code::NoSuchBucket`] if the bucket does not exist.
     pub async fn bucket(&self, bucket: &str) -> Result<Bucket, Error> {
-        let kind = v1::find_buckets::Kind::Name(bucket.to_owned());
-        let found = self.find_buckets(kind).await.and_then(|found| {
-            found.into_iter().next().ok_or_else(|| error::broken("the reply lacks the requested bucket"))
-        });
-        found.map_err(|fault| Error::new("look up bucket", bucket, fault))
+        self.bucket_details(bucket).await.map(|details| details.bucket)
     }
 
     /// Returns all buckets, regardless of their owner, ordered by name.
@@ -325,6 +324,7 @@ impl Objects {
         loop {
             let after = all.last().map(|last| last.name.clone()).unwrap_or_default();
             let page = self.find_buckets(v1::find_buckets::Kind::After(after)).await;
+            let page = page.and_then(|page| page.into_iter().map(bucket).collect::<Result<Vec<_>, _>>());
             let page = page.map_err(|fault| Error::new("list", "the buckets", fault))?;
             if page.is_empty() {
                 return Ok(all);
@@ -333,10 +333,10 @@ impl Objects {
         }
     }
 
-    async fn find_buckets(&self, kind: v1::find_buckets::Kind) -> Result<Vec<Bucket>, Fault> {
+    async fn find_buckets(&self, kind: v1::find_buckets::Kind) -> Result<Vec<v1::Bucket>, Fault> {
         let op = Op::FindBuckets(v1::FindBuckets { kind: Some(kind) });
         match self.0.0.metadata.call(op, Scope::Read).await?.0 {
-            v1::reply::Result::Buckets(found) => found.buckets.into_iter().map(bucket).collect(),
+            v1::reply::Result::Buckets(found) => Ok(found.buckets),
             other => Err(Metadata::unexpected(&other)),
         }
     }
@@ -371,8 +371,8 @@ impl Objects {
         if key.ends_with(b"/") && content.is_empty() {
             let ownership = wire::ownership(&self.0.0.config.user, writer::DIRECTORY_MODE, None, None);
             let publish = writer::publish(bucket, key, Some(v1::publish::Content::Directory(ownership)), options);
-            let stored = writer::stored(&self.0, Op::Publish(publish), Scope::Update).await;
-            return stored.map_err(|fault| Error::new("put", show(bucket, key), fault));
+            let stored = writer::stored(&self.0, Op::Publish(publish), ObjectLock::default()).await;
+            return stored.map(|stored| stored.value).map_err(|fault| Error::new("put", show(bucket, key), fault));
         }
         let mut writer = self.writer(bucket, key, Some(content.len() as u64)).await?;
         writer.write(content).await?;
@@ -399,10 +399,23 @@ impl Objects {
     /// Returns [`Code::SourceChanged`] if the source no longer matches `from`, and otherwise the same errors as
     /// [`Self::put`].
     pub async fn copy(&self, from: &Source, bucket: &str, key: &[u8], options: PutOptions) -> Result<Stored, Error> {
+        self.copy_version(from, (bucket, key), options, ObjectLock::default()).await.map(|stored| stored.value)
+    }
+
+    /// Copies an object like [`Self::copy`], with a lock, and returns the new version. The source may be a noncurrent version.
+    pub async fn copy_version(
+        &self,
+        from: &Source,
+        (bucket, key): (&str, &[u8]),
+        options: PutOptions,
+        lock: ObjectLock,
+    ) -> Result<Versioned<Stored>, Error> {
         let ownership = Some(wire::ownership(&self.0.0.config.user, writer::FILE_MODE, None, None));
         let copy = v1::CopyOf { source: Some(from.wire()), ownership, layout: None };
         let publish = writer::publish(bucket, key, Some(v1::publish::Content::Copied(copy)), options);
-        let stored = writer::stored(&self.0, Op::Publish(publish), Scope::Update).await;
+        let stored =
+            writer::stored(&self.0, Op::Publish(v1::Publish { lock: versions::wire_lock(lock), ..publish }), lock)
+                .await;
         stored.map_err(|fault| Error::new("copy to", show(bucket, key), fault))
     }
 
@@ -501,10 +514,7 @@ impl Objects {
     /// - [`Code::PreconditionFailed`] or [`Code::NotFound`] if the [`Condition`] does not hold.
     /// - [`Code::Denied`] if the user lacks write permission on the parent directory.
     pub async fn delete(&self, bucket: &str, key: &[u8], condition: Option<Condition>) -> Result<(), Error> {
-        let condition = condition.map(writer::condition);
-        let op = v1::DeleteKey { bucket: bucket.to_owned(), key: key::to_path(key), condition };
-        let done = self.0.0.metadata.call(Op::DeleteKey(op), Scope::Update).await;
-        done.map(|_| ()).map_err(|fault| Error::new("delete", show(bucket, key), fault))
+        self.delete_current(bucket, key, condition).await.map(drop)
     }
 
     /// Atomically moves an object and its metadata to another key of its bucket, replacing any object there.

@@ -21,6 +21,7 @@ const CLIENT: Layers = &[
     ("client", &["model", "metadata", "blocks"]),
     ("files", &["model", "metadata", "blocks", "client"]),
     ("objects", &["model", "metadata", "client", "files"]),
+    ("replication", &["model", "metadata", "client", "files"]),
     ("admin", &["model", "metadata", "client"]),
     ("health", &["model", "client", "files", "admin"]),
 ];
@@ -55,6 +56,7 @@ const CLI: Layers = &[
     ("copy", &["base", "cluster"]),
     ("fs", &["base", "cluster", "copy"]),
     ("object", &["base", "cluster", "copy"]),
+    ("mirror", &["base", "cluster", "copy"]),
     ("admin", &["base", "config", "cluster", "fs"]),
     ("mount", &["base", "cluster"]),
     ("init", &["base", "config"]),

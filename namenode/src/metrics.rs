@@ -2,6 +2,7 @@
 //! brought up to date by [`Probe::observe`].
 
 mod observed;
+mod snapshots;
 
 use std::fmt;
 use std::sync::Arc;
@@ -241,6 +242,7 @@ mod tests {
         metrics.refuse(Refusal::Busy, 1);
         metrics.hand_out(&[v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub::default())) }]);
         metrics.task_failed("copy");
+        metrics.observed.snapshots.add_example();
         metrics.observed.set(&v1::StatusReply::default(), 0, false, &[("copy", 0)]);
         assert_eq!(unknown(&telemetry::text(&registry), "ashlar_namenode_"), Vec::<&str>::new());
     }

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use crate::clock::wall_clock;
 use crate::rpc::{self, Service};
 
 /// Looks into a running namenode, and keeps nothing of it alive.
@@ -16,6 +17,12 @@ impl Probe {
     /// Brings the numbers up to date. What cannot be read keeps its last value, and is in the log.
     pub async fn observe(&self) {
         let Some(service) = self.0.upgrade() else { return };
+        let reader = Arc::clone(&service);
+        let observe =
+            move || reader.metrics.observed.snapshots.observe(&reader.state.store.state().snapshot(), wall_clock());
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(observe).await {
+            tracing::warn!(%error, "cannot read the snapshots for the metrics");
+        }
         match rpc::status(&service).await {
             Ok(status) => {
                 let leads = service.state.raft.leadership().serving;

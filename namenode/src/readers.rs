@@ -103,7 +103,7 @@ impl Reader {
                 let caller = Caller::of_query(&snapshot, principal).map_err(|error| error.to_string())?;
                 let (datanodes, watches) = (&*self.datanodes, &*self.watches);
                 let guard = DelegationGuard::new(&snapshot).map_err(|error| error.to_string())?;
-                let ctx = Context { state: &guard, caller, stream, session, datanodes, watches };
+                let ctx = Context { state: &guard, committed: &snapshot, caller, stream, session, datanodes, watches };
                 let result = match query.answer(&ctx) {
                     Ok(answer) => answer,
                     Err(QueryError::Refused(error)) => v1::reply::Result::Error(wire::refusal(&error)),

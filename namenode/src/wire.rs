@@ -11,9 +11,11 @@ mod inventory;
 mod keys;
 mod reply;
 mod sessions;
+pub(crate) mod snapshots;
 mod trash;
 mod uploads;
 mod users;
+pub(crate) mod versions;
 
 use namespace::command::{
     Abandon, AbandonBlock, AddBlock, Append, AttrChange, Command, Complete, Create, Exchange, Extend, Link, Mkdir,
@@ -59,6 +61,7 @@ type Answer = v1::reply::Result;
 
 /// What an operation asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "most requests are commands, the largest variant")]
 pub(crate) enum ClientRequest {
     OpenSession {
         client: String,
@@ -127,6 +130,14 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         Kind::SetBucketSetting(wire) => keys::set_bucket_setting(wire)?,
         Kind::PutAccessKey(wire) => keys::put_access_key(wire)?,
         Kind::RemoveAccessKey(wire) => keys::remove_access_key(wire)?,
+        Kind::SetVersioning(wire) => versions::set_versioning(wire)?,
+        Kind::DeleteVersion(wire) => versions::delete(wire, settings)?,
+        Kind::SetObjectLock(wire) => versions::set_lock(wire)?,
+        Kind::SetLifecycle(wire) => versions::set_lifecycle(wire)?,
+        Kind::AllowSnapshots(wire) => snapshots::allow(wire)?,
+        Kind::CreateSnapshot(wire) => snapshots::create(wire)?,
+        Kind::DeleteSnapshot(wire) => snapshots::delete(wire)?,
+        Kind::ScheduleSnapshots(wire) => snapshots::schedule(wire)?,
         Kind::ChangeUser(wire) => users::change(wire)?,
         Kind::SetSupergroup(v1::SetSupergroup { gid }) => Command::SetSupergroup(SetSupergroup { gid }),
         Kind::Create(create) => {

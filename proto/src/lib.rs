@@ -7,6 +7,7 @@
 
 mod convert;
 mod secret;
+mod versions;
 
 pub use convert::{WireError, block_id, cluster_id, error, location_key, location_storage, storage_id};
 pub use secret::{token, token_key};

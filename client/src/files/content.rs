@@ -8,7 +8,7 @@ use proto::v1;
 use proto::v1::intended_path::Kind as IntendedPath;
 use proto::v1::op::Kind as Op;
 use transfer::message::MAX_BLOCK;
-use types::{ByteSize, Code, Timestamp};
+use types::{ByteSize, Code, InodeId, Timestamp};
 
 use crate::client::Client;
 use crate::files::unnamed::UnnamedFile;
@@ -294,6 +294,7 @@ impl Client {
                 to: Some(wire::place(to)),
                 to_offset: to_offset + done,
                 terms: Some(terms(options)),
+                snapshot: None,
             })
         };
         match inline {
@@ -437,6 +438,16 @@ impl Client {
             Err(fault) if fault.code() == Code::StoredOtherwise => Ok(()),
             Err(fault) => Err(fault),
         }
+    }
+
+    /// Returns how often the content of a file has changed since it was created.
+    pub(crate) async fn content_changes(&self, inode: InodeId) -> Result<u64, Error> {
+        let open = v1::Open { place: Some(wire::inode(inode)), offset: 0, length: 0, reader: None };
+        let changes = self.0.metadata.call(Op::Open(open), Scope::Read).await.and_then(|(reply, _)| match reply {
+            v1::reply::Result::Opened(opened) => Ok(opened.changes.unwrap_or(0)),
+            other => Err(Metadata::unexpected(&other)),
+        });
+        changes.map_err(|fault| Error::new("open", inode, fault))
     }
 
     /// The attributes of a file, and its content if that lives with the inode.

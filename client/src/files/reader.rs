@@ -13,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proto::v1;
 use transfer::frame::MAX_DATA;
+use types::BlockId;
 
 use crate::client::Client;
 use crate::model::attributes::Attributes;
@@ -20,7 +21,7 @@ use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
 use ahead::Ahead;
 pub(crate) use attempt::read_replica;
-use blocks::OpenFile;
+use blocks::{OpenFile, Piece};
 use range::Range;
 
 /// A file that is open for reading, created by [`Client::open`].
@@ -144,6 +145,21 @@ impl FileReader {
             filled += bytes.len();
         }
         Ok(filled)
+    }
+
+    pub(crate) fn inline_content(&self) -> Option<&Bytes> {
+        self.file.inline()
+    }
+
+    /// Returns the block and the offset in it of a byte of a file in blocks, or `None` in a hole, and the end of that extent or hole.
+    pub(crate) async fn storage_at(&self, offset: u64) -> Result<(Option<(BlockId, u64)>, u64), Error> {
+        let (storage, end) = match self.file.locate(offset).await.map_err(|fault| self.failed(fault))? {
+            Piece::Hole { end } => (None, end),
+            Piece::Block(extent) => {
+                (Some((extent.block, extent.block_offset + (offset - extent.offset))), extent.offset + extent.length)
+            }
+        };
+        Ok((storage, end.min(self.file.length())))
     }
 
     /// Puts the next bytes into `rest`; false at the end of the file.

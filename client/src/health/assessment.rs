@@ -22,6 +22,7 @@ use crate::admin::writable::Writable;
 use crate::client::Client;
 use crate::model::attributes::Defaults;
 use crate::model::config::Config;
+use crate::model::snapshot::SnapshotSummary;
 
 /// The cluster's defaults come from its leader, which may be slow to answer or absent.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -69,6 +70,8 @@ pub struct Assessment {
     pub removed: Option<RemovedSpace>,
     /// The space available to files with the default replication; `None` without a leader.
     pub writable: Option<Writable>,
+    /// The snapshots, if a leader reported them.
+    pub snapshots: Option<SnapshotSummary>,
     /// The source of the namenode addresses.
     pub origin: AddressOrigin,
     pub(super) absences: BTreeMap<NodeId, Absence>,
@@ -95,6 +98,7 @@ impl From<Facts> for Assessment {
             defaults: None,
             removed: None,
             writable: None,
+            snapshots: None,
             origin: AddressOrigin::default(),
             absences: BTreeMap::new(),
             tasks: Vec::new(),
@@ -141,9 +145,9 @@ impl Assessment {
                 cluster.facts.datanodes = Err(crate::Error::new("get the report on", "the datanodes", fault).brief())
             }
         }
-        if let Some((defaults, writable)) = limits {
+        if let Some((defaults, writable, snapshots)) = limits {
             cluster.facts.replication = Some(defaults.replication);
-            (cluster.defaults, cluster.writable) = (Some(defaults), writable);
+            (cluster.defaults, cluster.writable, cluster.snapshots) = (Some(defaults), writable, snapshots);
         }
         cluster
     }
@@ -179,9 +183,11 @@ pub(super) fn successes<T>(answers: Vec<(String, Result<T, crate::Error>)>) -> B
     answers.into_iter().filter_map(|(address, answer)| Some((address, answer.ok()?))).collect()
 }
 
-async fn ask_limits(config: &Config) -> Option<(Defaults, Option<Writable>)> {
+async fn ask_limits(config: &Config) -> Option<(Defaults, Option<Writable>, Option<SnapshotSummary>)> {
     let client = Client::connect(config.clone()).await.ok()?;
-    let limits = (client.defaults().clone(), client.admin().writable(None).await.ok());
+    let admin = client.admin();
+    let (writable, snapshots) = tokio::join!(admin.writable(None), client.snapshot_summary());
+    let limits = (client.defaults().clone(), writable.ok(), snapshots.ok());
     if let Err(error) = client.close().await {
         tracing::debug!(%error, "cannot close the session");
     }

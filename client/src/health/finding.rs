@@ -45,6 +45,8 @@ pub enum Cause {
     RemovedFiles,
     /// Incomplete multipart uploads occupy space on full disks.
     Uploads,
+    /// Snapshots occupy space on full disks.
+    SnapshotSpace,
     /// A volume is nearly full.
     FullVolume,
     /// A datanode has found damaged replicas.
@@ -61,6 +63,10 @@ pub enum Cause {
     StuckFile,
     /// A client has lost writes that it had acknowledged.
     LostWrites,
+    /// A scheduled snapshot is overdue.
+    LateSnapshot,
+    /// The mirror into a directory has fallen behind its interval.
+    LateMirror,
     /// Connections from a host are rejected repeatedly.
     RefusedHost,
     /// The certificate of a server has a problem.
@@ -110,6 +116,7 @@ impl Cause {
             Self::FlappingDatanode => "flapping datanode",
             Self::RemovedFiles => "removed files",
             Self::Uploads => "uploads",
+            Self::SnapshotSpace => "snapshot space",
             Self::FullVolume => "full volume",
             Self::DamagedReplicas => "damaged replicas",
             Self::SlowDatanode => "slow datanode",
@@ -118,6 +125,8 @@ impl Cause {
             Self::TooFewDatanodes => "too few datanodes",
             Self::StuckFile => "stuck file",
             Self::LostWrites => "lost writes",
+            Self::LateSnapshot => "late snapshot",
+            Self::LateMirror => "late mirror",
             Self::RefusedHost => "refused host",
             Self::Certificate => "certificate",
             Self::BrokenGateway => "broken gateway",

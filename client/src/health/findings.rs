@@ -9,6 +9,7 @@ mod incidents;
 mod links;
 mod namenodes;
 mod racks;
+mod snapshots;
 mod space;
 mod symptoms;
 mod volumes;
@@ -76,6 +77,7 @@ impl Assessment {
         self.check_space(&mut found);
         self.check_racks(&mut found);
         self.check_files(&mut found);
+        self.check_snapshots(&mut found);
         self.check_incidents(&mut found);
         self.check_writes(&mut found);
         self.check_blocks(&mut found);

@@ -23,6 +23,8 @@ pub struct Occupancy {
     pub deleted_until: Option<Timestamp>,
     /// The space of the parts of incomplete uploads.
     pub uploads: u64,
+    /// The space of changed and removed files that only snapshots hold.
+    pub snapshots: u64,
     /// The space of data other than replicas, plus the reserve of the datanodes.
     pub others: u64,
 }
@@ -46,8 +48,12 @@ impl Assessment {
     /// Returns a summary of the cluster with a breakdown of its space.
     pub fn detailed_overview(&self) -> DetailedOverview {
         let overview = self.overview();
-        let occupancy =
-            overview.space.as_ref().zip(self.removed).map(|(space, removed)| Occupancy::new(space, removed));
+        let snapshots = self.snapshots.as_ref().map_or(0, |summary| summary.space.get());
+        let occupancy = overview
+            .space
+            .as_ref()
+            .zip(self.removed)
+            .map(|(space, removed)| Occupancy { snapshots, ..Occupancy::new(space, removed) });
         let writable = self.writable.as_ref().map(|writable| writable.free.get());
         DetailedOverview { overview, occupancy, writable, findings: self.findings() }
     }
@@ -64,6 +70,7 @@ impl Occupancy {
     const fn new(&Space { capacity, used, free }: &Space, removed: RemovedSpace) -> Self {
         Self {
             uploads: removed.uploads.get(),
+            snapshots: 0,
             trash: removed.trash.get(),
             deleted: removed.deleted.get(),
             deleted_until: removed.until,

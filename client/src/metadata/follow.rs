@@ -117,7 +117,7 @@ impl LinkResolver<'_> {
     }
 }
 
-fn names(path: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(super) fn names(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     path.split(|byte| *byte == b'/').filter(|name| !name.is_empty())
 }
 
@@ -125,7 +125,7 @@ fn owned<'a>(names: impl Iterator<Item = &'a [u8]>) -> Vec<Vec<u8>> {
     names.map(<[u8]>::to_vec).collect()
 }
 
-fn joined(names: &[Vec<u8>]) -> Vec<u8> {
+pub(super) fn joined(names: &[Vec<u8>]) -> Vec<u8> {
     names.iter().flat_map(|name| [b"/", name.as_slice()].concat()).collect()
 }
 
@@ -190,10 +190,22 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         Op::Open(op) => [op.place.as_mut(), None],
         Op::GetXattr(op) => [op.place.as_mut(), None],
         Op::ListXattrs(op) => [op.place.as_mut(), None],
+        Op::AllowSnapshots(op) => [op.place.as_mut(), None],
+        Op::CreateSnapshot(op) => [op.place.as_mut(), None],
+        Op::DeleteSnapshot(op) => [op.place.as_mut(), None],
+        Op::ScheduleSnapshots(op) => [op.place.as_mut(), None],
+        Op::FindSnapshots(op) => [op.place.as_mut(), None],
         // By bucket and key: a symbolic link is no object, and on the way to none.
         Op::Publish(_)
         | Op::DeleteKey(_)
         | Op::RenameKey(_)
+        | Op::DeleteVersion(_)
+        | Op::ListVersions(_)
+        | Op::SetVersioning(_)
+        | Op::SetObjectLock(_)
+        | Op::SetLifecycle(_)
+        | Op::ReadSnapshot(_)
+        | Op::CompareSnapshots(_)
         | Op::DeleteBucket(_)
         | Op::SetBucketSetting(_)
         | Op::PutAccessKey(_)

@@ -41,6 +41,13 @@ impl Error {
         matches!(&self.0.fault, Fault::Refused { code: Code::NotPermitted, message } if message == proto::SAFE_MODE)
     }
 
+    /// Returns whether the operation was refused because it would change a snapshot.
+    ///
+    /// The code of such an error is [`Code::NotPermitted`].
+    pub fn is_read_only(&self) -> bool {
+        matches!(self.0.fault, Fault::ReadOnly)
+    }
+
     /// Returns the subject of the operation, usually a path.
     pub fn subject(&self) -> &str {
         &self.0.subject
@@ -129,6 +136,8 @@ pub(crate) enum Fault {
     StillRecovering { after: Duration },
     #[error("its content was changed while it was read; open it again")]
     Changed,
+    #[error("snapshots are read-only; copy the file out of the snapshot to change it")]
+    ReadOnly,
     #[error("{0}")]
     Broken(String),
     #[error("a deferred change was lost: {0}")]
@@ -155,6 +164,7 @@ impl Fault {
             Self::ChangeLost(cause) if cause.code() == Code::QuotaExceeded => Code::QuotaExceeded,
             Self::ChangeLost(_) => Code::LeaseLost,
             Self::Delegated => Code::Busy,
+            Self::ReadOnly => Code::NotPermitted,
             Self::Changed => Code::SourceChanged,
         }
     }

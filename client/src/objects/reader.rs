@@ -21,12 +21,15 @@ pub struct ObjectReader {
 impl ObjectReader {
     pub(super) async fn open(client: Client, bucket: &str, key: &[u8], with_parts: bool) -> Result<Self, Error> {
         let shown = show(bucket, key);
-        let opened = async {
-            let (found, opened) = ask(&client, bucket, key, (u64::MAX, with_parts)).await?;
-            let file = FileReader::of_object(client, shown.clone(), found.attributes.clone(), opened)?;
-            Ok(Self { found, file })
-        };
-        opened.await.map_err(|fault| Error::new("open", shown.clone(), fault))
+        let found = ask(&client, bucket, key, (u64::MAX, with_parts)).await;
+        found
+            .and_then(|found| Self::new(client, shown.clone(), found))
+            .map_err(|fault| Error::new("open", shown, fault))
+    }
+
+    pub(super) fn new(client: Client, shown: String, (found, opened): (Found, v1::Opened)) -> Result<Self, Fault> {
+        let file = FileReader::of_object(client, shown, found.attributes.clone(), opened)?;
+        Ok(Self { found, file })
     }
 
     /// Returns the metadata that the object had when it was opened.
@@ -55,18 +58,27 @@ pub(super) async fn ask(
     client: &Client,
     bucket: &str,
     key: &[u8],
-    (length, with_parts): (u64, bool),
+    extent: (u64, bool),
 ) -> Result<(Found, v1::Opened), Fault> {
-    let reader = Some(client.0.config.reader());
-    let op = v1::OpenKey { bucket: bucket.to_owned(), key: key::to_path(key), offset: 0, length, with_parts, reader };
-    match client.0.metadata.call(Op::OpenKey(op), Scope::Read).await?.0 {
-        v1::reply::Result::Object(object) => {
-            let v1::Object { attributes, etag, as_given, properties, opened, tags, part_list } = object;
-            let attributes = attributes.ok_or_else(|| error::broken("an object has no attributes"))?;
-            let (attributes, opened) = (wire::attributes(attributes)?, opened.unwrap_or_default());
-            let is_inline = opened.inline.is_some();
-            Ok((Found { attributes, etag, as_given, properties, tags, is_inline, part_list }, opened))
-        }
+    found(ask_for(client, request(client, bucket, key, extent)).await?)
+}
+
+pub(super) fn request(client: &Client, bucket: &str, key: &[u8], (length, with_parts): (u64, bool)) -> v1::OpenKey {
+    let (bucket, reader) = (bucket.to_owned(), Some(client.0.config.reader()));
+    v1::OpenKey { bucket, key: key::to_path(key), length, with_parts, reader, ..Default::default() }
+}
+
+pub(super) async fn ask_for(client: &Client, request: v1::OpenKey) -> Result<v1::Object, Fault> {
+    match client.0.metadata.call(Op::OpenKey(request), Scope::Read).await?.0 {
+        v1::reply::Result::Object(object) => Ok(object),
         other => Err(Metadata::unexpected(&other)),
     }
+}
+
+pub(super) fn found(object: v1::Object) -> Result<(Found, v1::Opened), Fault> {
+    let v1::Object { attributes, etag, as_given, properties, opened, tags, part_list, .. } = object;
+    let attributes = attributes.ok_or_else(|| error::broken("an object has no attributes"))?;
+    let (attributes, opened) = (wire::attributes(attributes)?, opened.unwrap_or_default());
+    let is_inline = opened.inline.is_some();
+    Ok((Found { attributes, etag, as_given, properties, tags, is_inline, part_list }, opened))
 }

@@ -5,7 +5,7 @@ use proto::v1::ObjectName;
 use proto::v1::intended_path::Kind as IntendedPath;
 
 use super::writer::{self, FILE_MODE};
-use super::{Objects, PutOptions, Stored, key, show};
+use super::{ObjectLock, Objects, PutOptions, Stored, key, show};
 use crate::files::unnamed::UnnamedFile;
 use crate::model::error::Error;
 use crate::model::options::CreateOptions;
@@ -47,7 +47,8 @@ impl SparseObjectWriter {
             Ok(()) => file.publish_object(writer::publish(&bucket, &key, None, options)).await,
             Err(fault) => Err(fault),
         };
-        stored.and_then(writer::object).map_err(|fault| Error::new("put", show(&bucket, &key), fault))
+        let stored = stored.and_then(|reply| writer::object(reply, ObjectLock::default()));
+        stored.map(|stored| stored.value).map_err(|fault| Error::new("put", show(&bucket, &key), fault))
     }
 
     /// Discards the object.

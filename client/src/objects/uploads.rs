@@ -9,7 +9,7 @@ use proto::v1::op::Kind as Op;
 use types::{InodeId, Timestamp};
 
 use super::writer::{self, FILE_MODE};
-use super::{Condition, Objects, Source, Stored, key, show};
+use super::{Condition, ObjectLock, Objects, Source, Stored, Versioned, key, show, versions};
 use crate::client::Client;
 use crate::files::writer::{FileWriter, StoredPart};
 use crate::metadata::{Metadata, Scope};
@@ -267,6 +267,16 @@ impl Objects {
     /// - `Code::InvalidArgument` if the list of parts is empty or not in ascending order.
     /// - `Code::PreconditionFailed` or `Code::NotFound` if the [`Condition`] does not hold.
     pub async fn complete_upload(&self, upload: &UploadName, completion: Completion) -> Result<Stored, Error> {
+        self.complete_version(upload, completion, ObjectLock::default()).await.map(|stored| stored.value)
+    }
+
+    /// Completes an upload like [`Self::complete_upload`], with a lock, and returns the new version.
+    pub async fn complete_version(
+        &self,
+        upload: &UploadName,
+        completion: Completion,
+        lock: ObjectLock,
+    ) -> Result<Versioned<Stored>, Error> {
         let client = self.client();
         let Completion { parts, etag, properties, attributes, condition, part_list } = completion;
         let part = |(number, inode): (u16, InodeId)| v1::PartName { number: number.into(), inode: inode.get() };
@@ -280,8 +290,9 @@ impl Objects {
             attributes: attributes.into_iter().map(|(name, value)| v1::Attribute { name, value }).collect(),
             condition: condition.map(writer::condition),
             part_list,
+            lock: versions::wire_lock(lock),
         };
-        let stored = writer::stored(client, Op::CompleteUpload(op), Scope::Update).await;
+        let stored = writer::stored(client, Op::CompleteUpload(op), lock).await;
         stored.map_err(|fault| Error::new("complete", upload.show(), fault))
     }
 

@@ -5,7 +5,7 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::publish::Content;
 
-use super::{Condition, PutOptions, Stored, key, show};
+use super::{Condition, ObjectLock, PutOptions, Stored, Versioned, key, show, versions};
 use crate::client::Client;
 use crate::files::writer::{Closed, FileWriter};
 use crate::metadata::{Metadata, Scope};
@@ -57,9 +57,21 @@ impl ObjectWriter {
     ///
     /// Returns the same errors as [`Objects::put`](super::Objects::put).
     pub async fn finish(self, options: PutOptions) -> Result<Stored, Error> {
+        self.finish_version(options, ObjectLock::default()).await.map(|stored| stored.value)
+    }
+
+    /// Stores the object like [`Self::finish`], with a lock, and returns the new version.
+    ///
+    /// # Errors
+    ///
+    /// Also returns `Code::InvalidArgument` if the bucket has no object lock, or the retention does not end in the future.
+    pub async fn finish_version(self, options: PutOptions, lock: ObjectLock) -> Result<Versioned<Stored>, Error> {
         let Self { bucket, key, file } = self;
-        let stored = match file.close_as(publish(&bucket, &key, None, options)).await {
-            Ok(Closed::Object { attributes, etag }) => Ok(Stored { attributes, etag }),
+        let publish = v1::Publish { lock: versions::wire_lock(lock), ..publish(&bucket, &key, None, options) };
+        let stored = match file.close_as(publish).await {
+            Ok(Closed::Object { attributes, etag, version }) => {
+                versions::written(Stored { attributes, etag }, version, lock)
+            }
             Ok(Closed::File(_) | Closed::Part(_)) => {
                 Err(error::broken("the reply to storing an object describes a file or a part"))
             }
@@ -84,6 +96,7 @@ pub(super) fn publish(bucket: &str, key: &[u8], content: Option<Content>, option
         properties,
         attributes: attributes.into_iter().map(|(name, value)| v1::Attribute { name, value }).collect(),
         condition: condition.map(self::condition),
+        lock: None,
     }
 }
 
@@ -98,14 +111,14 @@ pub(super) fn condition(condition: Condition) -> v1::Condition {
 }
 
 /// What is answered with an object as it was stored.
-pub(super) async fn stored(client: &Client, op: Op, scope: Scope) -> Result<Stored, Fault> {
-    object(client.0.metadata.call(op, scope).await?.0)
+pub(super) async fn stored(client: &Client, op: Op, lock: ObjectLock) -> Result<Versioned<Stored>, Fault> {
+    object(client.0.metadata.call(op, Scope::Update).await?.0, lock)
 }
 
-pub(super) fn object(reply: v1::reply::Result) -> Result<Stored, Fault> {
+pub(super) fn object(reply: v1::reply::Result, lock: ObjectLock) -> Result<Versioned<Stored>, Fault> {
     match reply {
-        v1::reply::Result::Object(v1::Object { attributes: Some(attributes), etag, .. }) => {
-            Ok(Stored { attributes: wire::attributes(attributes)?, etag })
+        v1::reply::Result::Object(v1::Object { attributes: Some(attributes), etag, version, .. }) => {
+            versions::written(Stored { attributes: wire::attributes(attributes)?, etag }, version, lock)
         }
         other => Err(Metadata::unexpected(&other)),
     }

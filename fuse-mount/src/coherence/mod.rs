@@ -27,7 +27,7 @@ use fuser::{INodeNo, Notifier};
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
-use types::{InodeId, Name};
+use types::{InodeId, Name, SNAPSHOT_DIRECTORY};
 pub(crate) use write_back::Ticket;
 use write_back::{Actor, AttributeCache};
 
@@ -261,7 +261,7 @@ impl Coherence {
 
     /// Whether it is certain that there is no such name, though there might be.
     pub(crate) fn is_absent(&self, slot: &Slot) -> bool {
-        self.lock().own.is_absent(slot) && Name::new(&slot.name).is_ok()
+        self.lock().own.is_absent(slot) && Name::new(&slot.name).is_ok() && slot.name != SNAPSHOT_DIRECTORY.as_bytes()
     }
 
     /// Whether a name stands for something else than a directory, for sure.

@@ -46,6 +46,9 @@ impl Accesses {
 
     /// Something with these attributes is read now. Gives the new access time, if it changes.
     pub(crate) fn note(&self, attributes: &Attributes, reader: &Actor) -> Option<Timestamp> {
+        if client::is_in_snapshot(attributes.inode) {
+            return None;
+        }
         let last = attributes.mtime.max(attributes.ctime);
         let now = Timestamp::from(SystemTime::now());
         let mut noted = self.lock();

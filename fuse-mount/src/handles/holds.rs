@@ -89,6 +89,10 @@ impl Holds {
 
     /// A file is opened here; `known` if the cluster has been told by what opened it.
     pub(crate) fn open(self: &Arc<Self>, inode: InodeId, known: Option<SessionId>, actor: &Actor) {
+        // A handle does not keep a snapshot from being deleted.
+        if client::is_in_snapshot(inode) {
+            return;
+        }
         let mut state = self.lock();
         known.iter().for_each(|session| self.watch(&mut state, *session));
         let State { held, lingering, closed, .. } = &mut *state;

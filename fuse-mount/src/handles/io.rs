@@ -4,7 +4,7 @@ use std::hash::{BuildHasher as _, RandomState};
 
 use client::{Attributes, Client, ContentOptions, HandleOptions, NewHandleFile};
 use fuser::{Errno, FileHandle, LockOwner};
-use types::{InodeId, MAX_FILE, Name};
+use types::{Code, InodeId, MAX_FILE, Name};
 use write_back::{Actor, AttributeCache as _, WriteOrigin};
 
 use crate::coherence::Ticket;
@@ -56,6 +56,9 @@ impl Files {
         ticket: Ticket,
     ) -> Result<FileHandle, Failure> {
         if flags.writes() {
+            if client::is_in_snapshot(inode) {
+                return Err(Errno::EROFS.into());
+            }
             self.admission.check_writable().await?;
         }
         self.settle(inode).await?;
@@ -85,6 +88,14 @@ impl Files {
         };
         if attributes.is_directory() {
             return Err(Errno::EISDIR.into());
+        }
+        // A version of an object is immutable. Writes are buffered, so it must be refused here.
+        if flags.writes()
+            && !attributes.no_xattrs
+            && let Err(error) = client.access(inode, libc::W_OK.cast_unsigned()).await
+            && error.code() == Code::NotPermitted
+        {
+            return Err(error.into());
         }
         self.holds.open(inode, None, &actor);
         Ok(self.open(attributes, known, flags, inode, actor))

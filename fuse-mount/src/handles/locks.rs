@@ -180,6 +180,10 @@ impl Locks {
         waits: bool,
         given_up: impl Future<Output = ()>,
     ) -> Result<(), Failure> {
+        // No exclusive lock can exist in a snapshot, so shared locks need no record.
+        if client::is_in_snapshot(inode) {
+            return if call.kind == libc::F_WRLCK { Err(Errno::EROFS.into()) } else { Ok(()) };
+        }
         let families = families(&call).await;
         if call.kind == libc::F_UNLCK {
             return self.unlock(inode, &call, families).await;
@@ -329,6 +333,9 @@ impl Locks {
         actor: &Actor,
     ) -> Result<Option<Conflict>, Failure> {
         let request = call.request(LockFamily::Ranges)?;
+        if client::is_in_snapshot(inode) {
+            return Ok(None);
+        }
         let held = actor.client(&self.client).test_lock(inode, request).await?;
         Ok(held.map(|held| Conflict {
             first: held.first,

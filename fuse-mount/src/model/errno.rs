@@ -62,6 +62,7 @@ impl Failure {
     pub(crate) fn errno(&self) -> Errno {
         match self {
             Self::Errno(errno) => *errno,
+            Self::Cluster(error) if error.is_read_only() => Errno::EROFS,
             Self::Cluster(error) => errno_for(error.into()),
         }
     }

@@ -276,9 +276,20 @@ impl Names {
         name: &[u8],
         new: NewObject,
     ) -> Result<Attributes, Failure> {
+        if let Some(directory) = client::snapshots_of(self.numbers.of_kernel(parent)) {
+            return self.create_snapshot(user, directory, name).await;
+        }
         let (uid, gid) = (Some(user.uid), Some(user.gid));
         let options = MkdirOptions { parents: false, mode: new.permissions(), umask: new.umask, uid, gid };
         Ok(self.of(user).mkdir(self.in_directory(parent, name)?, options).await?)
+    }
+
+    /// Takes a snapshot that includes the data which is still buffered in this mount.
+    async fn create_snapshot(&self, user: &User, directory: InodeId, name: &[u8]) -> Result<Attributes, Failure> {
+        let (client, name) = (self.of(user), str::from_utf8(name).map_err(|_| Errno::EINVAL)?);
+        self.files.write_back.flush().await;
+        let snapshot = client.create_snapshot(directory, name).await?;
+        Ok(client.lstat(snapshot.root).await?)
     }
 
     pub(crate) async fn symlink(
@@ -343,6 +354,9 @@ impl Names {
     ) -> Result<(), Failure> {
         let client = self.of(user);
         let place = self.in_directory(parent, name)?;
+        if let Some(owner) = client::snapshots_of(place.0).filter(|_| directory) {
+            return Ok(client.delete_snapshot(owner, &String::from_utf8_lossy(name)).await?);
+        }
         if !directory && self.files.coherence.is_file(&Slot { directory: place.0, name: name.to_vec() }) {
             self.settle_holds().await?;
             return Ok(client.remove_file(place).await?);

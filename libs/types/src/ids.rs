@@ -85,6 +85,14 @@ number_id!(
     Sequence, "seq_", "a sequence number such as seq_17"
 );
 number_id!(
+    /// A snapshot of a directory. It is greater than the number of every inode in the snapshot.
+    SnapshotId, "snap_", "a snapshot id such as snap_17"
+);
+number_id!(
+    /// A version of an object. A later version of a key has a greater id.
+    VersionId, "ver_", "a version id such as ver_17"
+);
+number_id!(
     /// What one command moved to the trash.
     TrashId, "trash_", "a trash item id such as trash_17"
 );

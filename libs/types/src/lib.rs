@@ -16,17 +16,24 @@ mod error;
 mod ids;
 pub mod inventory;
 mod level;
+pub mod lifecycle;
 mod number;
+pub mod object_key;
 mod path;
 mod printable;
 mod shell;
+pub mod tags;
 pub mod text;
 pub mod token;
 mod units;
+pub mod versioning;
 
 /// Changes of an inode with more names than this are told to those who watch it, but not to those who watch directories
 /// that it has names in.
 pub const WATCHED_NAMES: u32 = 32;
+
+/// The name under which a directory shows its snapshots. No listing includes it.
+pub const SNAPSHOT_DIRECTORY: &str = ".snapshot";
 
 /// The longest file. Keeps the sums of directories far from the end of 64 bits.
 pub const MAX_FILE: ByteSize = ByteSize::new(1 << 50);
@@ -34,7 +41,7 @@ pub const MAX_FILE: ByteSize = ByteSize::new(1 << 50);
 pub use error::{Code, ErrorKind};
 pub use ids::{
     BlockId, ClusterId, DiskId, GenStamp, InodeId, JobId, LogIndex, NodeId, ParseIdError, Sequence, SessionId,
-    StorageId, Term, TrashId,
+    SnapshotId, StorageId, Term, TrashId, VersionId,
 };
 pub use level::ClusterLevel;
 pub use number::{count, thousands};

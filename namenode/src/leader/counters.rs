@@ -17,6 +17,8 @@ pub(crate) const fn unit(task: BackgroundTask) -> &'static str {
         BackgroundTask::Ttl => "files removed for their age",
         BackgroundTask::Uploads => "abandoned uploads ended",
         BackgroundTask::Compaction => "parts of files joined that were in small pieces",
+        BackgroundTask::Snapshots => "scheduled snapshots taken",
+        BackgroundTask::Lifecycle => "expired objects removed",
     }
 }
 

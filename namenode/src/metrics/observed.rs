@@ -5,6 +5,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use proto::v1;
 
+use super::snapshots::SnapshotGauges;
 use super::{Kind, State};
 
 #[derive(Debug, Default)]
@@ -12,6 +13,7 @@ pub(crate) struct ObservedGauges {
     member: MemberGauges,
     contents: ContentGauges,
     leader: LeaderGauges,
+    pub(crate) snapshots: SnapshotGauges,
 }
 
 /// Of this member: its part in Raft, and its disk.
@@ -55,6 +57,7 @@ struct LeaderGauges {
 
 impl ObservedGauges {
     pub(super) fn register(&self, to: &mut Registry) {
+        self.snapshots.register(to);
         to.register("term", "The Raft term", self.member.term.clone());
         to.register("leads", "1 if this member is the leader and serves requests", self.member.leads.clone());
         to.register("commit_index", "The last log index known to be committed", self.member.commit.clone());

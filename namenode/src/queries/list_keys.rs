@@ -11,7 +11,7 @@ use crate::wire::fields::{key, label};
 /// A page of the objects of a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListKeys {
-    bucket: String,
+    pub(super) bucket: String,
     prefix: Vec<u8>,
     delimiter: Vec<u8>,
     after: Vec<u8>,
@@ -32,14 +32,18 @@ impl TryFrom<v1::ListKeys> for ListKeys {
     }
 }
 
+impl ListKeys {
+    pub(super) fn query(&self) -> KeyQuery<'_> {
+        KeyQuery { prefix: &self.prefix, delimiter: &self.delimiter, after: &self.after, max: self.max }
+    }
+}
+
 impl Operation for ListKeys {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("ListKeys").on(AuditSubject::bucket(&self.bucket))
     }
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
-        let Self { bucket, prefix, delimiter, after, max } = self;
-        let wanted = KeyQuery { prefix, delimiter, after, max: *max };
-        key_listing::list(ctx.state, ctx.caller, bucket, &wanted).map(wire::key_page)
+        key_listing::list(ctx.state, ctx.caller, &self.bucket, &self.query()).map(wire::key_page)
     }
 }

@@ -2,6 +2,7 @@ use namespace::audit::{AuditSubject, AuditedOperation};
 use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
+use types::VersionId;
 
 use super::operation::{Answer, Context, Operation};
 use crate::wire;
@@ -16,15 +17,27 @@ pub(crate) struct OpenKey {
     length: u64,
     with_parts: bool,
     reader: v1::Reader,
+    /// Whether the client understands versions and delete markers.
+    with_version: bool,
+    version: Option<VersionId>,
 }
 
 impl TryFrom<v1::OpenKey> for OpenKey {
     type Error = WireError;
 
     fn try_from(message: v1::OpenKey) -> Result<Self, WireError> {
-        let v1::OpenKey { bucket, key: name, offset, length, with_parts, reader: at } = message;
+        let v1::OpenKey { bucket, key: name, offset, length, with_parts, reader: at, with_version, version } = message;
         let (bucket, key) = (label(bucket, "OpenKey.bucket")?, key(name, "OpenKey.key")?);
-        Ok(Self { bucket, key, offset, length, with_parts, reader: reader(at)? })
+        Ok(Self {
+            bucket,
+            key,
+            offset,
+            length,
+            with_parts,
+            reader: reader(at)?,
+            with_version,
+            version: version.map(VersionId::new),
+        })
     }
 }
 
@@ -34,8 +47,13 @@ impl Operation for OpenKey {
     }
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
-        let Self { bucket, key, offset, length, with_parts, reader } = self;
-        let object = query::open_key(ctx.state, ctx.caller, bucket, key, *offset, *length, *with_parts)?;
-        Ok(wire::opened_object(object, reader, ctx.datanodes))
+        let Self { bucket, key, offset, length, with_parts, reader, with_version, version } = self;
+        let found = if *with_version {
+            query::open_version(ctx.state, ctx.caller, (bucket, key), *version, (*offset, *length), *with_parts)?
+        } else {
+            let object = query::open_key(ctx.state, ctx.caller, bucket, key, *offset, *length, *with_parts)?;
+            query::OpenedVersion { version: None, object: Some(object) }
+        };
+        Ok(wire::opened_object(found, reader, ctx.datanodes))
     }
 }

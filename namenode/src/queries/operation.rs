@@ -15,6 +15,8 @@ pub(crate) type Answer = v1::reply::Result;
 pub(crate) struct Context<'a, V> {
     /// One state, for all queries that a client sent together.
     pub(crate) state: &'a V,
+    /// The same state, for reads that need not wait for delegations.
+    pub(crate) committed: &'a dyn View,
     pub(crate) caller: Caller<'a>,
     /// The number of the client's stream, and its session if it has one.
     pub(crate) stream: u64,

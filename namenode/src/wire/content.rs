@@ -95,6 +95,7 @@ pub(super) fn clone_range(clone: v1::CloneRange, settings: &Settings) -> Result<
         to: place(clone.to, "CloneRange.to")?,
         to_offset: clone.to_offset,
         terms: terms(clone.terms, settings),
+        snapshot: clone.snapshot.map(|wire| super::snapshots::reference(Some(wire))).transpose()?,
     }))
 }
 

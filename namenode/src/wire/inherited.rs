@@ -128,7 +128,13 @@ mod tests {
     fn whatever_makes_a_file_inherits_and_what_it_asks_for_itself_goes_over_it() {
         let ownership = || Some(v1::Ownership { mode: 0o644, ..Default::default() });
         let upload = || Some(v1::UploadName { bucket: "bucket".to_owned(), key: b"a/k".to_vec(), id: 7 });
-        let source = v1::Source { bucket: "bucket".to_owned(), key: b"s".to_vec(), inode: 5, etag: "e".to_owned() };
+        let source = v1::Source {
+            bucket: "bucket".to_owned(),
+            key: b"s".to_vec(),
+            inode: 5,
+            etag: "e".to_owned(),
+            snapshot: None,
+        };
         let (bucket, key) = ("bucket".to_owned(), b"a/k".to_vec());
         let asks = |replication| Some(v1::Layout { replication, block_size: 0 });
         let meant = v1::intended_path::Kind::Object(v1::ObjectName { bucket: bucket.clone(), key: key.clone() });

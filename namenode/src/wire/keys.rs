@@ -8,16 +8,17 @@ use namespace::command::{
 };
 use namespace::identity::{PublicKey, UidRange, UserKeyPair};
 use namespace::key_listing::{KeyItem, KeyPage};
-use namespace::query::{Bucket, FoundKey, OpenedObject};
+use namespace::query::{Bucket, FoundKey, OpenedObject, OpenedVersion};
 use namespace::row::Attributes;
+use namespace::version::ObjectVersion;
 use proto::{WireError, v1};
-use types::{Code, Timestamp};
+use types::{Code, SnapshotId, Timestamp, lifecycle};
 
 use super::fields::{key, label};
-use super::trash;
 use super::{
     FEW, MAX_XATTR, Refused, block_done, inline_content, inode, layout, ownership, place, principal, wrong, xattr_name,
 };
+use super::{trash, versions};
 use crate::datanodes::Datanodes;
 use crate::settings::Settings;
 use crate::wire::attributes::{attributes, opened_parts};
@@ -58,6 +59,7 @@ pub(super) fn publish(wire: v1::Publish, settings: &Settings) -> Result<Command,
         properties: wire.properties,
         attributes,
         condition: wire.condition.map(condition).transpose()?,
+        lock: wire.lock.map(TryInto::try_into).transpose()?,
     };
     Ok(Command::Publish(Publish { publication }))
 }
@@ -171,13 +173,16 @@ pub(super) fn condition(wire: v1::Condition) -> Result<Condition, WireError> {
     }
 }
 
-pub(super) fn object(row: &Attributes, etag: String) -> Answer {
-    let attributes = Some(attributes(row));
-    Answer::Object(v1::Object { attributes, etag, as_given: true, ..Default::default() })
+pub(super) fn object(row: &Attributes, etag: String, version: Option<ObjectVersion>) -> Answer {
+    let (attributes, version) = (Some(attributes(row)), version.map(versions::version));
+    Answer::Object(v1::Object { attributes, etag, version, as_given: true, ..Default::default() })
 }
 
-pub(crate) fn opened_object(object: OpenedObject, reader: &v1::Reader, datanodes: &Datanodes) -> Answer {
-    let OpenedObject { opened, etag, as_given, properties, tags, part_list } = object;
+pub(crate) fn opened_object(found: OpenedVersion, reader: &v1::Reader, datanodes: &Datanodes) -> Answer {
+    let version = found.version.map(versions::version);
+    let Some(OpenedObject { opened, etag, as_given, properties, tags, part_list }) = found.object else {
+        return Answer::Object(v1::Object { version, ..Default::default() });
+    };
     let mut opened = opened_parts(opened, reader, datanodes);
     Answer::Object(v1::Object {
         attributes: opened.attributes.take(),
@@ -187,6 +192,7 @@ pub(crate) fn opened_object(object: OpenedObject, reader: &v1::Reader, datanodes
         opened: Some(opened),
         tags,
         part_list,
+        version,
     })
 }
 
@@ -194,7 +200,7 @@ pub(crate) fn key_page(page: KeyPage) -> Answer {
     use v1::key_item::Kind;
     let item = |item| {
         let kind = match item {
-            KeyItem::Object { key, attributes: row, etag } => {
+            KeyItem::Object { key, attributes: row, etag, .. } => {
                 Kind::Key(v1::Key { key, attributes: Some(attributes(&row)), etag })
             }
             KeyItem::Prefix(prefix) => Kind::Prefix(prefix),
@@ -210,6 +216,8 @@ pub(crate) fn buckets(found: Vec<Bucket>) -> Answer {
         created: bucket.created.nanos(),
         attributes: Some(attributes(&bucket.attributes)),
         settings: bucket.settings.into_iter().map(bucket_setting).collect(),
+        versioning: bucket.versioning.map(Into::into),
+        lifecycle: if bucket.lifecycle.is_empty() { Vec::new() } else { lifecycle::encode(&bucket.lifecycle) },
     };
     Answer::Buckets(v1::Buckets { buckets: found.into_iter().map(bucket).collect() })
 }
@@ -245,6 +253,7 @@ pub(crate) fn source(wire: Option<v1::Source>) -> Result<Source, WireError> {
         key: key(wire.key, "Source.key")?,
         inode: inode(wire.inode, "Source.inode")?,
         etag: label(wire.etag, "Source.etag")?,
+        snapshot: wire.snapshot.map(SnapshotId::new),
     })
 }
 

@@ -43,10 +43,15 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         // A session that is closed: what is too much for one step the leader goes on with by itself.
         Ok(Reply::Step { .. }) => done(),
         // The leader's own commands answer these, and what operators ask for; no client does.
-        Ok(Reply::Node { .. } | Reply::Job { .. }) => {
+        Ok(Reply::Node { .. } | Reply::Job { .. } | Reply::Expired { .. }) => {
             Answer::Error(proto::error(Code::Incompatible, "the reply is not meant for a client"))
         }
-        Ok(Reply::Object { attributes: row, etag }) => super::keys::object(&row, etag),
+        Ok(Reply::Object { attributes: row, etag, version }) => super::keys::object(&row, etag, version),
+        // Clients of older versions accept any reply that they know to a deletion.
+        Ok(Reply::Version { version }) => {
+            Answer::Object(v1::Object { version: Some(super::versions::version(version)), ..Default::default() })
+        }
+        Ok(Reply::Snapshot { snapshot }) => Answer::Snapshot(super::snapshots::snapshot(snapshot)),
         Ok(Reply::Upload { id, initiated }) => super::uploads::begun(id, initiated),
         Ok(Reply::Part { inode, length, modified }) => super::uploads::stored(inode, length, modified),
         Ok(Reply::Granted { grant }) => super::delegations::grant(*grant),

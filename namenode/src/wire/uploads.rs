@@ -72,6 +72,7 @@ pub(super) fn complete(wire: v1::CompleteUpload, settings: &Settings) -> Result<
         properties: wire.properties,
         condition: wire.condition.map(condition).transpose()?,
         part_list: wire.part_list,
+        lock: wire.lock.map(TryInto::try_into).transpose()?,
     };
     Ok(Command::CompleteUpload(CompleteUpload { completion }))
 }

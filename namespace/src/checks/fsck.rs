@@ -9,15 +9,16 @@
 
 use std::collections::VecDeque;
 
-use types::{BlockId, ByteSize, InodeId};
+use types::{BlockId, ByteSize, InodeId, SnapshotId};
 
 use crate::model::{
-    BlockRow, BlockState, Body, Data, DirectoryRow, EntryRef, EntryRow, ExtentRow, FileBody, InodeRow, Page,
-    QueryError, Row, Rows, Usage, View, ViewError, Where, codec, key, path,
+    BlockRow, Body, Data, DirectoryRow, EntryRef, EntryRow, ExtentRow, FileBody, InodeRow, Page, QueryError, Row, Rows,
+    Usage, View, ViewError, Where, codec, key, path,
 };
 use crate::planning::repair::{self, Facts, Health};
 use crate::rules::access::Caller;
-use crate::rules::resolve;
+use crate::rules::snapshots::view::SnapshotView;
+use crate::rules::{resolve, snapshots};
 
 /// Entries of a directory read at a time.
 const ENTRIES: usize = 64;
@@ -105,6 +106,8 @@ pub struct Fsck {
     /// What was asked for, until the first step.
     start: Option<(EntryRef, Vec<u8>, InodeRow)>,
     looked: FsckProgress,
+    /// The directory and the snapshot that the check is in, if it is not in the present.
+    snapshot: Option<(InodeId, SnapshotId)>,
 }
 
 impl Fsck {
@@ -114,9 +117,15 @@ impl Fsck {
     /// Nothing is there, or it is not for the caller to list: who may see everything may check everything.
     pub fn new(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<Self, QueryError> {
         caller.check_superuser(|| path::show(place))?;
-        let (slot, row) = resolve::find(view, caller, place)?;
+        let (snapshot, (slot, row)) = match snapshots::split_path(view, place)? {
+            Some((id, inside)) => {
+                let past = SnapshotView::open(view, caller, inside.base, id)?;
+                (Some((inside.base, id)), resolve::find(&past, caller, &inside)?)
+            }
+            None => (None, resolve::find(view, caller, place)?),
+        };
         let path = path::show(place).into_bytes();
-        Ok(Self { levels: Vec::new(), start: Some((slot, path, row)), looked: FsckProgress::default() })
+        Ok(Self { levels: Vec::new(), start: Some((slot, path, row)), looked: FsckProgress::default(), snapshot })
     }
 
     pub const fn looked(&self) -> FsckProgress {
@@ -134,7 +143,21 @@ impl Fsck {
         rows: usize,
         tell: &mut impl FnMut(PathFinding),
     ) -> Result<bool, ViewError> {
-        let mut check = Check { view, facts, tell, left: rows };
+        let Some((directory, id)) = self.snapshot else { return self.advance(Check { view, facts, tell, left: rows }) };
+        let past = match SnapshotView::open(view, Caller::SYSTEM, directory, id) {
+            Ok(past) => past,
+            Err(QueryError::View(error)) => return Err(error),
+            Err(QueryError::Refused(error)) => unreachable!("all steps read the state in which it was found: {error}"),
+        };
+        // The sums of a snapshot include noncurrent versions and exclude hard links that count elsewhere, and an open block is hidden.
+        let mut tell = |finding: PathFinding| match finding.what {
+            FindingKind::Broken(BrokenInvariant::Sums { .. } | BrokenInvariant::Extents { .. }) => {}
+            FindingKind::Broken(_) | FindingKind::Block { .. } => tell(finding),
+        };
+        self.advance(Check { view: &past, facts, tell: &mut tell, left: rows })
+    }
+
+    fn advance<V: View, T: FnMut(PathFinding)>(&mut self, mut check: Check<'_, V, T>) -> Result<bool, ViewError> {
         if let Some((slot, path, row)) = self.start.take() {
             self.inode(&mut check, &slot, path, row)?;
         }
@@ -162,15 +185,19 @@ impl Fsck {
     ) -> Result<(), ViewError> {
         check.left = check.left.saturating_sub(1);
         let level = self.levels.last_mut().expect("the entry is of the last one");
-        level.counted.entries += 1;
-        level.told.entries += 1;
         let name = key::name_of(key)?;
+        let is_listed = !key::is_noncurrent_name(name);
+        level.counted.entries += u64::from(is_listed);
+        level.told.entries += u64::from(is_listed);
         let slot = EntryRef { directory: level.inode, name: name.to_vec() };
         let mut path = level.path.clone();
         if path.last() != Some(&b'/') {
             path.push(b'/');
         }
-        path.extend_from_slice(name);
+        match is_listed {
+            true => path.extend_from_slice(name),
+            false => path.extend([b"(noncurrent version ", &name[1..], b")"].concat()),
+        }
         match check.entry_of(key, value) {
             Err(ViewError::Store(reason)) => return Err(ViewError::Store(reason)),
             Err(damaged) => check.broken(&path, InodeId::NONE, BrokenInvariant::Unreadable(damaged)),
@@ -258,7 +285,7 @@ impl Level {
 
     fn next<V: View, T: FnMut(PathFinding)>(&mut self, check: &mut Check<'_, V, T>) -> Result<Option<Row>, ViewError> {
         if self.entries.is_empty() && !self.read_to_end {
-            let mut range = key::entries(self.inode);
+            let mut range = key::all_entries(self.inode);
             if !self.after.is_empty() {
                 range = range.after(std::mem::take(&mut self.after));
             }
@@ -382,14 +409,14 @@ impl<V: View, T: FnMut(PathFinding)> Check<'_, V, T> {
         row: BlockRow,
     ) -> u64 {
         let block = extent.block;
-        let length = if row.state == BlockState::Writing { row.length } else { extent.length };
+        let length = if extent.length == ByteSize::ZERO { row.length } else { extent.length };
         if offset + length.get() > file.length.get() {
             self.broken(path, inode, BrokenInvariant::BehindTheEnd { offset, length: file.length });
         }
         if extent.block_offset.get() + length.get() > row.length.get() {
             self.broken(path, inode, BrokenInvariant::OutOfBlock { offset, block });
         }
-        if row.live < length {
+        if row.live < length && row.preserved.is_none() {
             self.broken(path, inode, BrokenInvariant::LiveBytes { offset, block, live: row.live, held: length });
         }
         if row.wanted < file.replication {

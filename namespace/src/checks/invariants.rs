@@ -1,5 +1,7 @@
 //! What must hold of the rows themselves, whatever commands made them. For tests and simulations.
 
+mod protection;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{BlockId, InodeId, NodeId, SessionId, StorageId, TrashId};
@@ -120,6 +122,7 @@ fn read(state: &MemoryView) -> Rows {
                 let block = key::pending_block(key).expect("a key");
                 rows.pending.insert((SessionId::new(number(key)), block));
             }
+            b'g' if get::<GarbageRow>(key, value).snapshot_of.is_some() => {}
             b'g' => drop(rows.garbage.insert(inode(), get::<GarbageRow>(key, value).kind)),
             b'r' => {
                 let storage = StorageId::from_bytes(key[1..17].try_into().expect("a storage follows the tag"));
@@ -196,6 +199,7 @@ fn read(state: &MemoryView) -> Rows {
             b'J' => drop(get::<crate::model::job::JobRow>(key, value)),
             b'N' => drop(get::<NodeRow>(key, value)),
             b'Y' => check_token_keys(&get(key, value)),
+            b'C' | b'Z' | b'=' | b'#' | b'O' | b'+' | b'y' | b'%' => {}
             tag => panic!("a row of no known kind: {tag}"),
         }
     }
@@ -231,6 +235,7 @@ pub fn check(state: &MemoryView) {
     check_users(&rows);
     check_identities(&rows);
     check_delegations(&rows, system);
+    protection::check(state);
     check_fsck(state);
 }
 
@@ -293,7 +298,7 @@ fn check_tree(rows: &Rows) {
                 }
             }
         }
-        if *parent != InodeId::NONE {
+        if *parent != InodeId::NONE && !key::is_noncurrent_name(name) {
             sums.entry(*parent).or_default().entries += 1;
         }
         let mut above = Some(*parent);
@@ -552,7 +557,8 @@ fn check_blocks(rows: &Rows) {
             assert_eq!((live.get(block), row.live.get()), (None, 0), "{block} is of no file yet");
             assert_eq!(rows.pending.iter().filter(|(_, other)| other == block).count(), 1, "owners of {block}");
         } else {
-            assert_eq!(live.get(block), Some(&row.live.get()), "live bytes of {block}");
+            let held = live.get(block).copied().or(row.preserved.map(|_| 0));
+            assert_eq!(held, Some(row.live.get()), "live bytes of {block}");
         }
     }
     for (session, block) in &rows.pending {

@@ -1,6 +1,7 @@
 //! Any row, whatever it holds.
 
 use minicbor::{Decode, Encode};
+use types::{SnapshotId, VersionId};
 
 use crate::model::background_task::PausedTasksRow;
 use crate::model::backup::BackupsRow;
@@ -11,8 +12,9 @@ use crate::model::key;
 use crate::model::upload::AbortedUploadRow;
 use crate::model::{
     AccessKeyRow, BlockRow, BucketRow, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow,
-    HolderRow, InodeRow, JobRow, LeaseRow, LinkRow, LocksRow, NodeRow, PartRow, PolicyRow, RemovalRow, ResultRow,
-    SessionRow, SystemRow, TokenKeysRow, TrashRow, UploadRow, UserRow, ViewError, XattrRow,
+    HolderRow, HoldersRow, InodeRow, JobRow, LeaseRow, LifecycleRow, LinkRow, LocksRow, NodeRow, PartRow, PolicyRow,
+    PreservedRow, RemovalRow, ResultRow, SessionRow, SnapshotRow, SnapshotSettings, SystemRow, TokenKeysRow, TrashRow,
+    UploadRow, UserRow, VersionRow, ViewError, XattrRow,
 };
 
 /// Reads a row and returns its value as this version writes it.
@@ -100,6 +102,20 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             key::text_of(key)?;
             rewrite::<InvitationRow>
         }
+        Some(b'C') => rewrite::<SnapshotSettings>,
+        Some(b'Z') => {
+            key::inode_of_session(key)?;
+            rewrite::<SnapshotRow>
+        }
+        Some(b'=') => rewrite::<SnapshotId>,
+        Some(b'#') => rewrite::<HoldersRow>,
+        Some(b'O') => {
+            key::preserved_of(key)?;
+            rewrite::<PreservedRow>
+        }
+        Some(b'y') if key::version_of(key)?.1.is_none() => rewrite::<VersionId>,
+        Some(b'y') => rewrite::<VersionRow>,
+        Some(b'%') => rewrite::<LifecycleRow>,
         Some(b'r') if value != EMPTY => {
             key::removal_of(key)?;
             rewrite::<RemovalRow>
@@ -113,6 +129,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
                 b'T' => drop(key::trash_of_due(key)?),
                 b'w' => drop(key::session_of_mark(key)?),
                 b'W' => drop(key::storage_of(key)?),
+                b'+' => drop(key::indexed_key(key)?),
                 b'v' | b'z' => {}
                 _ => return Err(ViewError::Row { key: key::show(key), reason: "unknown row key".to_owned() }),
             }

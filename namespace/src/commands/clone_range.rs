@@ -1,11 +1,12 @@
 use minicbor::{Decode, Encode};
+use types::{ClusterLevel, InodeId, SnapshotId};
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_CLONED;
 use crate::model::{AuditedOperation, ContentTerms, Data, Error, Outcome, Reply, View, Where};
 use crate::rules::content::Content;
-use crate::rules::extents;
 use crate::rules::transaction::Transaction;
+use crate::rules::{extents, source};
 
 /// Has a file share a range of another in place of what it held there; holes are cloned as holes. Where the range has
 /// more extents than one step takes, the reply says where to go on; the length to go on with is what is left of the
@@ -24,28 +25,42 @@ pub struct CloneRange {
     pub to_offset: u64,
     #[n(5)]
     pub terms: ContentTerms,
+    /// The directory and snapshot in which `from` is resolved, if not in the present.
+    #[n(6)]
+    pub snapshot: Option<(InodeId, SnapshotId)>,
 }
 
 impl Operation for CloneRange {
+    fn since_fields(&self) -> ClusterLevel {
+        level_3_if(self.snapshot.is_some())
+    }
+
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::change("CloneRange").on(&self.from).and(&self.to)
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref from, offset, ref to, to_offset, ref terms, .. } = *self;
-        let source = Content::to_share(txn, from)?;
+        let (past, source) = match self.snapshot {
+            Some(snapshot) => {
+                source::of_snapshot(&txn.rows, txn.caller, snapshot, from).map(|(view, row)| (Some(view), row))?
+            }
+            None => (None, Content::to_share(txn, from)?.row),
+        };
         let mut target = Content::to_change(txn, to)?;
-        let end = offset.saturating_add(self.length).min(source.file()?.length.get());
+        let end = offset.saturating_add(self.length).min(source.need_file()?.length.get());
         let length = end.saturating_sub(offset);
         let to_end = target.end(to_offset, length)?;
         let overlap = offset < to_end && to_offset < end;
-        if source.row.inode == target.row.inode && length > 0 && overlap {
-            return Err(Error::RangesOverlap { inode: source.row.inode }.into());
+        if past.is_none() && source.inode == target.row.inode && length > 0 && overlap {
+            return Err(Error::RangesOverlap { inode: source.inode }.into());
         }
         if length == 0 {
+            drop(past);
             return target.save(txn, terms, (to_offset, None));
         }
-        if let Data::Inline { content, .. } = &source.file()?.data {
+        if let Data::Inline { content, .. } = &source.need_file()?.data {
+            drop(past);
             let bytes = &content[offset as usize..end as usize];
             clone_bytes(&mut target, bytes, (to_offset, to_end), terms)?;
             return target.save(txn, terms, (to_offset, None));
@@ -53,7 +68,14 @@ impl Operation for CloneRange {
         // Inline content gives way as a whole: what takes its place is one step. There is at most an extent for each byte.
         let inline = target.inline()?.map_or(0, <[u8]>::len);
         let most = if to_offset == 0 { MAX_CLONED.max(inline) } else { MAX_CLONED };
-        let mut found = extents::within(&txn.rows, source.row.inode, (offset, end), most + 1)?;
+        let mut found = match &past {
+            Some(view) => extents::within(view, source.inode, (offset, end), most + 1)?,
+            None => extents::within(&txn.rows, source.inode, (offset, end), most + 1)?,
+        };
+        if past.is_some() {
+            source::check_committed(&txn.rows, &found)?;
+        }
+        drop(past);
         // Where this step ends in the target.
         let step = match found.get(most) {
             Some((next, _)) => to_offset + (next - offset),

@@ -19,7 +19,7 @@ use crate::model::{
     Reply, Rows, View, Where, key,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{delegations, quota};
+use crate::rules::{delegations, protection, quota};
 
 /// Applies changes that the holder of delegations has already acknowledged, in their order, up to the first one that is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -146,6 +146,7 @@ impl DeferredChange {
         let mut step = Transaction::at(&txn.rows, txn.system.clone(), time, txn.session, Some(&self.principal));
         step.reserved_inode = self.inode;
         self.command.apply(&mut step, &coverage.row)?;
+        protection::check_writes(&step)?;
         quota::check_all(&step)?;
         let step = step.into_step();
         txn.absorb(step);

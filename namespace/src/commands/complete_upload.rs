@@ -1,15 +1,16 @@
 use minicbor::{Decode, Encode};
-use types::{ByteSize, InodeId};
+use types::{ByteSize, ClusterLevel, InodeId};
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_FILE, MAX_OBJECT_EXTENTS, MAX_PARTS};
 use crate::model::{
-    AuditSubject, AuditedOperation, BlockRequirements, BlockRow, Completion, Data, Error, ExtentRow, InodeRow, Outcome,
-    PartName, PartRow, Reply, Rows, UploadRow, View, codec, key,
+    AuditSubject, AuditedOperation, BlockRequirements, BlockRow, Completion, Data, Error, ExtentRow, InodeRow,
+    ObjectVersion, Outcome, PartName, PartRow, Reply, Rows, UploadRow, View, codec, key,
 };
 use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFile};
+use crate::rules::versions::{KeyVersions, changes};
 use crate::rules::{extents, upload};
 
 /// Puts an object at its key, of parts that were uploaded: parents, condition, content and all that belongs to it in
@@ -22,6 +23,10 @@ pub struct CompleteUpload {
 }
 
 impl Operation for CompleteUpload {
+    fn since_fields(&self) -> ClusterLevel {
+        level_3_if(self.completion.lock.is_some())
+    }
+
     fn audit(&self) -> AuditedOperation {
         let upload = &self.completion.upload;
         AuditedOperation::change("CompleteUpload").on(AuditSubject::key(&upload.bucket, &upload.key))
@@ -35,7 +40,11 @@ impl Operation for CompleteUpload {
         let found = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?.map(|(_, row)| row);
         let upload_key = key::upload(bucket.inode, &name.key, name.id);
         if txn.rows.row::<UploadRow>(&upload_key)?.is_none() {
-            return completed_before(completion, found, &key);
+            let version = match changes::versioning_of(txn, &bucket)? {
+                Some(_) => KeyVersions::load(&txn.rows, txn.caller, &bucket, &key)?.latest(&txn.rows)?,
+                None => None,
+            };
+            return completed_before(completion, found, version.map(|latest| latest.version), &key);
         }
         bucket::check(completion.condition.as_ref(), found.as_ref(), &key)?;
         let (length, extents) = assemble(txn, name.id, &completion.parts, completion.layout.wanted())?;
@@ -54,17 +63,21 @@ impl Operation for CompleteUpload {
         let Completion { etag, properties, attributes, part_list, .. } = completion;
         bucket::describe(txn, &mut row, Some(etag), properties, attributes, || key.show())?;
         upload::put_part_list(txn, &mut row, part_list, &key)?;
-        let slot = bucket::slot_for_file(txn, &bucket, &key, (row.uid, row.gid))?;
-        tree::place_in_slot(txn, &key.place(&bucket), true, &slot, &mut row)?;
-        Ok(Reply::Object { attributes: row.attributes(None), etag: etag.clone() })
+        let version = changes::put(txn, &bucket, &key, &mut row, completion.lock)?;
+        Ok(Reply::Object { attributes: row.attributes(None), etag: etag.clone(), version })
     }
 }
 
 /// The object of this upload, if it is what is at the key (invariant 1 of module `upload`).
-fn completed_before(completion: &Completion, found: Option<InodeRow>, key: &Key) -> Outcome<Reply> {
+fn completed_before(
+    completion: &Completion,
+    found: Option<InodeRow>,
+    version: Option<ObjectVersion>,
+    key: &Key,
+) -> Outcome<Reply> {
     match found {
         Some(row) if row.inode == completion.upload.id && bucket::etag(&row)? == completion.etag => {
-            Ok(Reply::Object { attributes: row.attributes(None), etag: completion.etag.clone() })
+            Ok(Reply::Object { attributes: row.attributes(None), etag: completion.etag.clone(), version })
         }
         Some(_) | None => Err(Error::NoSuchUpload { place: key.show() }.into()),
     }

@@ -6,10 +6,10 @@ use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_DELEGATION_DEPTH, MAX_DELEGATIONS};
 use crate::model::{
     AuditedOperation, Body, DelegationRow, DirectoryRow, Error, Grant, InodeRow, Layout, Outcome, QueryError, Reply,
-    Rows, View, Where, key,
+    Rows, SnapshotSettings, View, Where, key,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{delegations, directory_policy, resolve};
+use crate::rules::{delegations, directory_policy, protection, resolve};
 
 /// Delegates a directory to the session. Others wait for its return before they read or change anything below.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -64,6 +64,8 @@ impl Delegate {
             "it has a default access control list"
         } else if delegations::is_quota_tight(&txn.rows, row.inode)? {
             "a quota is nearly full"
+        } else if has_protected_entries(txn, row.inode)? {
+            "snapshots or versions could refuse a change in it"
         } else {
             return Ok(());
         };
@@ -86,4 +88,15 @@ impl Delegate {
     fn refusal(&self, reason: &str) -> QueryError {
         Error::NotDelegable { directory: self.directory, reason: reason.to_owned() }.into()
     }
+}
+
+/// Returns whether the directory is in a bucket with versioning, or has one or a directory with snapshots below it.
+fn has_protected_entries<V: View>(txn: &Transaction<'_, V>, directory: InodeId) -> Outcome<bool> {
+    if txn.system.versioned_buckets.is_some() && protection::versioned_directory(&txn.rows, directory)?.is_some() {
+        return Ok(true);
+    }
+    let guarded = txn.rows.directory(directory)?.map_or(0, |row| row.protection().guarded);
+    let own: Option<SnapshotSettings> =
+        if guarded > 0 { txn.rows.row(&key::snapshot_settings(directory))? } else { None };
+    Ok(guarded > u64::from(own.is_some_and(|own| own.count > 0)))
 }

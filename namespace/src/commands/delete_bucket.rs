@@ -1,11 +1,15 @@
 use minicbor::{Decode, Encode};
+use types::InodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, Error, Outcome, Reply, View, Where, key};
+use crate::model::{
+    AuditSubject, AuditedOperation, DirectoryProtection, DirectoryRow, Error, Outcome, Reply, Rows, View, ViewError,
+    Where, key,
+};
 use crate::rules::access::Caller;
 use crate::rules::key_listing::{self, KeyQuery};
 use crate::rules::transaction::Transaction;
-use crate::rules::{bucket, resolve, tree};
+use crate::rules::{accounting, bucket, resolve, tree};
 
 /// Removes a bucket without objects, and its directory. Implicit directories that others emptied go with it.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -27,11 +31,27 @@ impl Operation for DeleteBucket {
         tree::check_remove(txn, &place, &slot, &row)?;
         let any = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 1 };
         let page = key_listing::list(&txn.rows, Caller::SYSTEM, name, &any)?;
-        if !page.items.is_empty() || page.resume.is_some() {
+        let has_versions = !txn.rows.page(&key::versions_with(bucket.inode, b""), 1)?.is_empty();
+        if !page.items.is_empty() || page.resume.is_some() || has_versions {
             return Err(Error::NotEmpty { place: format!("bucket {name}") }.into());
         }
+        end_versioning(txn, bucket.inode)?;
         tree::detach(txn, &place, &slot, &row, true)?;
+        if txn.rows.get(&key::lifecycle(name))?.is_some() {
+            txn.remove(key::lifecycle(name));
+        }
         txn.remove(key::bucket(name));
         Ok(Reply::Done)
     }
+}
+
+fn end_versioning<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Result<(), ViewError> {
+    let mut row: DirectoryRow = txn.rows.need(&key::directory(directory))?;
+    if row.protection().versioning.is_none() {
+        return Ok(());
+    }
+    row.set_protection(DirectoryProtection { versioning: None, ..row.protection() });
+    txn.put_directory(directory, &row);
+    txn.system.versioned_buckets = txn.system.versioned_buckets.filter(|count| *count > 1).map(|count| count - 1);
+    accounting::account_guarded(txn, directory, -1)
 }

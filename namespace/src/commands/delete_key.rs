@@ -3,13 +3,13 @@ use std::time::Duration;
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, Body, Condition, DirectoryRow, Outcome, Reply, Rows, View, key};
+use crate::model::{AuditSubject, AuditedOperation, Condition, Outcome, Reply, View};
 use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
-use crate::rules::{trash, tree};
+use crate::rules::versions::changes;
 
 /// Removes the object at a key, and the implicit directories that it leaves empty. A missing object is no error, unless
-/// a condition requires one.
+/// a condition requires one. In a bucket with versioning it adds a delete marker.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct DeleteKey {
     #[n(0)]
@@ -43,17 +43,6 @@ pub(super) fn delete<V: View>(
     let key = Key::parse(name, key)?;
     let found = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?;
     bucket::check(condition, found.as_ref().map(|(_, row)| row), &key)?;
-    let Some((slot, row)) = found else { return Ok(Reply::Done) };
-    let place = key.place(&bucket);
-    tree::check_remove(txn, &place, &slot, &row)?;
-    let keeps_others =
-        row.body == Body::Directory && txn.rows.need::<DirectoryRow>(&key::directory(row.inode))?.usage.entries > 0;
-    if keeps_others {
-        // The object of the directory goes, the objects in it stay.
-        bucket::set_implicit(txn, row.inode, true)?;
-    } else {
-        trash::soft_delete(txn, &place, &slot, row, false, keep)?;
-        bucket::prune(txn, bucket.inode, slot.directory)?;
-    }
-    Ok(Reply::Done)
+    let marker = changes::delete_current(txn, &bucket, &key, found, keep)?;
+    Ok(marker.map_or(Reply::Done, |version| Reply::Version { version }))
 }

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
-use types::{InodeId, Timestamp};
+use types::{InodeId, SnapshotId, Timestamp};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_STEP;
@@ -9,6 +9,7 @@ use crate::model::{
     AuditedOperation, Body, DirectoryRow, EntryRef, ExtentRow, GarbageRow, Kind, Outcome, Reply, Rows, View, ViewError,
     codec, key,
 };
+use crate::rules::snapshots::release;
 use crate::rules::transaction::Transaction;
 use crate::rules::{directory_settings, extents, garbage, names, xattr};
 
@@ -43,6 +44,10 @@ impl Operation for GcStep {
                 }
                 let inode = InodeId::new(key::number_of(&key)?);
                 let garbage: GarbageRow = codec::decode(&key, &value)?;
+                if let Some(directory) = garbage.snapshot_of {
+                    release::step(txn, (directory, SnapshotId::new(inode.get())), garbage, due, &mut budget)?;
+                    continue;
+                }
                 match garbage.kind {
                     Kind::Directory => free_directory(txn, inode, garbage, &mut budget)?,
                     Kind::File | Kind::Symlink | Kind::Fifo | Kind::Socket | Kind::CharDevice | Kind::BlockDevice => {
@@ -95,8 +100,7 @@ fn free_directory<V: View>(
     match (last_page, first_page) {
         (true, true) => {
             let row: DirectoryRow = txn.rows.need(&key::directory(directory))?;
-            directory_settings::forget_ttl(txn, directory, &row);
-            directory_settings::forget_policy(txn, &row);
+            directory_settings::forget(txn, directory, &row);
             txn.remove(key::directory(directory));
             txn.remove(key::garbage(directory));
             *budget -= 1;

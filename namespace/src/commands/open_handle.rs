@@ -8,7 +8,7 @@ use crate::model::{
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFile};
-use crate::rules::{handles, resolve};
+use crate::rules::{handles, protection, resolve};
 
 /// Opens a file without a lease: it lives until it is closed, whatever happens to its names. Who creates a file has it
 /// open whatever its mode says.
@@ -57,6 +57,9 @@ impl Operation for OpenHandle {
                 let asked = |asked: bool, right: Right| if asked { right.bit() } else { 0 };
                 let mask = asked(self.rights.read, Right::Read) | asked(self.rights.write, Right::Write);
                 txn.caller.check_all(&row, mask, shown)?;
+                if self.rights.write {
+                    protection::check_writable(&row, place)?;
+                }
                 row
             }
             (None, Some(NewOpenFile { ownership, layout, .. })) => {

@@ -20,6 +20,11 @@ pub(crate) trait Operation {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply>;
 }
 
+/// Returns the result of [`Operation::since_fields`] for a command that may have fields of level 3.
+pub(super) const fn level_3_if(has_new_fields: bool) -> ClusterLevel {
+    if has_new_fields { ClusterLevel::new(3) } else { ClusterLevel::FIRST }
+}
+
 /// Generates the enum `Command` from lines `number since level => module::Name`: the number in the log, and the first
 /// cluster level at which the command may be written there. A line also declares the module.
 macro_rules! commands {

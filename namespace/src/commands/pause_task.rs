@@ -1,6 +1,7 @@
 use minicbor::{Decode, Encode};
+use types::ClusterLevel;
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::background_task::{self, BackgroundTask, PausedTask, PausedTasksRow};
 use crate::model::limits::MAX_JOB_TEXT;
 use crate::model::{AuditedOperation, Outcome, Reply, View, key};
@@ -19,6 +20,10 @@ pub struct PauseTask {
 }
 
 impl Operation for PauseTask {
+    fn since_fields(&self) -> ClusterLevel {
+        level_3_if(matches!(self.task, BackgroundTask::Snapshots | BackgroundTask::Lifecycle))
+    }
+
     fn audit(&self) -> AuditedOperation {
         // The request of the operator has an entry of its own.
         AuditedOperation::internal("PauseTask")

@@ -1,17 +1,18 @@
 use minicbor::{Decode, Encode};
-use types::{ByteSize, InodeId};
+use types::{ByteSize, ClusterLevel, InodeId};
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_INLINE;
 use crate::model::{
-    AuditSubject, AuditedOperation, Body, BucketRow, Content, Data, EntryRef, Error, InodeRow, Layout, Outcome,
-    Ownership, Publication, Reply, Rows, Source, View, key,
+    AuditSubject, AuditedOperation, Body, BucketRow, Content, Data, EntryRef, Error, InodeRow, Layout, ObjectVersion,
+    Outcome, Ownership, Publication, Reply, Rows, Source, View, key,
 };
 use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFile};
-use crate::rules::upload;
+use crate::rules::versions::changes;
 use crate::rules::writer::OpenFile;
+use crate::rules::{source, upload};
 
 /// Puts an object at its key, in place of an existing one: parents, condition, content and all that belongs to it in
 /// one step.
@@ -22,12 +23,19 @@ pub struct Publish {
 }
 
 impl Operation for Publish {
+    fn since_fields(&self) -> ClusterLevel {
+        let is_from_snapshot =
+            matches!(&self.publication.content, Content::Copied { source, .. } if source.snapshot.is_some());
+        level_3_if(is_from_snapshot || self.publication.lock.is_some())
+    }
+
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::change("Publish").on(AuditSubject::key(&self.publication.bucket, &self.publication.key))
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let Publication { bucket: name, key, content, etag, properties, attributes, condition } = &self.publication;
+        let Publication { bucket: name, key, content, etag, properties, attributes, condition, lock } =
+            &self.publication;
         let bucket = bucket::open(&txn.rows, txn.caller, name)?;
         let key = Key::parse(name, key)?;
         let found = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?;
@@ -48,26 +56,26 @@ impl Operation for Publish {
                 unname(txn, open)?
             }
             Content::Copied { ownership, layout, source } => copy(txn, source, *ownership, *layout, &key)?,
+            Content::Directory { .. } if lock.is_some() => return Err(Error::IsDirectory { place: key.show() }.into()),
             Content::Directory { ownership } => {
                 let (slot, mut row) = directory(txn, &bucket, &key, *ownership)?;
                 bucket::describe(txn, &mut row, None, properties, attributes, || key.show())?;
                 txn.put_entry(slot.directory, &slot.name, &row);
-                return object(row);
+                return object(&row, None);
             }
         };
         if key.is_directory {
             return Err(Error::IsDirectory { place: key.show() }.into());
         }
         bucket::describe(txn, &mut row, etag.as_deref(), properties, attributes, || key.show())?;
-        let slot = bucket::slot_for_file(txn, &bucket, &key, (row.uid, row.gid))?;
-        tree::place_in_slot(txn, &key.place(&bucket), true, &slot, &mut row)?;
-        object(row)
+        let version = changes::put(txn, &bucket, &key, &mut row, *lock)?;
+        object(&row, version)
     }
 }
 
-fn object(row: InodeRow) -> Outcome<Reply> {
-    let etag = bucket::etag(&row)?;
-    Ok(Reply::Object { attributes: row.attributes(None), etag })
+fn object(row: &InodeRow, version: Option<ObjectVersion>) -> Outcome<Reply> {
+    let etag = bucket::etag(row)?;
+    Ok(Reply::Object { attributes: row.attributes(None), etag, version })
 }
 
 /// A new file with the content of an object, about to get a name.
@@ -78,8 +86,8 @@ fn copy<V: View>(
     layout: Layout,
     key: &Key,
 ) -> Outcome<InodeRow> {
-    let (_, from) = upload::source(txn, source)?;
-    let file = from.need_file()?;
+    let from = source::of_object(txn, source, (0, u64::MAX))?;
+    let file = from.row.need_file()?;
     let data = match &file.data {
         Data::Inline { content, .. } => Data::Inline { content: content.clone(), next_block: None },
         Data::Blocks { .. } => Data::Blocks { next_block: 0, extents: 0 },
@@ -88,12 +96,9 @@ fn copy<V: View>(
     let mut row = tree::new_file(txn, NewFile { ownership, layout, mtime, writing: false, length, data })?;
     let inode = row.inode;
     if let Data::Blocks { extents, .. } = &mut row.need_file_mut()?.data {
-        *extents = upload::share(txn, from.inode, (0, length.get()), inode, layout.wanted())?;
+        *extents = upload::share(txn, from.extents, 0, inode, layout.wanted())?;
     }
-    if bucket::is_as_given(&from)? {
-        let list = upload::part_list(&txn.rows, &from)?;
-        upload::put_part_list(txn, &mut row, &list, key)?;
-    }
+    upload::put_part_list(txn, &mut row, &from.part_list, key)?;
     Ok(row)
 }
 

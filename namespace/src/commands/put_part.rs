@@ -1,12 +1,13 @@
 use minicbor::{Decode, Encode};
-use types::{ByteSize, InodeId};
+use types::{ByteSize, ClusterLevel, InodeId};
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_PARTS, MAX_XATTR_VALUE};
 use crate::model::{
     AuditSubject, AuditedOperation, BlockDone, BlockRequirements, Data, Error, NewPart, Outcome, PartContent, PartRow,
     Reply, Rows, Source, UploadName, View, key,
 };
+use crate::rules::source::{self, SourceObject};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::OpenFile;
 use crate::rules::{tree, upload, xattr};
@@ -23,6 +24,10 @@ pub struct PutPart {
 }
 
 impl Operation for PutPart {
+    fn since_fields(&self) -> ClusterLevel {
+        level_3_if(matches!(&self.part.content, PartContent::Shared { source, .. } if source.snapshot.is_some()))
+    }
+
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::internal("PutPart").on(AuditSubject::key(&self.upload.bucket, &self.upload.key))
     }
@@ -101,15 +106,16 @@ fn shared<V: View>(
     wanted: BlockRequirements,
 ) -> Outcome<Held> {
     tree::check_replication(wanted.replicas)?;
-    let (_, row) = upload::source(txn, source)?;
+    let SourceObject { row, extents, .. } = source::of_object(txn, source, (offset, offset.saturating_add(length)))?;
     let file = row.need_file()?;
     if let Data::Inline { content, .. } = &file.data {
         let length = ByteSize::new(content.len() as u64);
         return Err(Error::InlineInTheWay { inode: row.inode, length }.into());
     }
-    let end = offset.checked_add(length).filter(|end| *end <= file.length.get());
-    let end = end.ok_or_else(|| Error::SourceChanged { place: row.inode.to_string() })?;
+    if offset.checked_add(length).is_none_or(|end| end > file.length.get()) {
+        return Err(Error::SourceChanged { place: row.inode.to_string() }.into());
+    }
     let inode = txn.next_inode();
-    let extents = upload::share(txn, row.inode, (offset, end), inode, wanted)?;
+    let extents = upload::share(txn, extents, offset, inode, wanted)?;
     Ok(Held { inode, length: ByteSize::new(length), extents, wanted })
 }

@@ -1,10 +1,13 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, Body, Error, InodeRow, KeyRename, Outcome, Reply, Rows, View};
+use crate::model::{
+    AuditSubject, AuditedOperation, Body, Error, InodeRow, KeyRename, Outcome, Reply, Rows, VersionError, View,
+};
 use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
+use crate::rules::versions::changes;
 
 /// Moves the object at a key to another key of the same bucket, in place of an existing one: parents are created, and
 /// implicit directories that it leaves empty are removed, in one step. The object keeps its inode and all that belongs
@@ -24,6 +27,9 @@ impl Operation for RenameKey {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let KeyRename { bucket: name, from, to, from_condition, to_condition } = &self.rename;
         let bucket = bucket::open(&txn.rows, txn.caller, name)?;
+        if changes::versioning_of(txn, &bucket)?.is_some() {
+            return Err(VersionError::CannotRename { bucket: name.clone() }.into());
+        }
         let (from, to) = (Key::parse(name, from)?, Key::parse(name, to)?);
         for key in [&from, &to] {
             if key.is_directory {

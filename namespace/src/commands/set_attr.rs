@@ -11,6 +11,7 @@ use crate::model::{
 };
 use crate::rules::accounting::{self, UsageChange};
 use crate::rules::home::InodeLocation;
+use crate::rules::snapshots::holders;
 use crate::rules::transaction::Transaction;
 use crate::rules::{access, resolve, tree, xattr};
 
@@ -101,10 +102,12 @@ fn change_replication<V: View>(
     let before = UsageChange::file(file);
     file.replication = replication;
     let delta = UsageChange::between(before, UsageChange::file(file));
+    let is_in_snapshot = holders::is_held(txn, inode)?;
     for (block, held) in held(txn, inode, || path::show(place))? {
         let mut row: BlockRow = txn.rows.need(&key::block(block))?;
-        // What another file holds a part of is not taken from that one.
-        let shared = row.state == BlockState::Committed && row.live.get() > held;
+        // Another file or a snapshot that uses the block keeps its replicas.
+        let shared =
+            is_in_snapshot || row.preserved.is_some() || (row.state == BlockState::Committed && row.live.get() > held);
         row.wanted = if shared { row.wanted.max(replication) } else { replication };
         txn.put_block(block, &row);
         if row.missing() > 0 {

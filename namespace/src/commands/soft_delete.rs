@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 use types::ClusterLevel;
 
 use crate::commands::delete;
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::{AuditedOperation, Body, Error, Outcome, Reply, View, Where, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
@@ -26,7 +26,7 @@ pub struct SoftDelete {
 
 impl Operation for SoftDelete {
     fn since_fields(&self) -> ClusterLevel {
-        if self.is_directory.is_some() { ClusterLevel::new(3) } else { ClusterLevel::FIRST }
+        level_3_if(self.is_directory.is_some())
     }
 
     fn audit(&self) -> AuditedOperation {

@@ -27,10 +27,16 @@ pub enum BackgroundTask {
     Uploads,
     #[n(7)]
     Compaction,
+    /// Needs level 3.
+    #[n(8)]
+    Snapshots,
+    /// Needs level 3.
+    #[n(9)]
+    Lifecycle,
 }
 
 impl BackgroundTask {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::Repair,
         Self::Deletion,
         Self::Recovery,
@@ -39,6 +45,8 @@ impl BackgroundTask {
         Self::Ttl,
         Self::Uploads,
         Self::Compaction,
+        Self::Snapshots,
+        Self::Lifecycle,
     ];
 
     /// As operators write it.
@@ -52,6 +60,8 @@ impl BackgroundTask {
             Self::Ttl => "time-to-live",
             Self::Uploads => "uploads",
             Self::Compaction => "compaction",
+            Self::Snapshots => "snapshots",
+            Self::Lifecycle => "lifecycle",
         }
     }
 

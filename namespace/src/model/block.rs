@@ -3,6 +3,7 @@
 use minicbor::{Decode, Encode};
 use types::{BlockId, BlockOffset, ByteSize, GenStamp, NodeId, SessionId, StorageId};
 
+use crate::model::snapshot::PreservedExtents;
 use crate::model::spread::SpreadRule;
 
 /// One storage that holds, or is to hold, a replica, and the node it is in.
@@ -49,7 +50,7 @@ pub struct BlockRow {
     #[n(6)]
     #[cbor(default)]
     pub leaving: Vec<BlockLocation>,
-    /// How many bytes of it extents hold, of one file or of several. When it has none left it dies (invariant 11).
+    /// How many bytes of it extents hold, of one file or of several. The block is dropped at zero, unless it is `preserved` (invariant 11).
     #[n(7)]
     pub live: ByteSize,
     /// The generation that a recovery under way will end the block with. Readers keep to `generation` until then; nothing
@@ -59,6 +60,9 @@ pub struct BlockRow {
     /// How the replicas are spread over racks; absent: as the cluster does it, and in rows of before.
     #[n(9)]
     pub spread: Option<SpreadRule>,
+    /// Absent if no snapshot has a preserved extent in the block. Needs level 3.
+    #[n(10)]
+    pub preserved: Option<PreservedExtents>,
 }
 
 /// What a file asks of the blocks that hold it.
@@ -100,6 +104,12 @@ impl BlockRow {
     /// Returns the number of good replicas that the block should have. Compare replica counts with this, not with `wanted`.
     pub fn copies(&self) -> usize {
         self.wanted.into()
+    }
+
+    /// Returns the bytes of all replicas that the block should have, if only snapshots refer to it, and otherwise zero.
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        let is_only_preserved = self.preserved.is_some() && self.live == ByteSize::ZERO;
+        if is_only_preserved { self.length.get() * self.copies() as u64 } else { 0 }
     }
 
     /// Returns how many good replicas the block lacks, whether or not their datanodes are alive.

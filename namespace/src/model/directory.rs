@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
+use types::versioning::Versioning;
 use types::{InodeId, Timestamp};
 
 use crate::model::directory_policy::DirectoryPolicy;
@@ -38,9 +39,37 @@ pub(crate) struct DirectoryRow {
     /// What it says of files that are made below; absent rather than empty.
     #[n(9)]
     pub(crate) policy: Option<DirectoryPolicy>,
+    /// Absent rather than empty. Needs level 3.
+    #[n(10)]
+    pub(crate) protection: Option<DirectoryProtection>,
+}
+
+/// The snapshots and versions that restrict changes to a directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
+pub(crate) struct DirectoryProtection {
+    /// Whether the directory has [`SnapshotSettings`](crate::model::SnapshotSettings).
+    #[n(0)]
+    pub(crate) allows_snapshots: bool,
+    /// The number of directories with snapshots plus the number with versioning, at or below this one.
+    #[n(1)]
+    pub(crate) guarded: u64,
+    /// The number of current versions below that belong to a bucket above.
+    #[n(2)]
+    pub(crate) versions: u64,
+    /// Set on the directory of a bucket.
+    #[n(3)]
+    pub(crate) versioning: Option<Versioning>,
 }
 
 impl DirectoryRow {
+    pub(crate) fn protection(&self) -> DirectoryProtection {
+        self.protection.unwrap_or_default()
+    }
+
+    pub(crate) fn set_protection(&mut self, protection: DirectoryProtection) {
+        self.protection = (protection != DirectoryProtection::default()).then_some(protection);
+    }
+
     pub(crate) fn ttl(&self) -> Option<Duration> {
         self.ttl_nanos.map(Duration::from_nanos)
     }

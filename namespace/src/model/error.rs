@@ -1,6 +1,8 @@
 //! The refusals of commands and queries.
 
 mod code;
+mod snapshot;
+mod version;
 
 use minicbor::{Decode, Encode};
 use types::{
@@ -14,6 +16,8 @@ use crate::model::inode::Kind;
 use crate::model::lock::{HeldLock, LockRange};
 use crate::model::principal::Right;
 use crate::model::usage::QuotaKind;
+pub use snapshot::SnapshotError;
+pub use version::VersionError;
 
 /// A refusal, with the thing it is about and the way out. Stored with the session like any other answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
@@ -956,14 +960,29 @@ pub enum Error {
         #[n(1)]
         inode: InodeId,
     },
+    #[error(transparent)]
+    #[n(290)]
+    Snapshot(
+        #[n(0)]
+        #[from]
+        SnapshotError,
+    ),
+    #[error(transparent)]
+    #[n(300)]
+    Version(
+        #[n(0)]
+        #[from]
+        VersionError,
+    ),
 }
 
 /// When the soft limit of a lease ends, for a message.
 fn until(soft_limit: Option<Timestamp>) -> String {
-    soft_limit.map_or_else(String::new, |end| {
-        let end = std::time::UNIX_EPOCH + std::time::Duration::from_nanos(end.nanos());
-        format!(", whose soft limit ends at {}", humantime::format_rfc3339_seconds(end))
-    })
+    soft_limit.map_or_else(String::new, |end| format!(", whose soft limit ends at {}", rfc3339(end)))
+}
+
+pub(crate) fn rfc3339(time: Timestamp) -> humantime::Rfc3339Timestamp {
+    humantime::format_rfc3339_seconds(std::time::UNIX_EPOCH + std::time::Duration::from_nanos(time.nanos()))
 }
 
 fn nanos(nanos: u64) -> humantime::FormattedDuration {

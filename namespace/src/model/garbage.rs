@@ -1,7 +1,7 @@
 //! Removed objects that are not freed yet, and replicas that are not deleted yet.
 
 use minicbor::{Decode, Encode};
-use types::{ByteSize, ClusterLevel};
+use types::{ByteSize, ClusterLevel, InodeId};
 
 use crate::model::inode::Kind;
 
@@ -19,13 +19,17 @@ pub(crate) struct GarbageRow {
     #[n(2)]
     #[cbor(with = "minicbor::bytes")]
     pub(crate) freed: Option<Vec<u8>>,
+    /// Set if the key has the id of a deleted snapshot of this directory. `freed` is then the last key that was released.
+    #[n(3)]
+    pub(crate) snapshot_of: Option<InodeId>,
 }
 
 impl GarbageRow {
-    pub(crate) const DIRECTORY: Self = Self { kind: Kind::Directory, never_named: false, freed: None };
+    pub(crate) const DIRECTORY: Self =
+        Self { kind: Kind::Directory, never_named: false, freed: None, snapshot_of: None };
 
     pub(crate) const fn file(never_named: bool) -> Self {
-        Self { kind: Kind::File, never_named, freed: None }
+        Self { kind: Kind::File, never_named, freed: None, snapshot_of: None }
     }
 }
 

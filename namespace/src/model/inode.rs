@@ -10,6 +10,7 @@ use crate::model::directory::DirectoryRow;
 use crate::model::directory_policy::DirectoryPolicy;
 use crate::model::spread::SpreadRule;
 use crate::model::usage::{Quota, Usage};
+use crate::model::version::FileVersion;
 use crate::model::view::ViewError;
 
 /// The lists that an object has.
@@ -148,6 +149,9 @@ pub(crate) struct InodeRow {
     /// Of what has no name yet: bits that a umask took from the mode, and that a default list gives back.
     #[n(10)]
     pub(crate) withheld: Option<u32>,
+    /// Makes the inode immutable (module `protection`). Needs level 3.
+    #[n(11)]
+    pub(crate) version: Option<Box<FileVersion>>,
 }
 
 /// What stands under a name.
@@ -156,6 +160,15 @@ pub(crate) enum EntryRow {
     Inode(InodeRow),
     /// The row is under `h`: the inode has, or had, several names.
     Reference(InodeId),
+}
+
+impl EntryRow {
+    pub(crate) const fn inode(&self) -> InodeId {
+        match self {
+            Self::Inode(row) => row.inode,
+            Self::Reference(inode) => *inode,
+        }
+    }
 }
 
 /// A row is an array, a reference a plain number.
@@ -280,6 +293,7 @@ impl InodeRow {
             acl: None,
             default_acl: None,
             withheld: (withheld != 0).then_some(withheld),
+            version: None,
         }
     }
 
@@ -352,7 +366,8 @@ impl InodeRow {
             holes: None,
             spread: None,
             policy: directory.and_then(|row| row.policy),
-            no_xattrs: self.xattrs.is_none(),
+            // Mounts ask for the right to write only if a file may have attributes, so a version must not claim to have none.
+            no_xattrs: self.xattrs.is_none() && self.version.is_none(),
         };
         if let Some(directory) = directory {
             attributes.mtime = directory.mtime;

@@ -47,6 +47,17 @@
 //! | `R` | [`BackupsRow`](crate::model::backup::BackupsRow): the times of the newest backups |
 //! | `c` slot | [`AbortedUploadRow`](crate::model::upload::AbortedUploadRow): a recently aborted upload |
 //! | `W` storage | nothing: a volume that is drained |
+//! | `C` directory | [`SnapshotSettings`](crate::model::SnapshotSettings) |
+//! | `Z` directory snapshot | [`SnapshotRow`](crate::model::SnapshotRow) |
+//! | `=` directory name | the id of the snapshot of that name |
+//! | `#` inode | [`HoldersRow`](crate::model::HoldersRow): snapshots that may contain the inode |
+//! | `O` directory key 0 snapshot | [`PreservedRow`](crate::model::PreservedRow): the earlier value of a row |
+//! | `+` snapshot key | nothing: the snapshot has an `O` row of this key, or is named in this `#` row |
+//! | `y` directory key 0 !version | [`VersionRow`](crate::model::VersionRow); without a version, the id of the null version |
+//! | `%` name | [`LifecycleRow`](crate::model::LifecycleRow): the rules of a bucket |
+
+mod snapshots;
+mod versions;
 
 use types::{BlockId, GenStamp, InodeId, JobId, NodeId, SessionId, StorageId, Timestamp, TrashId};
 
@@ -55,6 +66,8 @@ use crate::model::identity::PublicKey;
 use crate::model::lock::{LockFamily, LockOwner};
 use crate::model::path::EntryRef;
 use crate::model::view::ViewError;
+pub(crate) use snapshots::*;
+pub(crate) use versions::*;
 
 /// The one row of counters.
 pub(crate) const SYSTEM: &[u8] = b"S";
@@ -99,7 +112,7 @@ impl Range {
     /// What is left of the range behind `key`.
     pub(crate) fn after(mut self, mut key: Vec<u8>) -> Self {
         key.push(0);
-        self.from = key;
+        self.from = key.max(self.from);
         self
     }
 }
@@ -119,13 +132,20 @@ pub(crate) fn entry(directory: InodeId, name: &[u8]) -> Vec<u8> {
     tagged(b'n', &[&directory.get().to_be_bytes(), name])
 }
 
+/// The entries that listings show.
 pub(crate) fn entries(directory: InodeId) -> Range {
+    entries_with(directory, b"")
+}
+
+/// The same with the noncurrent versions in the directory of a bucket.
+pub(crate) fn all_entries(directory: InodeId) -> Range {
     Range::under(entry(directory, b""))
 }
 
 /// Those of a directory whose names begin with `prefix`.
 pub(crate) fn entries_with(directory: InodeId, prefix: &[u8]) -> Range {
-    Range::under(entry(directory, prefix))
+    let Range { from, to } = Range::under(entry(directory, prefix));
+    Range { from: from.max(entry(directory, &[1])), to }
 }
 
 /// The first key behind `key`.

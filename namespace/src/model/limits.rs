@@ -91,3 +91,9 @@ pub(crate) const FIRST_DATANODE: u64 = 100;
 /// Delegations of one session, and the directories above one of them. Tests meet the first early.
 pub(crate) const MAX_DELEGATIONS: usize = if cfg!(test) { 4 } else { 512 };
 pub(crate) const MAX_DELEGATION_DEPTH: usize = 64;
+/// Snapshots of one directory, its schedules, and the shortest interval of a schedule.
+pub(crate) const MAX_SNAPSHOTS: u32 = 1024;
+pub(crate) const MAX_SCHEDULES: usize = 8;
+pub(crate) const MIN_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
+/// Versions and uploads that one command expires.
+pub(crate) const MAX_EXPIRED: usize = 256;

@@ -33,6 +33,7 @@ pub(crate) mod publication;
 pub(crate) mod reply;
 pub(crate) mod rows;
 pub(crate) mod session;
+pub(crate) mod snapshot;
 pub(crate) mod spread;
 pub(crate) mod system;
 pub mod token_key;
@@ -41,6 +42,7 @@ pub(crate) mod ttl;
 pub(crate) mod upload;
 pub(crate) mod usage;
 pub mod user;
+pub(crate) mod version;
 pub mod view;
 
 pub(crate) use access_key::AccessKeyRow;
@@ -54,10 +56,10 @@ pub(crate) use block::{
 };
 pub(crate) use bucket::{BucketLayout, BucketRow, BucketSetting, Condition};
 pub(crate) use delegation::{Delegation, DelegationRow, Grant, HolderRow, InodeRange, Reservation};
-pub(crate) use directory::{DirectoryRow, LinkRow};
+pub(crate) use directory::{DirectoryProtection, DirectoryRow, LinkRow};
 pub(crate) use directory_policy::{DirectoryPolicy, DirectorySetting, EffectivePolicy, InheritedPolicy, IntendedPath};
 pub(crate) use effect::{Applied, Effect};
-pub(crate) use error::Error;
+pub(crate) use error::{Error, SnapshotError, VersionError};
 pub(crate) use garbage::{GarbageRow, RemovalRow};
 pub(crate) use inode::{
     Attributes, Body, Data, EntryRow, FileBody, InodeRow, Kind, SpecialBody, SymlinkBody, Xattr, XattrRow,
@@ -76,6 +78,10 @@ pub(crate) use publication::{Attribute, Content, KeyRename, Publication, Source}
 pub(crate) use reply::{NewBlock, Reply};
 pub(crate) use rows::Rows;
 pub(crate) use session::{HandlesRow, ResultRow, SessionRow};
+pub(crate) use snapshot::{
+    HoldersRow, PreservedExtents, PreservedRow, SnapshotOrigin, SnapshotRow, SnapshotSchedule, SnapshotSettings,
+    TreeSnapshot,
+};
 pub(crate) use spread::SpreadRule;
 pub(crate) use system::SystemRow;
 pub(crate) use token_key::{TokenKey, TokenKeysRow};
@@ -84,4 +90,5 @@ pub(crate) use ttl::ExpiredFile;
 pub(crate) use upload::{Completion, NewPart, PartContent, PartName, PartRow, UploadName, UploadRow};
 pub(crate) use usage::{Quota, QuotaKind, Totals, Usage};
 pub(crate) use user::{UserOrder, UserRow};
+pub(crate) use version::{ExpiredObject, FileVersion, LifecycleRow, LockChange, ObjectVersion, VersionRow};
 pub(crate) use view::{Page, Row, View, ViewError, Write};

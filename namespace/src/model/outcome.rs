@@ -1,6 +1,6 @@
 //! How operations end inside this crate: with a result, a refusal, or a state that does not read.
 
-use crate::model::error::Error;
+use crate::model::error::{Error, SnapshotError, VersionError};
 use crate::model::view::ViewError;
 
 /// The result of what may be refused.
@@ -24,5 +24,17 @@ impl From<Error> for QueryError {
 impl From<ViewError> for QueryError {
     fn from(error: ViewError) -> Self {
         Self::View(error)
+    }
+}
+
+impl From<SnapshotError> for QueryError {
+    fn from(error: SnapshotError) -> Self {
+        Error::from(error).into()
+    }
+}
+
+impl From<VersionError> for QueryError {
+    fn from(error: VersionError) -> Self {
+        Error::from(error).into()
     }
 }

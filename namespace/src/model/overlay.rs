@@ -32,6 +32,13 @@ impl<'a, V: View> Overlay<'a, V> {
         self.writes.into_iter().map(|(key, value)| Write { key, value }).collect()
     }
 
+    /// Returns the writes to the keys with a tag, in key order.
+    pub(crate) fn writes_of(&self, tag: u8) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        let (from, to) = ([tag], [tag + 1]);
+        let range = (Bound::Included(&from[..]), Bound::Excluded(&to[..]));
+        self.writes.range::<[u8], _>(range).map(|(key, value)| (key.as_slice(), value.as_deref()))
+    }
+
     /// The number of keys that have a write.
     pub fn len(&self) -> usize {
         self.writes.len()

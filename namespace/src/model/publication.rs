@@ -1,7 +1,8 @@
 //! An object on its way to its key.
 
 use minicbor::{Decode, Encode};
-use types::InodeId;
+use types::versioning::ObjectLock;
+use types::{InodeId, SnapshotId};
 
 use crate::model::arguments::{BlockDone, Layout, Ownership};
 use crate::model::bucket::Condition;
@@ -47,6 +48,9 @@ pub struct Publication {
     pub attributes: Vec<Attribute>,
     #[n(6)]
     pub condition: Option<Condition>,
+    /// Needs level 3.
+    #[n(7)]
+    pub lock: Option<ObjectLock>,
 }
 
 impl Publication {
@@ -124,4 +128,7 @@ pub struct Source {
     pub inode: InodeId,
     #[n(3)]
     pub etag: String,
+    /// A snapshot of the bucket's directory to copy from. Needs level 3.
+    #[n(4)]
+    pub snapshot: Option<SnapshotId>,
 }

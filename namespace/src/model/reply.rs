@@ -7,6 +7,8 @@ use crate::model::block::BlockLocation;
 use crate::model::delegation::{Grant, Reservation};
 use crate::model::error::Error;
 use crate::model::inode::Attributes;
+use crate::model::snapshot::TreeSnapshot;
+use crate::model::version::ObjectVersion;
 
 /// What a command answers when it succeeds. Stored with the session, so that a retry gets the same.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -64,6 +66,29 @@ pub enum Reply {
         attributes: Attributes,
         #[n(1)]
         etag: String,
+        /// Set in a bucket with versioning.
+        #[n(2)]
+        version: Option<ObjectVersion>,
+    },
+    /// The delete marker that was created, or the version that was deleted.
+    #[n(300)]
+    Version {
+        #[n(0)]
+        version: ObjectVersion,
+    },
+    /// The numbers of objects that lifecycle rules have removed, and that they could not remove.
+    #[n(301)]
+    Expired {
+        #[n(0)]
+        removed: u32,
+        #[n(1)]
+        refused: u32,
+    },
+    /// The snapshot that was taken.
+    #[n(290)]
+    Snapshot {
+        #[n(0)]
+        snapshot: TreeSnapshot,
     },
     /// An upload was begun.
     #[n(49)]

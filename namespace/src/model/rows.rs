@@ -6,7 +6,7 @@ use types::{BlockId, InodeId, SessionId};
 use crate::model::block::{BlockRow, LeaseRow};
 use crate::model::codec;
 use crate::model::directory::{DirectoryRow, LinkRow};
-use crate::model::inode::{EntryRow, InodeRow};
+use crate::model::inode::{Body, EntryRow, InodeRow};
 use crate::model::key::{self, Range};
 use crate::model::limits::MAX_LINKS;
 use crate::model::node::NodeRow;
@@ -54,6 +54,11 @@ pub(crate) trait Rows: View {
 
     fn directory(&self, inode: InodeId) -> Result<Option<DirectoryRow>, ViewError> {
         self.row(&key::directory(inode))
+    }
+
+    /// The row of a directory, or `None` for any other inode.
+    fn directory_of(&self, row: &InodeRow) -> Result<Option<DirectoryRow>, ViewError> {
+        (row.body == Body::Directory).then(|| self.need(&key::directory(row.inode))).transpose()
     }
 
     fn link(&self, inode: InodeId) -> Result<Option<LinkRow>, ViewError> {

@@ -3,6 +3,8 @@
 use minicbor::{Decode, Encode};
 use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Timestamp};
 
+use crate::model::snapshot::SnapshotTotals;
+
 /// Cluster, clock and counters: the one row that nearly every command writes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct SystemRow {
@@ -36,4 +38,10 @@ pub(crate) struct SystemRow {
     /// Delegated directories; absent rather than zero. Needs level 2.
     #[n(11)]
     pub(crate) delegations: Option<u64>,
+    /// Absent while there are no snapshots. Needs level 3.
+    #[n(12)]
+    pub(crate) snapshots: Option<SnapshotTotals>,
+    /// The number of directories with versioning; absent rather than zero. Needs level 3.
+    #[n(13)]
+    pub(crate) versioned_buckets: Option<u64>,
 }

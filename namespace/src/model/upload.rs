@@ -1,6 +1,7 @@
 //! Multipart uploads and their parts.
 
 use minicbor::{Decode, Encode};
+use types::versioning::ObjectLock;
 use types::{ByteSize, ClusterLevel, InodeId, Timestamp};
 
 use crate::model::arguments::{BlockDone, Layout, Ownership};
@@ -101,6 +102,9 @@ pub struct Completion {
     #[n(8)]
     #[cbor(with = "minicbor::bytes")]
     pub part_list: Vec<u8>,
+    /// Needs level 3.
+    #[n(9)]
+    pub lock: Option<ObjectLock>,
 }
 
 impl Completion {

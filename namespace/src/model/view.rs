@@ -34,3 +34,17 @@ pub struct Write {
     pub key: Vec<u8>,
     pub value: Option<Vec<u8>>,
 }
+
+impl View for &dyn View {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
+        (**self).get(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Page, ViewError> {
+        (**self).scan(from, to, limit)
+    }
+
+    fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {
+        (**self).last(from, to)
+    }
+}

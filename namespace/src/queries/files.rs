@@ -4,11 +4,11 @@ use types::{ByteSize, InodeId};
 
 use crate::model::key::{self, Range};
 use crate::model::{
-    Attributes, BlockRow, BlockState, Body, Data, DirectoryRow, Error, ExtentRow, FileBody, InodeRow, LocatedBlock,
-    QueryError, Right, Rows, View, ViewError, Where, codec, path,
+    Attributes, BlockRow, Body, Data, Error, ExtentRow, FileBody, InodeRow, LocatedBlock, QueryError, Right, Rows,
+    View, ViewError, Where, codec, path,
 };
 use crate::rules::access::Caller;
-use crate::rules::{resolve, xattr};
+use crate::rules::{protection, resolve, xattr};
 
 /// The most entries or blocks that one answer holds.
 pub const MAX_PAGE: usize = 10_000;
@@ -69,7 +69,8 @@ pub fn may_watch(view: &impl View, caller: Caller<'_>, inode: InodeId) -> Result
 /// it is there.
 pub fn access(view: &impl View, caller: Caller<'_>, place: &Where, mask: u32) -> Result<(), QueryError> {
     let row = find(view, caller, place)?;
-    Ok(caller.check_access(&row, mask, || path::show(place))?)
+    caller.check_access(&row, mask, || path::show(place))?;
+    if mask & Right::Write.bit() != 0 { protection::check_writable(&row, place) } else { Ok(()) }
 }
 
 /// At most `limit` entries of a directory, in byte order, that follow the name `after`.
@@ -235,7 +236,7 @@ fn located(
             let offset = key::offset_of(&key)?;
             let extent: ExtentRow = codec::decode(&key, &value)?;
             let row: BlockRow = view.need(&key::block(extent.block))?;
-            let length = if row.state == BlockState::Writing { row.length } else { extent.length };
+            let length = if extent.length == ByteSize::ZERO { row.length } else { extent.length };
             if length == ByteSize::ZERO || offset.saturating_add(length.get()) <= from || offset >= end {
                 continue;
             }
@@ -266,9 +267,5 @@ pub(crate) fn find(view: &impl View, caller: Caller<'_>, place: &Where) -> Resul
 }
 
 pub(crate) fn attributes(view: &impl View, row: &InodeRow) -> Result<Attributes, ViewError> {
-    let directory = match row.body {
-        Body::Directory => Some(view.need::<DirectoryRow>(&key::directory(row.inode))?),
-        Body::File(_) | Body::Symlink(_) | Body::Special(_) => None,
-    };
-    Ok(row.attributes(directory.as_ref()))
+    Ok(row.attributes(view.directory_of(row)?.as_ref()))
 }

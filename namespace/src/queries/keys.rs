@@ -1,14 +1,18 @@
 //! Questions about buckets, the objects in them, and access keys.
 
-use types::Timestamp;
+use types::lifecycle::LifecycleRule;
+use types::versioning::Versioning;
+use types::{Timestamp, VersionId};
 
 use crate::model::{
-    AccessKeyRow, Attributes, Body, BucketRow, BucketSetting, DirectoryRow, Error, QueryError, Right, Rows, UserRow,
-    View, ViewError, codec, key,
+    AccessKeyRow, Attributes, Body, BucketRow, BucketSetting, DirectoryRow, Error, InodeRow, ObjectVersion, QueryError,
+    Right, Rows, UserRow, View, ViewError, codec, key,
 };
 use crate::queries::files::{self, Content, MAX_PAGE, OpenedFile};
 use crate::rules::access::{self, Caller};
 use crate::rules::bucket::{self, Key};
+use crate::rules::versions::lifecycle::BucketRules;
+use crate::rules::versions::{self, KeyVersions};
 use crate::rules::{access_keys, resolve, upload, users, xattr};
 
 /// An object as a reader needs it.
@@ -42,6 +46,9 @@ pub struct Bucket {
     pub attributes: Attributes,
     /// Only where one bucket is asked for, by its owner.
     pub settings: Vec<(BucketSetting, Vec<u8>)>,
+    pub versioning: Option<Versioning>,
+    /// Returned under the same condition as `settings`.
+    pub lifecycle: Vec<LifecycleRule>,
 }
 
 /// The object at a key of a bucket, and where the bytes `[offset, offset + length)` of it are, as for [`super::open`]. What is
@@ -60,17 +67,68 @@ pub fn open_key(
     let Some((_, row)) = bucket::lookup(view, caller, &record, &key)? else {
         return Err(Error::NotFound { place: key.show() }.into());
     };
-    caller.check(&row, Right::Read, || key.show())?;
-    let attributes = files::attributes(view, &row)?;
+    open_row(view, caller, &key, &row, (offset, length), with_parts)
+}
+
+/// A version of an object, with its content unless it is a delete marker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OpenedVersion {
+    /// `None` in a bucket without versioning.
+    pub version: Option<ObjectVersion>,
+    pub object: Option<OpenedObject>,
+}
+
+/// Returns a version of an object as [`open_key`] does, or else the latest one.
+pub fn open_version(
+    view: &impl View,
+    caller: Caller<'_>,
+    (bucket, key): (&str, &[u8]),
+    version: Option<VersionId>,
+    range: (u64, u64),
+    with_parts: bool,
+) -> Result<OpenedVersion, QueryError> {
+    let (record, key) = (bucket::open(view, caller, bucket)?, Key::parse(bucket, key)?);
+    let is_versioned = versions::versioning(view, record.inode)?.is_some();
+    let all = match is_versioned {
+        true => KeyVersions::load(view, caller, &record, &key)?,
+        false => KeyVersions::without_history(view, caller, &record, &key)?,
+    };
+    let found = match version {
+        Some(id) => {
+            let found = all.find(view, id)?.ok_or_else(|| versions::not_found(&key))?;
+            versions::check_access(view, caller, &found, record.inode, &key)?;
+            found
+        }
+        None => {
+            // If another interface has removed the current file, an older version does not take its place.
+            let latest = if is_versioned || all.current.is_some() { all.latest(view)? } else { None };
+            let latest = latest.filter(|latest| latest.history.is_none() || latest.version.is_marker);
+            latest.ok_or_else(|| Error::NotFound { place: key.show() })?
+        }
+    };
+    let object = found.file.map(|(_, row)| open_row(view, caller, &key, &row, range, with_parts)).transpose()?;
+    Ok(OpenedVersion { version: is_versioned.then_some(found.version), object })
+}
+
+fn open_row(
+    view: &impl View,
+    caller: Caller<'_>,
+    key: &Key,
+    row: &InodeRow,
+    (offset, length): (u64, u64),
+    with_parts: bool,
+) -> Result<OpenedObject, QueryError> {
+    caller.check(row, Right::Read, || key.show())?;
+    let attributes = files::attributes(view, row)?;
     let (content, changes) = match &row.body {
         Body::Directory | Body::Special(_) => (Content::Inline(Vec::new()), 0),
         Body::Symlink(link) => (Content::Inline(link.target.clone()), 0),
         Body::File(file) => (files::content(view, row.inode, file, (offset, length))?, file.changes),
     };
     let opened = OpenedFile { attributes, content, changes };
-    let (etag, as_given) = (bucket::etag(&row)?, bucket::is_as_given(&row)?);
-    let (properties, tags) = (bucket::properties(view, &row)?, xattr::stored(view, &row, bucket::TAGS)?);
-    let part_list = if with_parts && as_given { upload::part_list(view, &row)? } else { Vec::new() };
+    let (etag, as_given) = (bucket::etag(row)?, bucket::is_as_given(row)?);
+    let (properties, tags) = (bucket::properties(view, row)?, xattr::stored(view, row, bucket::TAGS)?);
+    let part_list = if with_parts && as_given { upload::part_list(view, row)? } else { Vec::new() };
     Ok(OpenedObject { opened, etag, as_given, properties, tags: tags.unwrap_or_default(), part_list })
 }
 
@@ -80,6 +138,7 @@ pub fn bucket(view: &impl View, caller: Caller<'_>, name: &str) -> Result<Bucket
     let (entry, _) = access::directory_entry(view, row.inode)?;
     let mut bucket = described(view, name.to_owned(), row)?;
     if caller.owns(&entry) {
+        bucket.lifecycle = BucketRules::load(view, name)?.map(|found| found.rules).unwrap_or_default();
         for setting in BucketSetting::ALL {
             bucket.settings.extend(xattr::stored(view, &entry, setting.attribute())?.map(|value| (setting, value)));
         }
@@ -103,7 +162,8 @@ pub fn buckets(view: &impl View, after: &str, limit: usize) -> Result<Vec<Bucket
 fn described(view: &impl View, name: String, row: BucketRow) -> Result<Bucket, ViewError> {
     let directory: DirectoryRow = view.need(&key::directory(row.inode))?;
     let (entry, _) = access::directory_entry(view, row.inode)?;
-    Ok(Bucket { name, created: row.created, attributes: entry.attributes(Some(&directory)), settings: Vec::new() })
+    let (attributes, versioning) = (entry.attributes(Some(&directory)), directory.protection().versioning);
+    Ok(Bucket { name, created: row.created, attributes, settings: Vec::new(), versioning, lifecycle: Vec::new() })
 }
 
 /// An access key. Only the superuser sees them.

@@ -2,10 +2,12 @@
 
 mod blocks;
 mod cluster;
+mod difference;
 mod files;
 mod identities;
 mod keys;
 mod sessions;
+mod snapshots;
 mod trash;
 mod uploads;
 
@@ -14,15 +16,23 @@ pub use blocks::{
     all_extents, block, blocks, due_deletes, garbage_pending, removals, removals_with_lengths, was_handed_out,
 };
 pub use cluster::{cluster, draining_volumes, level, supergroup, time, token_keys, totals};
+pub use difference::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, difference};
 pub use files::{
     Content, ExtentMap, Listing, MAX_LOCATED, MAX_PAGE, OpenedFile, access, extents, list, list_for, may_watch, open,
     path, stat, xattr, xattr_names,
 };
 pub use identities::{Identity, KeyedNode, identity, keyed_nodes};
-pub use keys::{Bucket, FoundKey, OpenedObject, access_key, access_keys, bucket, buckets, open_key, user, users};
+pub use keys::{
+    Bucket, FoundKey, OpenedObject, OpenedVersion, access_key, access_keys, bucket, buckets, open_key, open_version,
+    user, users,
+};
 pub use sessions::{
     SessionSummary, UnclosedFile, client_of, holder, known_result, lock_holder, open_files, owner_of, recovering,
     session_summary, sessions, writer,
+};
+pub use snapshots::{
+    SnapshotDirectory, SnapshotSpace, due_snapshots, path_in_snapshot, snapshot_directories, snapshot_directory,
+    snapshot_space, snapshot_totals,
 };
 pub use trash::{TrashItem, trash, trash_is_due, trash_usage};
 pub use uploads::{

@@ -2,7 +2,7 @@
 
 use types::{ByteSize, InodeId};
 
-use crate::model::{Body, FileBody, Rows, Usage, View, ViewError, key};
+use crate::model::{Body, DirectoryRow, FileBody, Rows, View, ViewError, key};
 use crate::rules::transaction::Transaction;
 
 /// What a change adds to the sums of every directory above it; taken away by [`UsageChange::negated`].
@@ -12,12 +12,14 @@ pub(crate) struct UsageChange {
     directories: i64,
     bytes: i64,
     raw_bytes: i64,
+    /// Of `DirectoryProtection::guarded`.
+    guarded: i64,
 }
 
 impl UsageChange {
     pub(crate) fn file(file: &FileBody) -> Self {
         let raw = raw_bytes(file.length, file.replication);
-        Self { files: 1, directories: 0, bytes: signed(file.length.get()), raw_bytes: signed(raw) }
+        Self { files: 1, directories: 0, bytes: signed(file.length.get()), raw_bytes: signed(raw), guarded: 0 }
     }
 
     /// What is no directory, by its counting name.
@@ -30,12 +32,14 @@ impl UsageChange {
     }
 
     /// A directory and everything below it.
-    pub(crate) fn directory(usage: &Usage) -> Self {
+    pub(crate) fn directory(row: &DirectoryRow) -> Self {
+        let usage = row.usage;
         Self {
             files: signed(usage.files),
             directories: signed(usage.directories) + 1,
             bytes: signed(usage.bytes),
             raw_bytes: signed(usage.raw_bytes),
+            guarded: signed(row.protection().guarded),
         }
     }
 
@@ -45,7 +49,13 @@ impl UsageChange {
     }
 
     pub(crate) const fn negated(self) -> Self {
-        Self { files: -self.files, directories: -self.directories, bytes: -self.bytes, raw_bytes: -self.raw_bytes }
+        Self {
+            files: -self.files,
+            directories: -self.directories,
+            bytes: -self.bytes,
+            raw_bytes: -self.raw_bytes,
+            guarded: -self.guarded,
+        }
     }
 
     pub(crate) const fn plus(self, other: Self) -> Self {
@@ -54,6 +64,7 @@ impl UsageChange {
             directories: self.directories + other.directories,
             bytes: self.bytes + other.bytes,
             raw_bytes: self.raw_bytes + other.raw_bytes,
+            guarded: self.guarded + other.guarded,
         }
     }
 
@@ -118,6 +129,7 @@ pub(crate) fn account<V: View>(
         } else if delta.is_nothing() {
             return Ok(());
         }
+        let mut protection = row.protection();
         let usage = &mut row.usage;
         let sums = [
             (row.subdirectories.as_mut().unwrap_or(&mut unknown), entries.subdirectories),
@@ -126,6 +138,7 @@ pub(crate) fn account<V: View>(
             (&mut usage.directories, delta.directories),
             (&mut usage.bytes, delta.bytes),
             (&mut usage.raw_bytes, delta.raw_bytes),
+            (&mut protection.guarded, delta.guarded),
         ];
         for (sum, change) in sums {
             let changed = sum.checked_add_signed(change).filter(|sum| i64::try_from(*sum).is_ok());
@@ -134,6 +147,7 @@ pub(crate) fn account<V: View>(
                 reason: format!("its sum {sum} cannot change by {change}"),
             })?;
         }
+        row.set_protection(protection);
         if row.quota.is_some() {
             txn.watch_quota(at);
         }
@@ -151,6 +165,15 @@ pub(crate) fn account_change<V: View>(
     delta: UsageChange,
 ) -> Result<(), ViewError> {
     account(txn, directory, EntryCountChange::SAME, delta)
+}
+
+/// Counts that a directory has gained or lost its snapshots or its versioning.
+pub(crate) fn account_guarded<V: View>(
+    txn: &mut Transaction<'_, V>,
+    directory: InodeId,
+    guarded: i64,
+) -> Result<(), ViewError> {
+    account_change(txn, directory, UsageChange { guarded, ..UsageChange::default() })
 }
 
 /// Something below `from` counts below `to` from now on, although nobody moved it there. The sums of `from` are the

@@ -81,6 +81,15 @@ impl Key {
         Ok(Self { bucket: bucket.to_owned(), path, is_directory })
     }
 
+    pub(crate) fn bucket(&self) -> &str {
+        &self.bucket
+    }
+
+    /// Returns the bytes that [`Self::parse`] was given.
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        [&self.path.to_bytes()[1..], if self.is_directory { b"/" } else { b"" }].concat()
+    }
+
     /// As error messages show it.
     pub(crate) fn show(&self) -> String {
         self.show_names(self.path.names().len())
@@ -292,9 +301,9 @@ pub(crate) fn unlisted_tree(view: &impl View, top: &InodeRow) -> Result<Option<V
 }
 
 impl DirectoryRow {
-    /// Whether it exists only for the keys in it. One that has a policy was made for more than these.
+    /// Whether it exists only for the keys in it. One that has a policy, snapshots or versioning was made for more than these.
     const fn is_disposable(&self) -> bool {
-        self.implicit && self.policy.is_none()
+        self.implicit && self.policy.is_none() && self.protection.is_none()
     }
 }
 

@@ -4,7 +4,7 @@
 //! 1. An operation conflicts with the delegation of a directory whose row or entries it reads. Whatever reaches an object below does so:
 //!    by a path it reads entries, and by an inode number the rows of all directories above.
 //! 2. A command conflicts with all delegations below a directory that it moves or removes, or whose rights, quota or policy it changes.
-//!    From level 3 on, the same holds if it nearly fills the quota.
+//!    From level 3 on, the same holds if it nearly fills the quota, changes its versioning or takes a snapshot of it.
 //! 3. A session does not conflict with itself.
 
 use std::cell::RefCell;
@@ -81,8 +81,10 @@ fn changed_tree(before: &impl View, Write { key, value }: &Write) -> Result<Opti
             let tightens = delegations::has_tight_quota(&new)
                 && !delegations::has_tight_quota(&old)
                 && before.system()?.is_some_and(|system| system.level >= RECALLS_AT_TIGHT_QUOTA);
-            (tightens || (old.quota, old.policy) != (new.quota, new.policy)).then(|| key::owner_of(key)).transpose()
+            let settings = |row: &DirectoryRow| (row.quota, row.policy, row.protection().versioning);
+            (tightens || settings(&old) != settings(&new)).then(|| key::owner_of(key)).transpose()
         }
+        (Some(b'='), Some(_)) => key::owner_of(key).map(Some),
         _ => Ok(None),
     }
 }

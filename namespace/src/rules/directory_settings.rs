@@ -28,10 +28,16 @@ pub(crate) fn set_policy<V: View>(
     }
 }
 
-/// A directory goes (invariant 3).
-pub(crate) fn forget_policy<V: View>(txn: &mut Transaction<'_, V>, directory: &DirectoryRow) {
+/// Removes the rows and counts that belong to the settings of a directory which is being removed.
+pub(crate) fn forget<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, directory: &DirectoryRow) {
+    if directory.ttl_nanos.is_some() {
+        txn.remove(key::ttl_directory(inode));
+    }
     if directory.policy.is_some() {
         count_one_less(txn);
+    }
+    if directory.protection().allows_snapshots {
+        txn.remove(key::snapshot_settings(inode));
     }
 }
 
@@ -53,12 +59,5 @@ pub(crate) fn set_ttl<V: View>(
     match ttl_nanos {
         Some(_) => txn.mark(key::ttl_directory(inode)),
         None => txn.remove(key::ttl_directory(inode)),
-    }
-}
-
-/// Forgets the mark of a directory that goes (invariant 2).
-pub(crate) fn forget_ttl<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, directory: &DirectoryRow) {
-    if directory.ttl_nanos.is_some() {
-        txn.remove(key::ttl_directory(inode));
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! 1. Extents of a file do not overlap, and none ends behind its length. None is empty but that of a block being written,
 //!    whose row knows how much of it is visible.
-//! 2. The live bytes of a block are those that extents hold, of all files together. At zero it dies, in the same command.
+//! 2. The live bytes of a block are those that extents hold, of all files together. At zero it is dropped in the same command,
+//!    unless a snapshot has preserved an extent in it.
 
 use types::{BlockId, BlockOffset, ByteSize, InodeId, Timestamp};
 
@@ -160,11 +161,14 @@ pub(crate) fn release<V: View>(
         key: key::show(&key),
         reason: format!("{} live bytes are fewer than those of one extent, {}", row.live, extent.length),
     })?;
-    if left == 0 || row.state == BlockState::Writing {
+    if row.state == BlockState::Writing || (left == 0 && txn.system.snapshots.is_none()) {
         drop_block(txn, extent.block, &row, due);
-    } else {
-        row.live = ByteSize::new(left);
-        txn.put_block(extent.block, &row);
+        return Ok(());
+    }
+    row.live = ByteSize::new(left);
+    txn.put_block(extent.block, &row);
+    if left == 0 {
+        txn.release_later(extent.block, due);
     }
     Ok(())
 }

@@ -95,11 +95,14 @@ fn forget<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, inode: Inod
 /// open block is left to recovery. The rows of the name are the caller's, and must still be there.
 pub(crate) fn keep<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) -> Result<bool, ViewError> {
     let inode = row.inode;
-    if !rows::is_open(&txn.rows, inode)? {
+    let lease = if row.need_file()?.writing { txn.rows.lease(inode)? } else { None };
+    // A snapshot may show bytes of the open block, which therefore has to be recovered and not dropped.
+    let is_preserved = lease.as_ref().is_some_and(|lease| lease.block.is_some())
+        && txn.system.snapshots.is_some_and(|totals| totals.newest.get() > inode.get());
+    if !is_preserved && !rows::is_open(&txn.rows, inode)? {
         return Ok(false);
     }
     let mut row = row.clone();
-    let lease = txn.rows.lease(inode)?;
     let recovering = lease.is_some_and(|lease| writer::pass_on(txn, inode, lease));
     let now = txn.now;
     let file = row.need_file_mut()?;

@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 
-use types::InodeId;
+use types::{InodeId, VersionId};
 
 use crate::model::key::{self, Range};
 use crate::model::{Attributes, Body, DirectoryRow, InodeRow, Outcome, QueryError, Right, Rows, View};
@@ -36,6 +36,19 @@ pub struct KeyQuery<'a> {
     pub max: usize,
 }
 
+impl KeyQuery<'_> {
+    /// The common prefix that stands for a key, if one does.
+    pub(crate) fn rolled_up<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+        let KeyQuery { prefix, delimiter, .. } = *self;
+        if delimiter.is_empty() {
+            return None;
+        }
+        let rest = &key[prefix.len().min(key.len())..];
+        let at = rest.windows(delimiter.len()).position(|window| window == delimiter)?;
+        Some(&key[..prefix.len() + at + delimiter.len()])
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyPage {
     pub items: Vec<KeyItem>,
@@ -46,12 +59,18 @@ pub struct KeyPage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "most items are objects")]
 pub enum KeyItem {
-    Object { key: Vec<u8>, attributes: Attributes, etag: String },
+    /// `version` is `None` for the null version.
+    Object {
+        key: Vec<u8>,
+        attributes: Attributes,
+        etag: String,
+        version: Option<VersionId>,
+    },
     Prefix(Vec<u8>),
 }
 
 impl KeyItem {
-    fn key(&self) -> &[u8] {
+    pub(crate) fn key(&self) -> &[u8] {
         match self {
             Self::Object { key, .. } | Self::Prefix(key) => key,
         }
@@ -252,10 +271,11 @@ impl<V: View> Walk<'_, V> {
     }
 
     fn file(&self, key: Vec<u8>, row: &InodeRow, told: &[u8]) -> Outcome<Step> {
-        if let Some(rolled) = self.rolled_up(&key) {
+        if let Some(rolled) = self.query.rolled_up(&key) {
             return Ok(Self::prefix(rolled, told));
         }
-        Ok(Step::Item(KeyItem::Object { key, attributes: row.attributes(None), etag: bucket::etag(row)? }))
+        let version = row.version.as_ref().filter(|version| !version.is_null).map(|version| version.id);
+        Ok(Step::Item(KeyItem::Object { key, attributes: row.attributes(None), etag: bucket::etag(row)?, version }))
     }
 
     /// A common prefix is told once, and not when it does not follow what is known.
@@ -270,7 +290,7 @@ impl<V: View> Walk<'_, V> {
         self.path.push(SLASH);
         self.position.clone_from(&self.path);
         let directory: DirectoryRow = self.view.need(&key::directory(row.inode))?;
-        if let Some(rolled) = self.rolled_up(&self.path) {
+        if let Some(rolled) = self.query.rolled_up(&self.path) {
             // Whatever is in it has that prefix too: there is no need to look, as long as there is something.
             let rolled = rolled.to_vec();
             if rolled.as_slice() <= told || !self.holds_a_key(row.inode, &directory)? {
@@ -286,18 +306,7 @@ impl<V: View> Walk<'_, V> {
             return Ok(Step::Nothing);
         }
         let attributes = row.attributes(Some(&directory));
-        Ok(Step::Item(KeyItem::Object { key, attributes, etag: bucket::etag(row)? }))
-    }
-
-    /// The common prefix that stands for a key, if one does.
-    fn rolled_up<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
-        let KeyQuery { prefix, delimiter, .. } = *self.query;
-        if delimiter.is_empty() {
-            return None;
-        }
-        let rest = &key[prefix.len().min(key.len())..];
-        let at = rest.windows(delimiter.len()).position(|window| window == delimiter)?;
-        Some(&key[..prefix.len() + at + delimiter.len()])
+        Ok(Step::Item(KeyItem::Object { key, attributes, etag: bucket::etag(row)?, version: None }))
     }
 
     /// Whether any key begins with the path of a directory. One with very many implicit directories and no file below

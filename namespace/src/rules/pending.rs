@@ -43,6 +43,7 @@ pub(crate) fn allocate<V: View>(
             recovery: None,
             live: ByteSize::ZERO,
             spread: None,
+            preserved: None,
         };
         txn.put_block(block, &row);
         txn.mark(key::pending(session, block));

@@ -4,9 +4,9 @@
 use types::{InodeId, Path};
 
 use crate::model::{
-    Body, EntryRef, Error, InodeRow, Outcome, QueryError, Right, Rows, View, ViewError, Where, path, rows,
+    Body, EntryRef, Error, InodeRow, Outcome, QueryError, Right, Rows, View, ViewError, Where, key, path, rows,
 };
-use crate::rules::access::Caller;
+use crate::rules::access::{self, Caller};
 use crate::rules::home::InodeLocation;
 
 pub(crate) fn parse(place: &Where) -> Outcome<Path> {
@@ -68,10 +68,14 @@ pub(crate) fn not_a_file(place: &Where, row: &InodeRow) -> Outcome<Error> {
 /// What is at a place.
 pub(crate) fn find(view: &impl View, caller: Caller<'_>, place: &Where) -> Outcome<(EntryRef, InodeRow)> {
     let slot = slot(view, caller, place)?;
-    match view.entry(slot.directory, &slot.name)? {
-        Some(row) => Ok((slot, row)),
-        None => Err(Error::NotFound { place: path::show(place) }.into()),
+    let Some(row) = view.entry(slot.directory, &slot.name)? else {
+        return Err(Error::NotFound { place: path::show(place) }.into());
+    };
+    // The directories that protected a noncurrent version may be gone, so it is only for its owner and the bucket's.
+    if key::is_noncurrent_name(&slot.name) && !caller.owns(&row) {
+        caller.check_owner(&access::directory_entry(view, slot.directory)?.0, || path::show(place))?;
     }
+    Ok((slot, row))
 }
 
 /// The inode at a place, even a file without a name, and where its row is.
@@ -166,8 +170,13 @@ pub(crate) fn path_to(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>
 
 /// Whether a directory hangs below the root, rather than in a removed tree.
 pub(crate) fn is_attached(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
+    lies_in(view, directory, InodeId::ROOT)
+}
+
+/// Returns whether `directory` is `ancestor` or below it.
+pub(crate) fn lies_in(view: &impl View, directory: InodeId, ancestor: InodeId) -> Result<bool, ViewError> {
     let mut at = directory;
-    while at != InodeId::ROOT {
+    while at != ancestor {
         match view.directory(at)? {
             Some(row) => at = row.parent,
             None => return Ok(false),

@@ -25,7 +25,11 @@ pub(crate) struct Transaction<'a, V> {
     pub(crate) caller: Caller<'a>,
     /// The number of the next new inode, if a client has chosen it.
     pub(crate) reserved_inode: Option<InodeId>,
+    /// Exempts the command from the immutability of versions. Only module `versions` sets it, after its own checks.
+    pub(crate) changes_versions: bool,
     effects: Vec<Effect>,
+    /// Blocks that are dropped at the end unless a snapshot needs them, and the times at which their replicas are deleted.
+    released: BTreeMap<BlockId, Timestamp>,
     /// Directories with a quota whose sums were written.
     quotas: BTreeSet<InodeId>,
     /// Of directories with a quota: files and raw bytes that count there now since another name went.
@@ -36,6 +40,7 @@ pub(crate) struct Transaction<'a, V> {
 pub(crate) struct Step {
     system: SystemRow,
     writes: Vec<Write>,
+    released: BTreeMap<BlockId, Timestamp>,
     effects: Vec<Effect>,
 }
 
@@ -59,6 +64,8 @@ impl<'a, V: View> Transaction<'a, V> {
             level: ClusterLevel::FIRST,
             first_generation: None,
             delegations: None,
+            snapshots: None,
+            versioned_buckets: None,
         });
         let now = system.time.max(time);
         Ok(Self::at(view, system, now, session, principal))
@@ -79,7 +86,9 @@ impl<'a, V: View> Transaction<'a, V> {
             caller: Caller::new(principal, system.supergroup),
             system,
             session,
+            changes_versions: false,
             effects: Vec::new(),
+            released: BTreeMap::new(),
             quotas: BTreeSet::new(),
             handed_over: BTreeMap::new(),
         }
@@ -87,13 +96,24 @@ impl<'a, V: View> Transaction<'a, V> {
 
     /// Ends a transaction that runs on the rows of another, for [`Self::absorb`].
     pub(crate) fn into_step(self) -> Step {
-        Step { system: self.system, writes: self.rows.into_writes(), effects: self.effects }
+        Step { system: self.system, writes: self.rows.into_writes(), released: self.released, effects: self.effects }
     }
 
     pub(crate) fn absorb(&mut self, step: Step) {
         self.system = step.system;
         self.rows.absorb(step.writes);
+        step.released.into_iter().for_each(|(block, due)| self.release_later(block, due));
         step.effects.into_iter().for_each(|effect| self.effect(effect));
+    }
+
+    /// Records a block that has lost its last reference, while snapshots may still preserve one.
+    pub(crate) fn release_later(&mut self, block: BlockId, due: Timestamp) {
+        let latest = self.released.entry(block).or_insert(due);
+        *latest = due.max(*latest);
+    }
+
+    pub(crate) fn take_released(&mut self) -> BTreeMap<BlockId, Timestamp> {
+        std::mem::take(&mut self.released)
     }
 
     /// Has the quota of a directory checked at the end.

@@ -19,7 +19,7 @@ use crate::model::{
     ViewError, Where, key, path, rows,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{resolve, tree};
+use crate::rules::{protection, resolve, tree};
 
 /// The name of the directory of the trash, in the directory that has the root too: no path leads there.
 const TOP: &[u8] = b"trash";
@@ -45,14 +45,7 @@ fn slot_of(top: InodeId, item: TrashId) -> EntryRef {
 /// Whether a directory lies in the trash.
 pub(crate) fn holds(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
     let Some(top) = top(view)? else { return Ok(false) };
-    let mut at = directory;
-    while at != top {
-        match view.directory(at)? {
-            Some(row) => at = row.parent,
-            None => return Ok(false),
-        }
-    }
-    Ok(true)
+    resolve::lies_in(view, directory, top)
 }
 
 /// Whether a file has other names in the tree: then the one that goes takes nothing with it that is worth keeping.
@@ -114,6 +107,9 @@ fn put_for<V: View>(
     keep: Duration,
 ) -> Outcome<(TrashId, Timestamp)> {
     let from = origin(&txn.rows, slot)?;
+    if row.body == Body::Directory {
+        protection::check_removal(&txn.rows, &from, row.inode)?;
+    }
     let top = make_top(txn)?;
     // Numbers of inodes are handed out once, and so is this one.
     let item = TrashId::new(txn.next_inode().get());

@@ -9,7 +9,7 @@ use crate::model::{
 use crate::rules::accounting::{self, EntryCountChange, UsageChange};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{directory_settings, garbage, names, resolve, xattr};
+use crate::rules::{directory_settings, garbage, names, protection, resolve, xattr};
 
 /// The mode of parents that are made because they are missing, where no default access control list decides.
 const PARENT_MODE: u32 = 0o777;
@@ -43,14 +43,10 @@ pub(crate) fn add_directory<V: View>(
         subdirectories: Some(0),
         ttl_nanos: None,
         policy: None,
+        protection: None,
     };
     txn.put_directory(inode, &directory);
-    accounting::account(
-        txn,
-        slot.directory,
-        EntryCountChange::added(&row.body),
-        UsageChange::directory(&Usage::default()),
-    )?;
+    accounting::account(txn, slot.directory, EntryCountChange::added(&row.body), UsageChange::directory(&directory))?;
     Ok(row)
 }
 
@@ -201,11 +197,11 @@ pub(crate) fn detach<V: View>(
     let delta = match &row.body {
         Body::File(_) | Body::Symlink(_) | Body::Special(_) => names::drop_one(txn, slot, row)?,
         Body::Directory => {
+            protection::check_removal(&txn.rows, place, row.inode)?;
             xattr::drop_all(txn, row);
             let mut directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
             if directory.usage.entries == 0 {
-                directory_settings::forget_ttl(txn, row.inode, &directory);
-                directory_settings::forget_policy(txn, &directory);
+                directory_settings::forget(txn, row.inode, &directory);
                 txn.remove(key::directory(row.inode));
             } else if recursive {
                 directory.parent = InodeId::NONE;
@@ -214,7 +210,7 @@ pub(crate) fn detach<V: View>(
             } else {
                 return Err(Error::NotEmpty { place: path::show(place) }.into());
             }
-            UsageChange::directory(&directory.usage)
+            UsageChange::directory(&directory)
         }
     };
     txn.remove(key::entry(slot.directory, &slot.name));
@@ -233,7 +229,7 @@ pub(crate) fn rename<V: View>(txn: &mut Transaction<'_, V>, from: &Where, to: &W
         return Ok(());
     }
     let is_directory = row.body == Body::Directory;
-    if is_directory && lies_in(txn, new.directory, row.inode)? {
+    if is_directory && resolve::lies_in(&txn.rows, new.directory, row.inode)? {
         return Err(Error::Cycle { from: path::show(from), to: path::show(to) }.into());
     }
     let target = txn.rows.entry(new.directory, &new.name)?;
@@ -292,7 +288,7 @@ pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &Where, sec
     for (moved, to, from_place, to_place) in
         [(&first_row, &second_slot, first, second), (&second_row, &first_slot, second, first)]
     {
-        if moved.body == Body::Directory && lies_in(txn, to.directory, moved.inode)? {
+        if moved.body == Body::Directory && resolve::lies_in(&txn.rows, to.directory, moved.inode)? {
             return Err(Error::Cycle { from: path::show(from_place), to: path::show(to_place) }.into());
         }
     }
@@ -340,7 +336,7 @@ fn put_at<V: View>(
             directory.ctime = txn.now;
             txn.put_directory(row.inode, &directory);
             txn.put_entry(to.directory, &to.name, row);
-            Ok(UsageChange::directory(&directory.usage))
+            Ok(UsageChange::directory(&directory))
         }
         Body::File(_) | Body::Symlink(_) | Body::Special(_) => {
             row.set_ctime(txn.now);
@@ -367,18 +363,6 @@ fn replace_by_move<V: View>(
         }
         (true, true) => detach(txn, to, slot, target, false),
     }
-}
-
-/// Whether `directory` is `ancestor` or below it.
-fn lies_in<V: View>(txn: &Transaction<'_, V>, directory: InodeId, ancestor: InodeId) -> Result<bool, ViewError> {
-    let mut at = directory;
-    while at != InodeId::NONE {
-        if at == ancestor {
-            return Ok(true);
-        }
-        at = txn.rows.need::<DirectoryRow>(&key::directory(at))?.parent;
-    }
-    Ok(false)
 }
 
 /// A new file's row, before anything is written.

@@ -112,6 +112,7 @@ impl Walk {
 /// Whether something that is no directory, and that nobody writes, is older than it may be.
 fn is_aged(row: &InodeRow, ttl: Duration, now: Timestamp) -> bool {
     let mtime = match &row.body {
+        _ if row.version.is_some() => return false,
         Body::Directory => return false,
         Body::File(file) if file.writing => return false,
         Body::File(file) => file.mtime,

@@ -11,8 +11,8 @@ use types::{ClusterLevel, InodeId};
 
 use crate::model::limits::{MAX_OBJECT_EXTENTS, MAX_PART_LIST, MAX_PARTS, MAX_XATTR_VALUE};
 use crate::model::{
-    BlockRequirements, Body, BucketRow, EntryRef, Error, GarbageRow, InodeRow, Outcome, PartRow, QueryError, QuotaKind,
-    Right, Rows, Source, UploadName, UploadRow, View, ViewError, codec, key,
+    BlockRequirements, Body, BucketRow, Error, ExtentRow, GarbageRow, InodeRow, Outcome, PartRow, QueryError,
+    QuotaKind, Right, Rows, UploadName, UploadRow, View, ViewError, codec, key,
 };
 use crate::rules::access::{self, Caller};
 use crate::rules::bucket::{self, Key};
@@ -156,38 +156,23 @@ pub(crate) fn free<V: View>(txn: &mut Transaction<'_, V>, part: &PartRow) {
     }
 }
 
-/// The file that is to be copied, if it is still the one that was looked at, and nothing of it is being written.
-pub(crate) fn source<V: View>(txn: &Transaction<'_, V>, source: &Source) -> Outcome<(EntryRef, InodeRow)> {
-    let bucket = bucket::open(&txn.rows, txn.caller, &source.bucket)?;
-    let key = Key::parse(&source.bucket, &source.key)?;
-    let changed = || Error::SourceChanged { place: key.show() };
-    let (slot, row) = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?.ok_or_else(changed)?;
-    txn.caller.check(&row, Right::Read, || key.show())?;
-    if row.inode != source.inode || bucket::etag(&row)? != source.etag {
-        return Err(changed().into());
-    }
-    let Body::File(file) = &row.body else { return Err(Error::NotAFile { place: key.show() }.into()) };
-    let lease = if file.writing { txn.rows.lease(row.inode)? } else { None };
-    match lease {
-        Some(lease) if lease.block.is_some() => {
-            Err(Error::LeaseHeld { place: key.show(), holder: lease.session, soft_limit: None }.into())
-        }
-        Some(_) | None => Ok((slot, row)),
-    }
-}
-
-/// Has `to` share a range of a file from its start on. Gives the number of extents.
-pub(crate) fn share<V: View>(
-    txn: &mut Transaction<'_, V>,
-    from: InodeId,
-    (start, end): (u64, u64),
-    to: InodeId,
-    wanted: BlockRequirements,
-) -> Outcome<u64> {
-    let found = extents::within(&txn.rows, from, (start, end), MAX_OBJECT_EXTENTS + 1)?;
+/// Returns the extents of a range of a file, for [`share`].
+pub(crate) fn extents_to_share(view: &impl View, from: InodeId, range: (u64, u64)) -> Outcome<Vec<(u64, ExtentRow)>> {
+    let found = extents::within(view, from, range, MAX_OBJECT_EXTENTS + 1)?;
     if found.len() > MAX_OBJECT_EXTENTS {
         return Err(Error::TooManyExtents { inode: from, limit: MAX_OBJECT_EXTENTS as u32 }.into());
     }
+    Ok(found)
+}
+
+/// Adds extents of another file to `to`, moved down by `start`. Returns their number.
+pub(crate) fn share<V: View>(
+    txn: &mut Transaction<'_, V>,
+    found: Vec<(u64, ExtentRow)>,
+    start: u64,
+    to: InodeId,
+    wanted: BlockRequirements,
+) -> Outcome<u64> {
     let count = found.len() as u64;
     for (at, extent) in found {
         extents::hold(txn, extent.block, extent.length, wanted)?;

@@ -121,6 +121,7 @@ impl OpenFile {
             live: ByteSize::ZERO,
             recovery: None,
             spread: file.spread,
+            preserved: None,
         };
         txn.put_block(block, &row);
         let extent = ExtentRow { block, length: ByteSize::ZERO, block_offset: BlockOffset::ZERO };

@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use types::token::Secret;
-use types::{BlockId, ByteSize, ClusterLevel, GenStamp, InodeId, JobId, NodeId, SessionId, Timestamp, TrashId};
+use types::versioning::Versioning;
+use types::{
+    BlockId, ByteSize, ClusterLevel, GenStamp, InodeId, JobId, NodeId, SessionId, Timestamp, TrashId, VersionId,
+};
 
 use super::{CLUSTER, LAYOUT, OWNER, at, location, storage, to};
 use crate::command::LIST;
@@ -12,8 +15,8 @@ use crate::model::audit::AuditClass;
 use crate::model::background_task::BackgroundTask;
 use crate::model::identity::PublicKey;
 use crate::model::{
-    AccessKeyRow, AuditSubject, AuditedOperation, BucketSetting, DirectorySetting, JobOrder, Kind, LockFamily,
-    LockRange, LockRequest, NodeRow, Policy, Quota, Service, UserOrder,
+    AccessKeyRow, AuditSubject, AuditedOperation, BucketSetting, DirectorySetting, JobOrder, Kind, LockChange,
+    LockFamily, LockRange, LockRequest, NodeRow, Policy, Quota, Service, UserOrder,
 };
 
 const INODE: InodeId = InodeId::new(42);
@@ -33,6 +36,15 @@ fn done() -> BlockDone {
 
 fn upload() -> UploadName {
     UploadName { bucket: text("b"), key: b"k".to_vec(), id: INODE }
+}
+
+fn delete_version() -> DeleteVersion {
+    let (bucket, key, version) = (text("b"), b"k".to_vec(), VersionId::new(7));
+    DeleteVersion { bucket, key, version, condition: None, bypass_governance: false, keep_nanos: 0 }
+}
+
+fn set_lock(change: LockChange) -> SetObjectLock {
+    SetObjectLock { bucket: text("b"), key: b"k".to_vec(), version: None, change }
 }
 
 fn written() -> PartContent {
@@ -61,6 +73,7 @@ fn publication() -> Publication {
         properties: Vec::new(),
         attributes: Vec::new(),
         condition: None,
+        lock: None,
     }
 }
 
@@ -75,6 +88,7 @@ fn completion() -> Completion {
         attributes: Vec::new(),
         condition: None,
         part_list: Vec::new(),
+        lock: None,
     }
 }
 
@@ -166,7 +180,8 @@ fn changes() -> Vec<(Command, &'static str)> {
         (Truncate { place: at("/f"), length: 0, terms }.into(), "Truncate /f"),
         (Punch { place: at("/f"), offset: 0, length: 1, terms }.into(), "Punch /f"),
         (
-            CloneRange { from: at("/f"), offset: 0, length: 1, to: at("/g"), to_offset: 0, terms }.into(),
+            CloneRange { from: at("/f"), offset: 0, length: 1, to: at("/g"), to_offset: 0, terms, snapshot: None }
+                .into(),
             "CloneRange /f, /g",
         ),
         (Concat { to: at("/f"), from: vec![at("/g")], terms }.into(), "Concat /f"),
@@ -191,6 +206,15 @@ fn changes() -> Vec<(Command, &'static str)> {
         (user(UserOrder::Add { principal }).into(), "AddUser \"ann\""),
         (user(change_user()).into(), "ChangeUser \"ann\""),
         (user(UserOrder::Remove { with_keys: false }).into(), "RemoveUser \"ann\""),
+        (AllowSnapshots { place: at("/d"), limit: 1 }.into(), "AllowSnapshots /d"),
+        (CreateSnapshot { place: at("/d"), name: text("s"), origin: None }.into(), "CreateSnapshot /d, \"s\""),
+        (DeleteSnapshot { place: at("/d"), name: text("s") }.into(), "DeleteSnapshot /d, \"s\""),
+        (ScheduleSnapshots { place: at("/d"), every_nanos: 1, keep: 1 }.into(), "ScheduleSnapshots /d"),
+        (SetVersioning { bucket: text("b"), versioning: Versioning::Enabled }.into(), "SetVersioning b:"),
+        (SetLifecycle { bucket: text("b"), rules: Vec::new() }.into(), "SetLifecycle b:"),
+        (delete_version().into(), "DeleteVersion b:k, \"ver_7\""),
+        (set_lock(LockChange::LegalHold { is_on: true }).into(), "SetLegalHold b:k"),
+        (set_lock(LockChange::Retention { retention: None, bypass_governance: false }).into(), "SetRetention b:k"),
         (ForgetDatanode { node: NodeId::new(100) }.into(), "ForgetDatanode \"node_100\""),
         (SetSupergroup { gid: Some(5) }.into(), "SetSupergroup \"5\""),
         (SetSupergroup { gid: None }.into(), "SetSupergroup \"none\""),
@@ -216,6 +240,8 @@ fn steps() -> Vec<(Command, &'static str)> {
     let join = JoinExtents { inode: INODE, block: done(), pieces: Vec::new(), min_replicas: 1, grace_nanos: 0 };
     let part = NewPart { content: written(), etag: text("e"), properties: Vec::new() };
     vec![
+        (RunSnapshotSchedule { directory: INODE, every_nanos: 1 }.into(), "RunSnapshotSchedule ino_42"),
+        (ExpireObjects { bucket: text("b"), objects: Vec::new(), keep_nanos: 0 }.into(), "ExpireObjects b:"),
         (create(None).into(), "Create"),
         (PutPart { upload: upload(), number: 1, part }.into(), "PutPart b:k"),
         (write.into(), "WriteExtents /f"),

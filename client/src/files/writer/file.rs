@@ -59,7 +59,7 @@ pub(super) enum Finish {
 #[derive(Debug)]
 pub(crate) enum Closed {
     File(Attributes),
-    Object { attributes: Attributes, etag: String },
+    Object { attributes: Attributes, etag: String, version: Option<v1::ObjectVersion> },
     Part(StoredPart),
 }
 
@@ -84,7 +84,7 @@ impl StoredPart {
 impl Closed {
     pub(crate) fn object(object: v1::Object) -> Result<Self, Fault> {
         let attributes = object.attributes.ok_or_else(|| error::broken("a stored object has no attributes"))?;
-        Ok(Self::Object { attributes: wire::attributes(attributes)?, etag: object.etag })
+        Ok(Self::Object { attributes: wire::attributes(attributes)?, etag: object.etag, version: object.version })
     }
 
     pub(super) fn into_file(self) -> Result<Attributes, Fault> {

@@ -1,4 +1,4 @@
-//! Removed files and incomplete uploads that take the space of full volumes.
+//! Removed files, snapshots and incomplete uploads that take the space of full volumes.
 
 use types::ByteSize;
 
@@ -41,6 +41,13 @@ impl Assessment {
             found.push(
                 removed(what, "free it at once, which also empties the trash of all users").run("ashlar admin reclaim"),
             );
+        }
+        if let Some(space) =
+            self.snapshots.as_ref().map(|summary| summary.space).filter(|space| makes_room(space.get()))
+        {
+            let what = format!("snapshots hold {} of changed and removed files on full disks", space.human());
+            let way_out = "delete old snapshots with `ashlar fs snapshot rm`; `ashlar fs snapshot ls DIR` shows what each would free";
+            found.push(HealthFinding::notice(Cause::SnapshotSpace, what, way_out).run("ashlar fs snapshot ls"));
         }
         if uploads > ByteSize::ZERO && makes_room(uploads.get()) {
             let what = format!("incomplete uploads take {} on full disks", uploads.human());

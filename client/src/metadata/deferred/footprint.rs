@@ -74,6 +74,7 @@ impl Footprint {
                 | Op::ReportBadReplica(_)
                 | Op::KeepAlive(_)
                 | Op::CancelLocks(_)
+                | Op::ReadSnapshot(_)
                 | Op::Unwatch(_),
                 _,
             ) => return Self::None,
@@ -81,6 +82,8 @@ impl Footprint {
                 return Self::Reads(Some(Target::Inode(InodeId::new(*inode))));
             }
             (Op::OpenHandle(v1::OpenHandle { create: None, .. }), target) => return Self::Reads(target),
+            // A delegation above a directory with snapshots must end, because a removal in it can be refused.
+            (Op::CreateSnapshot(_), _) => vec![Touch::Everything],
             (_, target) if scope == Scope::Read => return Self::Reads(target),
             (Op::SetLock(_) | Op::ReleaseLocks(_), _) => Vec::new(),
             (Op::CloseHandles(op), _) => {

@@ -7,11 +7,13 @@ mod deletion;
 mod garbage;
 mod inventory;
 pub(super) mod jobs;
+mod lifecycle;
 mod node_keys;
 pub(super) mod recovery;
 pub(super) mod repair;
 mod replicas;
 mod sessions;
+mod snapshots;
 mod token_keys;
 mod trash;
 mod ttl;
@@ -90,6 +92,8 @@ pub(super) fn all(now: Instant, settings: &Settings) -> Vec<Box<dyn Task>> {
         Box::new(recovery::Recovery::new(now)),
         Box::new(compaction::Compaction::new(now, settings.compaction.compaction_interval)),
         Box::new(ttl::Ttl::new(now)),
+        Box::new(lifecycle::Lifecycle::new(now)),
+        Box::new(snapshots::SnapshotSchedules::new(look)),
         Box::new(trash::Trash { look, pending: false }),
         Box::new(garbage::Garbage { look, pending: true }),
         Box::new(jobs::Jobs::new(now)),

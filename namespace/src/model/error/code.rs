@@ -9,6 +9,8 @@ impl Error {
     pub fn code(&self) -> Code {
         match self {
             Self::NotFormatted => Code::Busy,
+            Self::Snapshot(error) => error.code(),
+            Self::Version(error) => error.code(),
             Self::AlreadyFormatted { .. }
             | Self::Exists { .. }
             | Self::XattrExists { .. }

@@ -44,6 +44,7 @@ fn row(replicas: &[u8], length: u64) -> BlockRow {
         live: ByteSize::new(length),
         recovery: None,
         spread: None,
+        preserved: None,
     }
 }
 

@@ -43,6 +43,7 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
         live: ByteSize::new(10),
         recovery: None,
         spread: None,
+        preserved: None,
     }
 }
 

@@ -134,6 +134,7 @@ fn directories_that_only_keys_needed_go_with_the_last_of_them() {
             etag: None,
             properties: Vec::new(),
             attributes: Vec::new(),
+            lock: None,
         };
         cluster.run(Publish { publication }).expect("published");
     }

@@ -56,6 +56,7 @@ impl Model {
             live: ByteSize::ZERO,
             recovery: None,
             spread: file.spread,
+            preserved: None,
         };
         file.blocks.insert(block, row);
         NewBlock { block, generation: GenStamp::FIRST, targets: targets.to_vec() }

@@ -1,4 +1,4 @@
-//! Keys and the paths that stand for them.
+//! The mapping between object keys and paths.
 //!
 //! A key is the path of a file below its bucket. A component that is empty, `.` or `..` cannot be the name of a directory, so
 //! its directory is named `.\xFF`, `..\xFF` or `...\xFF`: the component, a dot and a byte that UTF-8 never has. Such a name
@@ -15,12 +15,12 @@ fn needs_mark(component: &[u8]) -> bool {
 }
 
 /// The path of a key, of a prefix of keys, or of a position between keys. What follows the last slash stays as it is.
-pub(super) fn to_path(key: &[u8]) -> Vec<u8> {
+pub fn to_path(key: &[u8]) -> Vec<u8> {
     map_directories(key, |name| if needs_mark(name) { [name, MARK].concat().into() } else { name.into() })
 }
 
 /// The key that a path stands for: what [`to_path`] was given.
-pub(super) fn from_path(path: &[u8]) -> Vec<u8> {
+pub fn from_path(path: &[u8]) -> Vec<u8> {
     map_directories(path, |name| name.strip_suffix(MARK).filter(|rest| needs_mark(rest)).unwrap_or(name).into())
 }
 

@@ -1,0 +1,235 @@
+//! Takes, lists and deletes snapshots.
+
+use std::time::Duration;
+
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use proto::v1::read_snapshot::Query;
+use proto::v1::reply::Result as Reply;
+use types::{ByteSize, Code, InodeId, SnapshotId, Timestamp};
+
+use crate::client::Client;
+use crate::metadata::{Metadata, Scope, snapshots};
+use crate::model::error::{Error, Fault, broken};
+use crate::model::place::Place;
+use crate::model::snapshot::{
+    Snapshot, SnapshotDirectory, SnapshotOrigin, SnapshotSchedule, SnapshotSpace, SnapshotSummary,
+};
+use crate::model::wire;
+
+impl Snapshot {
+    pub(crate) const fn reference(&self) -> v1::SnapshotRef {
+        v1::SnapshotRef { directory: self.directory.get(), snapshot: self.id.get() }
+    }
+}
+
+impl Client {
+    /// Sets the most snapshots that a directory may have, at most 1,024. Zero disallows them. Requires the superuser.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::Exists`] if the directory has an entry named `.snapshot`.
+    /// - [`Code::InvalidArgument`] if its snapshots or schedules need a higher limit.
+    /// - [`Code::NotSupported`] below cluster level 3.
+    pub async fn allow_snapshots(&self, at: impl Into<Place>, limit: u32) -> Result<(), Error> {
+        let at = &at.into();
+        let op = Op::AllowSnapshots(v1::AllowSnapshots { place: Some(wire::place(at)), limit });
+        self.0
+            .metadata
+            .call(op, Scope::Update)
+            .await
+            .map(drop)
+            .map_err(|fault| Error::new("allow snapshots of", at, fault))
+    }
+
+    /// Takes a snapshot of a directory, in a time that does not depend on its size. Requires the owner of the directory.
+    ///
+    /// The snapshot contains everything that was closed, flushed or synced before. Every method that reads accepts the path
+    /// `DIR/.snapshot/NAME`, and so do the sources of [`Self::copy`] and [`Self::clone_range`].
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotPermitted`] if the directory does not allow snapshots, or the user does not own it.
+    /// - [`Code::InvalidArgument`] if the name is not a valid file name, or has control characters.
+    /// - [`Code::Exists`] if the name is in use.
+    /// - [`Code::QuotaExceeded`] if the directory has reached its limit.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: &client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// use client::Path;
+    ///
+    /// client.create_snapshot(Path::parse(b"/data")?, "monday").await?;
+    /// let old = client.open(Path::parse(b"/data/.snapshot/monday/report")?).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn create_snapshot(&self, at: impl Into<Place>, name: &str) -> Result<Snapshot, Error> {
+        self.create_snapshot_of(&at.into(), name, None).await
+    }
+
+    pub(crate) async fn create_snapshot_of(
+        &self,
+        at: &Place,
+        name: &str,
+        origin: Option<SnapshotOrigin>,
+    ) -> Result<Snapshot, Error> {
+        let origin = origin.map(|origin| v1::SnapshotOrigin {
+            cluster: origin.cluster.as_bytes().to_vec(),
+            snapshot: origin.snapshot.get(),
+            created: origin.created.nanos(),
+            every: origin.every.map(nanos),
+        });
+        let op = Op::CreateSnapshot(v1::CreateSnapshot { place: Some(wire::place(at)), name: name.to_owned(), origin });
+        let created = self.0.metadata.call(op, Scope::Update).await.and_then(|(reply, _)| match reply {
+            Reply::Snapshot(snapshot) => self.read_snapshot(snapshot),
+            other => Err(Metadata::unexpected(&other)),
+        });
+        created.map_err(|fault| Error::new("take a snapshot of", at, fault))
+    }
+
+    /// Deletes a snapshot. Its space is freed in the background.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if there is no such snapshot.
+    /// - [`Code::NotPermitted`] if the user does not own the directory, or the snapshot [is protected](Snapshot::is_protected).
+    pub async fn delete_snapshot(&self, at: impl Into<Place>, name: &str) -> Result<(), Error> {
+        let at = &at.into();
+        let op = Op::DeleteSnapshot(v1::DeleteSnapshot { place: Some(wire::place(at)), name: name.to_owned() });
+        self.0
+            .metadata
+            .call(op, Scope::Update)
+            .await
+            .map(drop)
+            .map_err(|fault| Error::new("delete a snapshot of", at, fault))
+    }
+
+    /// Has the cluster take a snapshot of a directory at an interval of whole seconds, and retain the newest `keep` of them.
+    ///
+    /// It replaces the schedule with the same interval. A `keep` of zero removes that schedule and leaves its snapshots.
+    pub async fn schedule_snapshots(&self, at: impl Into<Place>, every: Duration, keep: u32) -> Result<(), Error> {
+        let at = &at.into();
+        let op =
+            Op::ScheduleSnapshots(v1::ScheduleSnapshots { place: Some(wire::place(at)), every: nanos(every), keep });
+        self.0
+            .metadata
+            .call(op, Scope::Update)
+            .await
+            .map(drop)
+            .map_err(|fault| Error::new("schedule snapshots of", at, fault))
+    }
+
+    /// Returns the snapshots and schedules of a directory, or `None` if it does not allow snapshots.
+    pub async fn snapshots(&self, at: impl Into<Place>) -> Result<Option<SnapshotDirectory>, Error> {
+        let at = &at.into();
+        let found = self.find_snapshots(v1::FindSnapshots { place: Some(wire::place(at)), name: None, after: 0 }).await;
+        found
+            .map(|(summary, _)| summary.directories.into_iter().next())
+            .map_err(|fault| Error::new("list the snapshots of", at, fault))
+    }
+
+    /// Returns the snapshot of a name.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if there is no such snapshot.
+    pub async fn snapshot(&self, at: impl Into<Place>, name: &str) -> Result<Snapshot, Error> {
+        let at = &at.into();
+        let find = v1::FindSnapshots { place: Some(wire::place(at)), name: Some(name.to_owned()), after: 0 };
+        let missing = || Fault::Refused { code: Code::NotFound, message: format!("it has no snapshot named {name:?}") };
+        let found = self.find_snapshots(find).await.and_then(|(summary, _)| {
+            summary.directories.into_iter().flat_map(|directory| directory.snapshots).next().ok_or_else(missing)
+        });
+        found.map_err(|fault| Error::new("find a snapshot of", at, fault))
+    }
+
+    /// Returns the totals of all snapshots of the cluster, and the directories that allow them.
+    pub async fn snapshot_summary(&self) -> Result<SnapshotSummary, Error> {
+        let (mut directories, mut after) = (Vec::new(), 0);
+        loop {
+            let page = self.find_snapshots(v1::FindSnapshots { place: None, name: None, after }).await;
+            let (mut summary, resume) = page.map_err(|fault| Error::new("list", "the snapshots", fault))?;
+            directories.append(&mut summary.directories);
+            match resume.filter(|resume| *resume > after) {
+                Some(resume) => after = resume,
+                None => return Ok(SnapshotSummary { directories, ..summary }),
+            }
+        }
+    }
+
+    /// Computes the space that a snapshot holds. The time depends on the number of extents that have changed since it was taken.
+    pub async fn snapshot_space(&self, snapshot: &Snapshot) -> Result<SnapshotSpace, Error> {
+        let (mut held, mut exclusive, mut position) = (0_u64, 0_u64, Some(Vec::new()));
+        while let Some(after) = position {
+            let reply =
+                snapshots::query_snapshot(&self.0.metadata, snapshot.reference(), Query::SpaceAfter(after)).await;
+            let page = reply.and_then(|(reply, _)| match reply {
+                Reply::SnapshotSpace(page) => Ok(page),
+                other => Err(Metadata::unexpected(&other)),
+            });
+            let page = page.map_err(|fault| Error::new("measure the snapshot", &snapshot.name, fault))?;
+            (held, exclusive, position) =
+                (held.saturating_add(page.held), exclusive.saturating_add(page.exclusive), page.resume);
+        }
+        Ok(SnapshotSpace { held: ByteSize::new(held), exclusive: ByteSize::new(exclusive) })
+    }
+
+    async fn find_snapshots(&self, find: v1::FindSnapshots) -> Result<(SnapshotSummary, Option<u64>), Fault> {
+        let found = match self.0.metadata.call(Op::FindSnapshots(find), Scope::Read).await?.0 {
+            Reply::SnapshotDirectories(found) => found,
+            other => return Err(Metadata::unexpected(&other)),
+        };
+        let directories =
+            found.directories.into_iter().map(|directory| self.read_directory(directory)).collect::<Result<_, _>>()?;
+        let (space, now) = (ByteSize::new(found.raw_bytes), Timestamp::from_nanos(found.now));
+        Ok((SnapshotSummary { count: found.count, space, directories, now }, found.resume))
+    }
+
+    fn read_directory(&self, wire: v1::SnapshotDirectory) -> Result<SnapshotDirectory, Fault> {
+        let schedule = |wire: v1::SnapshotSchedule| SnapshotSchedule {
+            every: Duration::from_nanos(wire.every),
+            keep: wire.keep,
+            is_protected: wire.by_superuser,
+            next: Timestamp::from_nanos(wire.next),
+        };
+        Ok(SnapshotDirectory {
+            inode: InodeId::new(wire.attributes.ok_or_else(|| broken("a directory has no attributes"))?.inode),
+            path: wire.path,
+            limit: wire.limit,
+            count: wire.count,
+            schedules: wire.schedules.into_iter().map(schedule).collect(),
+            snapshots: wire
+                .snapshots
+                .into_iter()
+                .map(|snapshot| self.read_snapshot(snapshot))
+                .collect::<Result<_, _>>()?,
+        })
+    }
+
+    fn read_snapshot(&self, wire: v1::TreeSnapshot) -> Result<Snapshot, Fault> {
+        let origin = |wire: v1::SnapshotOrigin| {
+            let cluster = proto::cluster_id(&wire.cluster, "SnapshotOrigin.cluster")?;
+            let (snapshot, created) = (SnapshotId::new(wire.snapshot), Timestamp::from_nanos(wire.created));
+            Ok::<_, Fault>(SnapshotOrigin { cluster, snapshot, created, every: wire.every.map(Duration::from_nanos) })
+        };
+        let (directory, reference) =
+            (InodeId::new(wire.directory), v1::SnapshotRef { directory: wire.directory, snapshot: wire.id });
+        Ok(Snapshot {
+            id: SnapshotId::new(wire.id),
+            name: wire.name,
+            directory,
+            root: self.0.metadata.snapshot_inodes().encode(reference, directory)?,
+            created: Timestamp::from_nanos(wire.created),
+            creator: wire.creator,
+            schedule: wire.every.map(Duration::from_nanos),
+            is_protected: wire.protected,
+            origin: wire.origin.map(origin).transpose()?,
+        })
+    }
+}
+
+fn nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,49 @@
+//! Snapshot schedules and mirrors that have fallen behind.
+
+use std::time::Duration;
+
+use types::shell_word;
+
+use super::{Assessment, Cause, HealthFinding, seconds};
+
+/// A scheduled snapshot waits for the return of delegations, which can take this long.
+const SCHEDULE_TOLERANCE: Duration = Duration::from_secs(120);
+/// A mirror is late after two of its intervals and this time.
+const MIRROR_TOLERANCE: Duration = Duration::from_secs(600);
+
+impl Assessment {
+    pub(super) fn check_snapshots(&self, found: &mut Vec<HealthFinding>) {
+        let Some(summary) = &self.snapshots else { return };
+        for directory in &summary.directories {
+            let path = String::from_utf8_lossy(&directory.path);
+            let delay = directory.schedules.iter().map(|schedule| summary.now.since(schedule.next)).max();
+            if let Some(delay) = delay.filter(|delay| *delay > SCHEDULE_TOLERANCE) {
+                let what = format!("a scheduled snapshot of {path} has been due for {}", seconds(delay));
+                let way_out = match directory.count >= directory.limit {
+                    true => {
+                        "the directory has reached its limit; delete snapshots, or raise it with `ashlar fs snapshot allow`"
+                    }
+                    false => {
+                        "check that the task `snapshots` is not paused, and look for its warnings in the log of the leader"
+                    }
+                };
+                let finding = HealthFinding::notice(Cause::LateSnapshot, what, way_out);
+                found.push(finding.run(format!("ashlar fs snapshot ls {}", shell_word(&path))));
+            }
+            let Some(origin) = directory.snapshots.first().and_then(|snapshot| snapshot.origin) else { continue };
+            let lag = summary.now.since(origin.created);
+            if let Some(every) = origin.every.filter(|every| lag > every.saturating_mul(2) + MIRROR_TOLERANCE) {
+                let what = format!(
+                    "the mirror into {path} is {} behind, with an interval of {}",
+                    seconds(lag),
+                    seconds(every)
+                );
+                found.push(HealthFinding::notice(
+                    Cause::LateMirror,
+                    what,
+                    "check that `ashlar mirror` is running, and read its output",
+                ));
+            }
+        }
+    }
+}

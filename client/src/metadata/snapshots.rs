@@ -1,0 +1,294 @@
+//! Resolves paths of the form `DIR/.snapshot/NAME`, and translates operations on them.
+//!
+//! Namenodes do not resolve these paths: an older mount would take a past file for the present one of the same number, and write to that.
+//!
+//! 1. Every inode of a snapshot gets a number of its own, so an operation by inode cannot reach the present by mistake.
+//! 2. Changes to a snapshot are refused here.
+//! 3. `.snapshot` is an ordinary name in a directory that does not allow snapshots.
+
+mod keys;
+mod numbers;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use proto::v1::read_snapshot::Query;
+use proto::v1::reply::Result as Reply;
+use types::{Code, InodeId, SNAPSHOT_DIRECTORY, SessionId};
+
+use super::{Answer, Metadata, Scope, follow};
+use crate::model::error::{Fault, broken};
+use crate::model::snapshot::{LIST_BIT, SNAPSHOT_BIT, is_in_snapshot, snapshots_of};
+pub(crate) use numbers::SnapshotInodes;
+
+/// Snapshots whose attributes are requested at a time.
+const CONCURRENT_STATS: usize = 64;
+/// The session of answers that no namenode gave.
+const NO_SESSION: SessionId = SessionId::new(0);
+
+enum Resolved {
+    Present,
+    /// The `.snapshot` directory of this directory.
+    List(Box<v1::SnapshotDirectory>),
+    /// A name in a `.snapshot` directory that is not a snapshot.
+    Missing(Fault),
+    Past(PastPlace),
+}
+
+/// A place in a snapshot, and the place that the caller gave for it.
+struct PastPlace {
+    snapshot: v1::SnapshotRef,
+    inside: v1::Where,
+    given: v1::Where,
+    /// The number of names in `given` that lead to the base of `inside`.
+    skipped: usize,
+}
+
+/// Returns whether an operation may concern a snapshot.
+pub(super) fn is_involved(op: &mut Op) -> bool {
+    if let Op::Watch(v1::Watch { inode }) | Op::Unwatch(v1::Unwatch { inode }) = op {
+        return is_in_snapshot(InodeId::new(*inode));
+    }
+    let is_involved = |place: &&mut v1::Where| {
+        is_in_snapshot(InodeId::new(place.base)) || follow::names(&place.path).any(is_snapshot_directory)
+    };
+    follow::places(op).iter().any(is_involved) || keys::is_involved(op)
+}
+
+fn is_snapshot_directory(name: &[u8]) -> bool {
+    name == SNAPSHOT_DIRECTORY.as_bytes()
+}
+
+/// Answers an operation for which [`is_involved`] holds.
+pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Result<Answer, Fault> {
+    if keys::is_involved(&mut op) {
+        return keys::call(metadata, op, scope).await;
+    }
+    match &op {
+        Op::Watch(watch) if snapshots_of(InodeId::new(watch.inode)).is_some() => {
+            return Err(refused(Code::NotSupported, "the list of snapshots cannot be watched"));
+        }
+        // The content of a snapshot never changes.
+        Op::Watch(_) | Op::Unwatch(_) => return Ok((Reply::Done(v1::Done {}), NO_SESSION)),
+        _ => {}
+    }
+    let (mut resolved, places) = (Vec::new(), follow::places(&mut op).into_iter().map(|place| place.clone()));
+    for place in places.collect::<Vec<_>>() {
+        resolved.push(resolve(metadata, place).await?);
+    }
+    match (op, &resolved[..]) {
+        (op, all) if all.iter().all(|place| matches!(place, Resolved::Present)) => {
+            metadata.ask_present(op, scope).await
+        }
+        (Op::CloneRange(clone), [Resolved::Past(from), Resolved::Present]) => {
+            let clone = v1::CloneRange { from: Some(from.inside.clone()), snapshot: Some(from.snapshot), ..clone };
+            metadata.ask_present(Op::CloneRange(clone), scope).await.map_err(|fault| from.translate(fault))
+        }
+        (Op::FindSnapshots(_), _) => Ok((Reply::SnapshotDirectories(v1::SnapshotDirectories::default()), NO_SESSION)),
+        (Op::Access(access), [Resolved::Past(_) | Resolved::List(_)]) if access.mask & 2 != 0 => Err(Fault::ReadOnly),
+        (op, [Resolved::Past(place)]) if scope == Scope::Read => read(metadata, place, op).await,
+        (op, [Resolved::List(directory)]) if scope == Scope::Read => read_list(metadata, directory, op).await,
+        (_, [Resolved::Missing(fault)]) if scope == Scope::Read => Err(fault.clone()),
+        _ => Err(Fault::ReadOnly),
+    }
+}
+
+async fn resolve(metadata: &Metadata, given: v1::Where) -> Result<Resolved, Fault> {
+    let names: Vec<Vec<u8>> = follow::names(&given.path).map(<[u8]>::to_vec).collect();
+    let base = InodeId::new(given.base);
+    if let Some(directory) = snapshots_of(base) {
+        let parent = v1::Where { base: directory.get(), path: Vec::new() };
+        let found = enter(metadata, parent, &given, (&names, 0)).await?;
+        return found.ok_or_else(|| refused(Code::NotFound, "the directory no longer allows snapshots"));
+    }
+    if is_in_snapshot(base) {
+        let (snapshot, inode) = metadata.snapshot_inodes().decode(base)?;
+        let inside = v1::Where { base: inode.get(), path: given.path.clone() };
+        return Ok(Resolved::Past(PastPlace { snapshot, inside, given, skipped: 0 }));
+    }
+    for at in (0..names.len()).filter(|at| is_snapshot_directory(&names[*at])) {
+        let parent = v1::Where { base: given.base, path: follow::joined(&names[..at]) };
+        match enter(metadata, parent, &given, (&names, at + 1)).await {
+            Ok(Some(resolved)) => return Ok(resolved),
+            Ok(None) => {}
+            // The operation meets the same obstacle, and reports it in its own terms. An older namenode refuses the query.
+            Err(Fault::Refused { .. } | Fault::Symlink { .. }) => break,
+            Err(fault) => return Err(fault),
+        }
+    }
+    Ok(Resolved::Present)
+}
+
+/// Resolves `names[at..]` in the `.snapshot` directory of `parent`. Returns `None` if `parent` does not allow snapshots.
+async fn enter(
+    metadata: &Metadata,
+    parent: v1::Where,
+    given: &v1::Where,
+    (names, at): (&[Vec<u8>], usize),
+) -> Result<Option<Resolved>, Fault> {
+    let name = names.get(at).map(|name| String::from_utf8(name.clone()).unwrap_or_default());
+    let Some(directory) = find(metadata, parent, name).await? else { return Ok(None) };
+    let Some(name) = names.get(at) else { return Ok(Some(Resolved::List(Box::new(directory)))) };
+    let Some(found) = directory.snapshots.first() else {
+        let (path, name) = (String::from_utf8_lossy(&directory.path), String::from_utf8_lossy(name));
+        return Ok(Some(Resolved::Missing(refused(Code::NotFound, format!("{path} has no snapshot named {name:?}")))));
+    };
+    let inside = v1::Where { base: found.directory, path: follow::joined(&names[at + 1..]) };
+    Ok(Some(Resolved::Past(PastPlace { snapshot: reference(found), inside, given: given.clone(), skipped: at + 1 })))
+}
+
+async fn find(
+    metadata: &Metadata,
+    place: v1::Where,
+    name: Option<String>,
+) -> Result<Option<v1::SnapshotDirectory>, Fault> {
+    let find = Op::FindSnapshots(v1::FindSnapshots { place: Some(place), name, after: 0 });
+    match metadata.ask_present(find, Scope::Read).await?.0 {
+        Reply::SnapshotDirectories(found) => Ok(found.directories.into_iter().next()),
+        other => Err(Metadata::unexpected(&other)),
+    }
+}
+
+const fn reference(snapshot: &v1::TreeSnapshot) -> v1::SnapshotRef {
+    v1::SnapshotRef { directory: snapshot.directory, snapshot: snapshot.id }
+}
+
+async fn read(metadata: &Metadata, past: &PastPlace, op: Op) -> Result<Answer, Fault> {
+    let place = Some(past.inside.clone());
+    let query = match op {
+        Op::Stat(_) => Query::Stat(v1::Stat { place }),
+        Op::List(op) => Query::List(v1::List { place, ..op }),
+        Op::Open(op) => Query::Open(v1::Open { place, ..op }),
+        Op::Extents(op) => Query::Extents(v1::Extents { place, ..op }),
+        Op::GetXattr(op) => Query::GetXattr(v1::GetXattr { place, ..op }),
+        Op::ListXattrs(_) => Query::ListXattrs(v1::ListXattrs { place }),
+        Op::Access(op) => Query::Access(v1::Access { place, ..op }),
+        // The others ask about files that are to be created.
+        _ => return Err(Fault::ReadOnly),
+    };
+    query_snapshot(metadata, past.snapshot, query).await.map_err(|fault| past.translate(fault))
+}
+
+/// Sends a query to a snapshot, and gives the inodes of its reply their own numbers.
+pub(crate) async fn query_snapshot(
+    metadata: &Metadata,
+    snapshot: v1::SnapshotRef,
+    query: Query,
+) -> Result<Answer, Fault> {
+    let op = Op::ReadSnapshot(v1::ReadSnapshot { snapshot: Some(snapshot), query: Some(query) });
+    let (mut reply, session) = metadata.ask_present(op, Scope::Read).await?;
+    let attributes: Vec<&mut Option<v1::Attributes>> = match &mut reply {
+        Reply::Attributes(attributes) => {
+            metadata.snapshot_inodes().renumber(snapshot, attributes)?;
+            Vec::new()
+        }
+        Reply::Listing(listing) => listing.entries.iter_mut().map(|entry| &mut entry.attributes).collect(),
+        Reply::Opened(v1::Opened { attributes, .. })
+        | Reply::ExtentMap(v1::ExtentMap { attributes, .. })
+        | Reply::Object(v1::Object { attributes, .. }) => vec![attributes],
+        Reply::KeyPage(page) => page.items.iter_mut().filter_map(keys::attributes_of).collect(),
+        _ => Vec::new(),
+    };
+    attributes
+        .into_iter()
+        .flatten()
+        .try_for_each(|attributes| metadata.snapshot_inodes().renumber(snapshot, attributes))?;
+    Ok((reply, session))
+}
+
+/// Answers a query about a `.snapshot` directory.
+async fn read_list(metadata: &Metadata, directory: &v1::SnapshotDirectory, op: Op) -> Result<Answer, Fault> {
+    let reply = match op {
+        Op::Stat(_) => Reply::Attributes(list_attributes(directory)?),
+        Op::List(list) => Reply::Listing(listing(metadata, directory, &list).await?),
+        Op::Access(_) => Reply::Done(v1::Done {}),
+        Op::ListXattrs(_) => Reply::XattrNames(v1::XattrNames::default()),
+        Op::GetXattr(_) => return Err(refused(Code::NoAttribute, Code::NoAttribute)),
+        Op::Open(_) | Op::Extents(_) => return Err(refused(Code::IsDirectory, Code::IsDirectory)),
+        _ => return Err(Fault::ReadOnly),
+    };
+    Ok((reply, NO_SESSION))
+}
+
+/// Everybody who can search the parent may list its snapshots, and its owner takes and deletes them.
+fn list_attributes(directory: &v1::SnapshotDirectory) -> Result<v1::Attributes, Fault> {
+    let parent = directory.attributes.as_ref().ok_or_else(|| broken("a directory has no attributes"))?;
+    let time = directory.snapshots.last().map_or(parent.ctime, |newest| newest.created.cast_signed());
+    Ok(v1::Attributes {
+        inode: parent.inode | SNAPSHOT_BIT | LIST_BIT,
+        kind: v1::Kind::Directory.into(),
+        mode: 0o755,
+        uid: parent.uid,
+        gid: parent.gid,
+        atime: time,
+        mtime: time,
+        ctime: time,
+        links: directory.count.saturating_add(2),
+        usage: Some(v1::Usage { entries: directory.count.into(), ..Default::default() }),
+        no_xattrs: true,
+        ..Default::default()
+    })
+}
+
+async fn listing(
+    metadata: &Metadata,
+    directory: &v1::SnapshotDirectory,
+    list: &v1::List,
+) -> Result<v1::Listing, Fault> {
+    let mut snapshots: Vec<_> =
+        directory.snapshots.iter().filter(|found| found.name.as_bytes() > &list.after[..]).cloned().collect();
+    snapshots.sort_by(|one, other| one.name.cmp(&other.name));
+    let limit = if list.limit == 0 { usize::MAX } else { list.limit as usize };
+    let more = snapshots.len() > limit;
+    let entry = |snapshot: v1::TreeSnapshot| async move {
+        let stat = v1::Stat { place: Some(v1::Where { base: snapshot.directory, path: Vec::new() }) };
+        match query_snapshot(metadata, reference(&snapshot), Query::Stat(stat)).await {
+            Ok((Reply::Attributes(found), _)) => {
+                Ok(Some(v1::Entry { name: snapshot.name.into_bytes(), attributes: Some(found) }))
+            }
+            Ok((other, _)) => Err(Metadata::unexpected(&other)),
+            Err(fault) if fault.code() == Code::NotFound => Ok(None),
+            Err(fault) => Err(fault),
+        }
+    };
+    let entries: Vec<_> =
+        stream::iter(snapshots).take(limit).map(entry).buffered(CONCURRENT_STATS).try_collect().await?;
+    Ok(v1::Listing { entries: entries.into_iter().flatten().collect(), more })
+}
+
+impl PastPlace {
+    /// Rewrites a refusal so that it names the place as the caller gave it.
+    fn translate(&self, fault: Fault) -> Fault {
+        match fault {
+            Fault::Symlink { link, message } if link.base == self.inside.base && link.path == self.inside.path => {
+                let (base, path, names) = (self.given.base, self.given.path.clone(), link.names + self.skipped as u32);
+                Fault::Symlink {
+                    link: Box::new(v1::Symlink { base, path, names, ..*link }),
+                    message: self.reword(message),
+                }
+            }
+            Fault::Refused { code, message } => Fault::Refused { code, message: self.reword(message) },
+            other => other,
+        }
+    }
+
+    fn reword(&self, message: String) -> String {
+        if self.skipped == 0 || self.given.base > InodeId::ROOT.get() {
+            return message;
+        }
+        let names: Vec<Vec<u8>> = follow::names(&self.given.path).take(self.skipped).map(<[u8]>::to_vec).collect();
+        let top = String::from_utf8_lossy(&follow::joined(&names)).into_owned();
+        let rest = match InodeId::new(self.inside.base) {
+            InodeId::ROOT => message.starts_with('/').then_some(message.as_str()),
+            base => message.strip_prefix(&base.to_string()).filter(|rest| rest.starts_with([':', ' '])),
+        };
+        match rest {
+            Some(rest) => format!("{top}{}", if rest.starts_with(":/") { &rest[1..] } else { rest }),
+            None => message,
+        }
+    }
+}
+
+fn refused(code: Code, message: impl ToString) -> Fault {
+    Fault::Refused { code, message: message.to_string() }
+}

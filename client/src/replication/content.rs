@@ -1,0 +1,179 @@
+//! Copies the content of files: whole new ones, and the ranges of changed ones whose extents differ.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use types::{Code, InodeId, Name};
+
+use super::progress::TransferProgress;
+use crate::client::Client;
+use crate::files::reader::FileReader;
+use crate::model::attributes::Attributes;
+use crate::model::error::Error;
+use crate::model::options::{ContentOptions, CreateOptions};
+
+/// The most bytes of one file that are in memory. Each piece of a changed range becomes a block.
+const CHUNK: u64 = 8 << 20;
+
+/// The two ends of a copy.
+#[derive(Clone, Copy)]
+pub(super) struct ContentCopier<'a> {
+    pub(super) source: &'a Client,
+    pub(super) target: &'a Client,
+    /// Whether both are one connection. Copies then share blocks, and keep the replication of their originals.
+    pub(super) shares_blocks: bool,
+    pub(super) progress: &'a TransferProgress,
+}
+
+impl ContentCopier<'_> {
+    /// Creates a copy of a file. It appears under its name only when it is complete.
+    pub(super) async fn create(&self, original: &Attributes, place: (InodeId, Name)) -> Result<Attributes, Error> {
+        let length = original.length.get();
+        let options = CreateOptions {
+            mode: original.mode & 0o777,
+            uid: Some(original.uid),
+            gid: Some(original.gid),
+            replication: self.shares_blocks.then_some(original.replication),
+            block_size: self.shares_blocks.then_some(original.block_size),
+            atomic: true,
+            mtime: Some(original.mtime),
+            size_hint: Some(length),
+            ..CreateOptions::default()
+        };
+        if self.shares_blocks {
+            match self.target.copy(original.inode, place.clone(), options.clone()).await {
+                Err(error) if is_still_written(&error) => {}
+                copied => return copied.inspect(|_| self.progress.add_bytes(length)),
+            }
+        }
+        let mut reader = self.source.open(original.inode).await?;
+        if original.holes.get() > 0 {
+            return self.create_sparse(&reader, place, options).await;
+        }
+        if length <= CHUNK {
+            return self.target.put(place, self.read(&reader, 0..length).await?, options).await;
+        }
+        let mut writer = self.target.create(place, options).await?;
+        while let Some(chunk) = reader.next_chunk().await? {
+            self.progress.add_bytes(chunk.len() as u64);
+            writer.write(chunk).await?;
+        }
+        writer.close().await
+    }
+
+    async fn create_sparse(
+        &self,
+        reader: &FileReader,
+        place: (InodeId, Name),
+        options: CreateOptions,
+    ) -> Result<Attributes, Error> {
+        let writer = self.target.create_sparse(place, options).await?;
+        let copied = async {
+            let mut at = 0;
+            while let Some(change) = next_change(None, reader, at).await? {
+                for chunk in chunks(change.range.clone()) {
+                    writer.write_at(chunk.start, self.read(reader, chunk).await?).await?;
+                }
+                at = change.range.end;
+            }
+            Ok(())
+        };
+        match copied.await {
+            Ok(()) => writer.close(reader.attributes().length.get()).await,
+            Err(error) => {
+                writer.abort().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Changes a copy that has the content of `old` so that it has that of `new`. Both are one file in two snapshots.
+    pub(super) async fn update(&self, old: InodeId, new: InodeId, copy: InodeId) -> Result<(), Error> {
+        let (old, new) = (self.source.open(old).await?, self.source.open(new).await?);
+        let (length, options) = (new.attributes().length.get(), ContentOptions::default());
+        if new.inline_content().is_some() && new.inline_content() == old.inline_content() {
+            return Ok(());
+        }
+        let old = Some(&old).filter(|old| old.inline_content().is_none() && new.inline_content().is_none());
+        if old.is_none() {
+            self.target.truncate(copy, 0, options).await?;
+        }
+        let mut at = 0;
+        while let Some(ChangedRange { range, is_hole }) = next_change(old, &new, at).await? {
+            at = range.end;
+            match is_hole {
+                true => drop(self.target.punch(copy, range.start, range.end - range.start, options).await?),
+                false => self.copy_range(&new, range, copy).await?,
+            }
+        }
+        if old.is_none_or(|old| old.attributes().length.get() != length) {
+            self.target.truncate(copy, length, options).await?;
+        }
+        Ok(())
+    }
+
+    async fn copy_range(&self, reader: &FileReader, range: Range<u64>, copy: InodeId) -> Result<(), Error> {
+        let (length, options) = (range.end - range.start, ContentOptions::default());
+        if self.shares_blocks {
+            match self
+                .target
+                .clone_range(reader.attributes().inode, (range.start, length), copy, range.start, options)
+                .await
+            {
+                Err(error) if is_still_written(&error) => {}
+                cloned => return cloned.map(|_| self.progress.add_bytes(length)),
+            }
+        }
+        for chunk in chunks(range) {
+            self.target.write_at(copy, chunk.start, self.read(reader, chunk).await?, options).await?;
+        }
+        Ok(())
+    }
+
+    async fn read(&self, reader: &FileReader, range: Range<u64>) -> Result<Bytes, Error> {
+        let mut buffer = vec![0; (range.end - range.start) as usize];
+        reader.read_at(range.start, &mut buffer).await?;
+        self.progress.add_bytes(buffer.len() as u64);
+        Ok(buffer.into())
+    }
+}
+
+/// A block that was open in the snapshot cannot be shared until its writer has finished it.
+fn is_still_written(error: &Error) -> bool {
+    error.code() == Code::InvalidArgument
+}
+
+fn chunks(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    let end = range.end;
+    range.step_by(CHUNK as usize).map(move |start| start..end.min(start + CHUNK))
+}
+
+struct ChangedRange {
+    range: Range<u64>,
+    is_hole: bool,
+}
+
+/// Returns the first range from `at` on in which `new` has other extents than `old`. Blocks never change, so equal extents are equal bytes.
+async fn next_change(old: Option<&FileReader>, new: &FileReader, mut at: u64) -> Result<Option<ChangedRange>, Error> {
+    let length = new.attributes().length.get();
+    if new.inline_content().is_some() {
+        return Ok((at < length).then_some(ChangedRange { range: at..length, is_hole: false }));
+    }
+    let mut change: Option<ChangedRange> = None;
+    while at < length {
+        let (storage, mut end) = new.storage_at(at).await?;
+        let mut before = None;
+        if let Some(old) = old.filter(|old| at < old.attributes().length.get()) {
+            let old_end;
+            (before, old_end) = old.storage_at(at).await?;
+            end = end.min(old_end);
+        }
+        match &mut change {
+            Some(change) if storage != before && storage.is_none() == change.is_hole => change.range.end = end,
+            Some(_) => break,
+            None => change = (storage != before).then_some(ChangedRange { range: at..end, is_hole: storage.is_none() }),
+        }
+        at = end;
+    }
+    Ok(change)
+}

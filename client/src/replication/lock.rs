@@ -1,0 +1,56 @@
+//! Keeps two restores or mirrors from writing to the same directory at once.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use tracing::warn;
+use types::{Code, InodeId};
+
+use super::refusal;
+use crate::client::Client;
+use crate::model::error::Error;
+use crate::model::lock::{LockFamily, LockKind, LockRequest};
+
+/// A byte of the directory that programs do not lock.
+const LOCKED_BYTE: u64 = u64::MAX - 1;
+/// The lock of a killed process ends with its session. The wait is longer by this margin.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(10);
+
+static NEXT_OWNER: AtomicU64 = AtomicU64::new(1 << 62);
+
+/// Runs `work` under the lock of a directory, with a client whose changes fail if the lock is lost.
+pub(super) async fn exclusively<T>(
+    client: &Client,
+    directory: InodeId,
+    path: &[u8],
+    work: impl AsyncFnOnce(&Client) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let (owner, pid) = (NEXT_OWNER.fetch_add(1, Ordering::Relaxed), std::process::id());
+    let request = LockRequest {
+        owner,
+        family: LockFamily::Ranges,
+        first: LOCKED_BYTE,
+        last: LOCKED_BYTE,
+        kind: Some(LockKind::Write),
+        pid,
+    };
+    let session = match client.lock(directory, request).await {
+        Err(error) if error.code() == Code::LockConflict => {
+            let timeout = client.defaults().session_timeout + EXPIRY_MARGIN;
+            let (shown, wait) = (String::from_utf8_lossy(path), humantime::format_duration(timeout));
+            warn!("waiting up to {wait} for another mirror or restore of {shown}, which may have been killed");
+            match client.lock_wait(directory, request, tokio::time::sleep(timeout)).await {
+                Err(error) if error.code() == Code::Interrupted => {
+                    let message = "another mirror or restore is writing to it; stop that one first".to_owned();
+                    return Err(refusal("lock", path, Code::LockConflict, message));
+                }
+                locked => locked?,
+            }
+        }
+        locked => locked.map_err(|error| error.about(String::from_utf8_lossy(path)))?,
+    };
+    let locked = client.under_session(session);
+    let result = work(&locked).await;
+    let released = locked.release_locks(directory, owner).await;
+    result.and_then(|value| released.map(|()| value))
+}

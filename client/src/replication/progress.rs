@@ -1,0 +1,44 @@
+//! The progress of a restore, of a round of a mirror, or of its verification.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Counters that a running transfer updates. Clones share them, so another task can display them.
+#[derive(Debug, Clone, Default)]
+pub struct TransferProgress(Arc<TransferCounters>);
+
+#[derive(Debug, Default)]
+struct TransferCounters {
+    entries: AtomicU64,
+    bytes: AtomicU64,
+    owners_not_kept: AtomicU64,
+}
+
+impl TransferProgress {
+    /// Returns the number of files and directories that were created, changed, moved, removed or compared.
+    pub fn entries(&self) -> u64 {
+        self.0.entries.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of bytes that were copied, shared or compared.
+    pub fn bytes(&self) -> u64 {
+        self.0.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of entries that got another owner or group than the original, which only the superuser can avoid.
+    pub fn owners_not_kept(&self) -> u64 {
+        self.0.owners_not_kept.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add_entry(&self) {
+        self.0.entries.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn add_bytes(&self, bytes: u64) {
+        self.0.bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn add_owner_not_kept(&self) {
+        self.0.owners_not_kept.fetch_add(1, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,91 @@
+//! Applies the lifecycle rules of buckets. Objects that a walk misses, or that are lost with its leader, are found by the next one.
+
+use std::time::{Duration, Instant};
+
+use namespace::Error;
+use namespace::command::{ExpireObjects, Reply};
+use namespace::version::LifecycleWalk;
+use namespace::view::ViewError;
+use tracing::{debug, info, warn};
+
+use super::{BackgroundTask, Next, Task};
+use crate::clock::wall_clock;
+use crate::leader::context::Context;
+use crate::leader::events::Events;
+
+/// The pause after a walk is at least this many times as long as the walk, and at least `SHORTEST_PAUSE`.
+const PAUSE_FACTOR: u32 = 10;
+const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) struct Lifecycle {
+    /// The time at which the current walk began, or at which the next one is due.
+    start: Instant,
+    walk: LifecycleWalk,
+    /// A command that waits for the return of delegations.
+    waiting: Option<ExpireObjects>,
+    /// The numbers of objects that the current walk has removed, and could not remove.
+    removed: u64,
+    refused: u64,
+}
+
+impl Lifecycle {
+    pub(super) fn new(start: Instant) -> Self {
+        Self { start, walk: LifecycleWalk::default(), waiting: None, removed: 0, refused: 0 }
+    }
+
+    fn expire(&mut self, ctx: &Context, command: ExpireObjects) {
+        match ctx.propose(vec![command.clone().into()]).pop() {
+            Some(Ok(Reply::Expired { removed, refused })) => {
+                (self.removed, self.refused) = (self.removed + u64::from(removed), self.refused + u64::from(refused));
+                ctx.status.counters.done(BackgroundTask::Lifecycle, removed as usize);
+            }
+            Some(Err(Error::Delegated { delegations })) => {
+                ctx.status.recalls.recall(&delegations, Instant::now());
+                self.waiting = Some(command);
+            }
+            outcome => debug!(?outcome, bucket = command.bucket, "cannot expire objects"),
+        }
+    }
+
+    fn finish(&mut self, ctx: &Context) {
+        let took = self.start.elapsed();
+        if self.removed > 0 {
+            info!(count = self.removed, ?took, "expired objects removed");
+        }
+        if self.refused > 0 {
+            warn!(count = self.refused, "expired objects cannot be removed with the rights of their bucket's owner");
+            ctx.status.counters.failed(BackgroundTask::Lifecycle);
+        }
+        ctx.status.counters.left(BackgroundTask::Lifecycle, self.refused as usize);
+        let pause = ctx.settings.removal.ttl_interval.max(took.saturating_mul(PAUSE_FACTOR)).max(SHORTEST_PAUSE);
+        *self = Self::new(Instant::now() + pause);
+    }
+}
+
+impl Task for Lifecycle {
+    fn kind(&self) -> Option<BackgroundTask> {
+        Some(BackgroundTask::Lifecycle)
+    }
+
+    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
+        if let Some(waiting) = self.waiting.take() {
+            self.expire(ctx, waiting);
+            return Ok(Next::Wait);
+        }
+        if self.walk == LifecycleWalk::default() {
+            if Instant::now() < self.start {
+                return Ok(Next::Wait);
+            }
+            self.start = Instant::now();
+        }
+        let page = self.walk.step(&ctx.store.state().snapshot(), wall_clock())?;
+        let Some((bucket, objects)) = page else {
+            self.finish(ctx);
+            return Ok(Next::Wait);
+        };
+        if !objects.is_empty() {
+            self.expire(ctx, ExpireObjects { bucket, objects, keep_nanos: ctx.delete_grace() });
+        }
+        Ok(Next::Now)
+    }
+}

@@ -1,0 +1,44 @@
+use namespace::audit::AuditedOperation;
+use namespace::view::View;
+use namespace::{QueryError, query};
+use proto::{WireError, v1};
+use types::{InodeId, SnapshotId};
+
+use super::operation::{Answer, Context, Operation};
+use crate::wire::fields::key;
+use crate::wire::snapshots;
+
+/// A page of the changes between two snapshots, or between one and the present.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct CompareSnapshots {
+    directory: InodeId,
+    from: SnapshotId,
+    to: Option<SnapshotId>,
+    after: Vec<u8>,
+}
+
+impl TryFrom<v1::CompareSnapshots> for CompareSnapshots {
+    type Error = WireError;
+
+    fn try_from(message: v1::CompareSnapshots) -> Result<Self, WireError> {
+        let (directory, from) = snapshots::reference(message.from)?;
+        Ok(Self {
+            directory,
+            from,
+            to: message.to.map(SnapshotId::new),
+            after: key(message.after, "CompareSnapshots.after")?,
+        })
+    }
+}
+
+impl Operation for CompareSnapshots {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::read("CompareSnapshots").on(self.directory)
+    }
+
+    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+        let state: &dyn View = if self.to.is_some() { ctx.committed } else { ctx.state };
+        let page = query::difference(&state, ctx.caller, self.directory, (self.from, self.to), &self.after)?;
+        Ok(Answer::Difference(snapshots::difference(page)))
+    }
+}

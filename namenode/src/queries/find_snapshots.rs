@@ -1,0 +1,57 @@
+use namespace::audit::AuditedOperation;
+use namespace::command::Where;
+use namespace::view::View;
+use namespace::{QueryError, query};
+use proto::{WireError, v1};
+use types::InodeId;
+
+use super::operation::{Answer, Context, Operation};
+use crate::clock::wall_clock;
+use crate::wire::fields::place;
+use crate::wire::snapshots;
+
+/// The snapshots of one directory, or a page of all directories that allow snapshots.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum FindSnapshots {
+    Directory { place: Where, name: Option<String> },
+    After(InodeId),
+}
+
+impl TryFrom<v1::FindSnapshots> for FindSnapshots {
+    type Error = WireError;
+
+    fn try_from(message: v1::FindSnapshots) -> Result<Self, WireError> {
+        Ok(match message.place {
+            None => Self::After(InodeId::new(message.after)),
+            at => Self::Directory { place: place(at, "FindSnapshots.place")?, name: message.name.map(snapshots::name) },
+        })
+    }
+}
+
+impl Operation for FindSnapshots {
+    fn audit(&self) -> AuditedOperation {
+        let operation = AuditedOperation::read("FindSnapshots");
+        match self {
+            Self::Directory { place, .. } => operation.on(place),
+            Self::After(_) => operation,
+        }
+    }
+
+    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+        let (found, resume) = match self {
+            Self::Directory { place, name } => {
+                (query::snapshot_directory(ctx.state, ctx.caller, place, name.as_deref())?.into_iter().collect(), None)
+            }
+            // Monitoring asks this, and must not recall delegations.
+            Self::After(after) => query::snapshot_directories(&ctx.committed, ctx.caller, *after)?,
+        };
+        let totals = query::snapshot_totals(ctx.state)?;
+        Ok(Answer::SnapshotDirectories(v1::SnapshotDirectories {
+            directories: found.into_iter().map(snapshots::directory).collect(),
+            resume: resume.map(InodeId::get),
+            count: totals.count,
+            raw_bytes: totals.raw_bytes,
+            now: wall_clock().nanos(),
+        }))
+    }
+}

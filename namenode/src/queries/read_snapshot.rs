@@ -1,0 +1,84 @@
+use namespace::audit::AuditedOperation;
+use namespace::snapshot::SnapshotView;
+use namespace::view::View;
+use namespace::{QueryError, query};
+use proto::v1::op::Kind;
+use proto::v1::read_snapshot::Query as Message;
+use proto::{WireError, v1};
+use types::{InodeId, SnapshotId};
+
+use super::Query;
+use super::operation::{Answer, Context, Operation};
+use crate::wire::fields::{inode, key, wrong};
+use crate::wire::snapshots;
+
+/// A query that is answered from a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ReadSnapshot {
+    directory: InodeId,
+    snapshot: SnapshotId,
+    query: SnapshotQuery,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum SnapshotQuery {
+    Ordinary(Box<Query>),
+    PathOf(InodeId),
+    SpaceAfter(Vec<u8>),
+}
+
+impl TryFrom<v1::ReadSnapshot> for ReadSnapshot {
+    type Error = WireError;
+
+    fn try_from(message: v1::ReadSnapshot) -> Result<Self, WireError> {
+        let (directory, snapshot) = snapshots::reference(message.snapshot)?;
+        let ordinary = |kind| Query::read(kind).map(|query| SnapshotQuery::Ordinary(Box::new(query)));
+        let query = match message.query.ok_or(wrong("ReadSnapshot.query", "is missing"))? {
+            Message::Access(message) => ordinary(Kind::Access(message))?,
+            Message::Extents(message) => ordinary(Kind::Extents(message))?,
+            Message::GetXattr(message) => ordinary(Kind::GetXattr(message))?,
+            Message::List(message) => ordinary(Kind::List(message))?,
+            Message::ListKeys(message) => ordinary(Kind::ListKeys(message))?,
+            Message::ListXattrs(message) => ordinary(Kind::ListXattrs(message))?,
+            Message::Open(message) => ordinary(Kind::Open(message))?,
+            Message::OpenKey(message) => ordinary(Kind::OpenKey(message))?,
+            Message::Stat(message) => ordinary(Kind::Stat(message))?,
+            Message::PathOf(number) => SnapshotQuery::PathOf(inode(number, "ReadSnapshot.path_of")?),
+            Message::SpaceAfter(after) => SnapshotQuery::SpaceAfter(key(after, "ReadSnapshot.space_after")?),
+        };
+        Ok(Self { directory, snapshot, query })
+    }
+}
+
+impl Operation for ReadSnapshot {
+    fn audit(&self) -> AuditedOperation {
+        let operation = match &self.query {
+            SnapshotQuery::Ordinary(query) => query.audit(),
+            SnapshotQuery::PathOf(inode) => AuditedOperation::read("FindPath").on(*inode),
+            SnapshotQuery::SpaceAfter(_) => AuditedOperation::read("FindSnapshotSpace").on(self.directory),
+        };
+        operation.and(self.snapshot.to_string())
+    }
+
+    /// No deferred change can affect a snapshot, so this recalls no delegation.
+    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+        let Context { committed, caller, stream, session, datanodes, watches, .. } = *ctx;
+        let view = SnapshotView::open(&committed, caller, self.directory, self.snapshot)?;
+        match &self.query {
+            SnapshotQuery::Ordinary(query) => {
+                query.answer(&Context { state: &view, committed: &view, caller, stream, session, datanodes, watches })
+            }
+            SnapshotQuery::PathOf(inode) => {
+                Ok(Answer::Path(v1::Where { base: 0, path: query::path_in_snapshot(&view, caller, *inode)? }))
+            }
+            SnapshotQuery::SpaceAfter(after) => {
+                let space = query::snapshot_space(&committed, caller, (self.directory, self.snapshot), after)?;
+                Ok(Answer::SnapshotSpace(v1::SnapshotSpace {
+                    held: space.held,
+                    exclusive: space.exclusive,
+                    resume: space.resume,
+                }))
+            }
+        }
+    }
+}

@@ -1,0 +1,29 @@
+use minicbor::{Decode, Encode};
+
+use crate::commands::operation::Operation;
+use crate::model::{AuditedOperation, Outcome, Reply, SnapshotOrigin, View, Where};
+use crate::rules::snapshots::{SnapshotCause, SnapshotDirectory};
+use crate::rules::transaction::Transaction;
+
+/// Takes a snapshot of a directory in constant time. Requires its owner.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct CreateSnapshot {
+    #[n(0)]
+    pub place: Where,
+    #[n(1)]
+    pub name: String,
+    #[n(2)]
+    pub origin: Option<SnapshotOrigin>,
+}
+
+impl Operation for CreateSnapshot {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::change("CreateSnapshot").on(&self.place).and(self.name.clone())
+    }
+
+    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+        let mut directory = SnapshotDirectory::of_owner(&txn.rows, txn.caller, &self.place)?;
+        let snapshot = directory.create(txn, &self.name, SnapshotCause::Request(self.origin))?;
+        Ok(Reply::Snapshot { snapshot })
+    }
+}

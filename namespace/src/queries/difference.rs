@@ -1,0 +1,229 @@
+//! The difference between two snapshots of a directory, or between one and the present.
+//!
+//! Every row that differs is in the index of a snapshot between the two, so the cost depends on the changes and not on the size of the
+//! tree. Only entries of directories that are in both states are compared: a directory that came or went is one change.
+
+use std::collections::BTreeSet;
+
+use types::{InodeId, SnapshotId, Timestamp};
+
+use crate::model::key::Range;
+use crate::model::{Attributes, Body, Data, EntryRef, InodeRow, QueryError, Rows, View, ViewError, Where, key};
+use crate::queries::files;
+use crate::rules::access::Caller;
+use crate::rules::delegations;
+use crate::rules::snapshots::past::PRESENT;
+use crate::rules::snapshots::view::SnapshotView;
+use crate::rules::snapshots::{self, SnapshotDirectory};
+
+/// Keys that one answer compares.
+const PAGE: usize = if cfg!(test) { 3 } else { 512 };
+/// An answer ends when its paths have this many bytes.
+const PAGE_BYTES: usize = 512 << 10;
+/// The rows whose changes show every difference. A change of extents also changes the row of their file.
+const TAGS: [u8; 4] = *b"dhnx";
+
+/// One entry that differs. The same inode on both sides was modified.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EntryChange {
+    /// The directory of the entry, which is in both states, or [`InodeId::NONE`] for a modified inode.
+    pub directory: InodeId,
+    pub before: Option<ChangedEntry>,
+    pub after: Option<ChangedEntry>,
+}
+
+/// One side of an [`EntryChange`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangedEntry {
+    /// Relative to the directory of the snapshots.
+    pub path: Vec<u8>,
+    pub attributes: Attributes,
+    /// Set if the inode has one name in each state, and they differ.
+    pub renamed: Option<RenamedEntry>,
+}
+
+/// The name that a renamed inode has in the other state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RenamedEntry {
+    pub path: Vec<u8>,
+    /// Whether that name has a change of its own in the difference.
+    pub is_listed: bool,
+    /// Whether a file's content or attributes differ too.
+    pub is_modified: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DifferencePage {
+    pub changes: Vec<EntryChange>,
+    /// The position after which the next page begins, if there is one.
+    pub resume: Option<Vec<u8>>,
+}
+
+/// Returns one page of the changes from one snapshot to another, or to the present. Requires the owner of the directory.
+pub fn difference(
+    view: &impl View,
+    caller: Caller<'_>,
+    directory: InodeId,
+    (from, to): (SnapshotId, Option<SnapshotId>),
+    after: &[u8],
+) -> Result<DifferencePage, QueryError> {
+    snapshots::need(view, directory, from)?;
+    SnapshotDirectory::of_owner(view, caller, &Where { base: directory, path: Vec::new() })?;
+    let before = SnapshotView::open(view, caller, directory, from)?;
+    let comparison = match to {
+        Some(to) => Comparison { before, after: SnapshotView::open(view, caller, directory, to)? },
+        None => {
+            // Reading their rows makes the query wait for the changes that holders have deferred.
+            for delegation in delegations::below(view, directory)? {
+                view.directory(delegation.directory)?;
+            }
+            Comparison { before, after: SnapshotView::present(view, caller, directory)? }
+        }
+    };
+    let to = to.unwrap_or(PRESENT);
+    let keys = changed_keys(view, directory, (from.min(to), from.max(to)), after)?;
+    let (mut page, mut bytes) = (DifferencePage { changes: Vec::new(), resume: None }, 0);
+    for (count, key) in (1..).zip(keys) {
+        if let Some(change) = comparison.change(&key)? {
+            let sides = change.before.iter().chain(&change.after);
+            bytes += sides.map(|side| side.size()).sum::<usize>();
+            page.changes.push(change);
+        }
+        if count == PAGE || bytes >= PAGE_BYTES {
+            page.resume = Some(key);
+            break;
+        }
+    }
+    Ok(page)
+}
+
+impl ChangedEntry {
+    fn size(&self) -> usize {
+        let other = self.renamed.as_ref().map_or(0, |renamed| renamed.path.len());
+        self.path.len() + other + self.attributes.target.as_ref().map_or(0, Vec::len)
+    }
+}
+
+/// Returns the first keys after `after` in the indexes of the snapshots from `oldest` up to, but not including, `newest`.
+fn changed_keys(
+    view: &impl View,
+    directory: InodeId,
+    (oldest, newest): (SnapshotId, SnapshotId),
+    after: &[u8],
+) -> Result<BTreeSet<Vec<u8>>, ViewError> {
+    let between = Range { from: key::snapshot(directory, oldest), to: key::snapshot(directory, newest) };
+    let mut keys: BTreeSet<Vec<u8>> = BTreeSet::new();
+    for (snapshot_key, _) in view.page(&between, usize::MAX)? {
+        let snapshot = SnapshotId::new(key::inode_of_session(&snapshot_key)?.get());
+        for tag in TAGS {
+            let mut range = key::snapshot_index_with(snapshot, &[tag]).after(key::snapshot_index(snapshot, after));
+            if let Some(last) = keys.last().filter(|_| keys.len() == PAGE) {
+                range.to = range.to.min(key::snapshot_index(snapshot, last));
+            }
+            for (index_key, _) in view.page(&range, PAGE)? {
+                keys.insert(key::indexed_key(&index_key)?.to_vec());
+                if keys.len() > PAGE {
+                    keys.pop_last();
+                }
+            }
+        }
+    }
+    Ok(keys)
+}
+
+struct Comparison<'a, V> {
+    before: SnapshotView<'a, V>,
+    after: SnapshotView<'a, V>,
+}
+
+impl<V: View> Comparison<'_, V> {
+    /// A modification can show in several rows. It is reported for the first of these that differs: the times of a directory, the row of
+    /// the inode, a long attribute.
+    fn change(&self, key: &[u8]) -> Result<Option<EntryChange>, ViewError> {
+        let owner = key::owner_of(key)?;
+        if key[0] == b'n' {
+            return self.entry_change(&EntryRef { directory: owner, name: key::name_of(key)?.to_vec() });
+        }
+        let (Some(old), Some(new)) = (self.before.inode(owner)?, self.after.inode(owner)?) else { return Ok(None) };
+        let is_modified = match key[0] {
+            // The directory of the snapshots has no entry that could differ.
+            b'd' => self.times_differ(&old.1)? || (self.before.is_top(owner) && rows_differ(&old.1, &new.1)),
+            b'h' => old.1.names.is_some() && new.1.names.is_some() && rows_differ(&old.1, &new.1),
+            _ => {
+                !self.times_differ(&old.1)?
+                    && !rows_differ(&old.1, &new.1)
+                    && self.before.get(key)? != self.after.get(key)?
+            }
+        };
+        is_modified.then(|| self.modified(&old, &new)).transpose()
+    }
+
+    fn entry_change(&self, slot: &EntryRef) -> Result<Option<EntryChange>, ViewError> {
+        if !self.before.contains_directory(slot.directory)? || !self.after.contains_directory(slot.directory)? {
+            return Ok(None);
+        }
+        match (self.before.entry(slot.directory, &slot.name)?, self.after.entry(slot.directory, &slot.name)?) {
+            (None, None) => Ok(None),
+            (Some(old), Some(new)) if old.inode == new.inode => {
+                let is_shared = old.names.is_some() && new.names.is_some();
+                let is_modified = !is_shared && rows_differ(&old, &new) && !self.times_differ(&old)?;
+                is_modified.then(|| self.modified(&(slot.clone(), old), &(slot.clone(), new))).transpose()
+            }
+            (old, new) => Ok(Some(EntryChange {
+                directory: slot.directory,
+                before: old.map(|row| moved(&self.before, &self.after, slot, &row)).transpose()?,
+                after: new.map(|row| moved(&self.after, &self.before, slot, &row)).transpose()?,
+            })),
+        }
+    }
+
+    fn times_differ(&self, row: &InodeRow) -> Result<bool, ViewError> {
+        let times = |view: &SnapshotView<'_, V>| Ok(view.directory_of(row)?.map(|row| (row.mtime, row.ctime)));
+        Ok(times(&self.before)? != times(&self.after)?)
+    }
+
+    fn modified(&self, old: &(EntryRef, InodeRow), new: &(EntryRef, InodeRow)) -> Result<EntryChange, ViewError> {
+        let (before, after) = (side(&self.before, &old.0, &old.1)?, side(&self.after, &new.0, &new.1)?);
+        Ok(EntryChange { directory: InodeId::NONE, before: Some(before), after: Some(after) })
+    }
+}
+
+fn side<V: View>(view: &SnapshotView<'_, V>, slot: &EntryRef, row: &InodeRow) -> Result<ChangedEntry, ViewError> {
+    Ok(ChangedEntry { path: view.relative_path(slot)?, attributes: files::attributes(view, row)?, renamed: None })
+}
+
+/// Describes an entry that only one state has, with the name of its inode in the other.
+fn moved<V: View>(
+    own: &SnapshotView<'_, V>,
+    other: &SnapshotView<'_, V>,
+    slot: &EntryRef,
+    row: &InodeRow,
+) -> Result<ChangedEntry, ViewError> {
+    let mut entry = side(own, slot, row)?;
+    if let Some((there, mut other_row)) =
+        other.inode(row.inode)?.filter(|(_, other)| other.links() == 1 && row.links() == 1)
+    {
+        let mut row = row.clone();
+        [&mut row, &mut other_row].into_iter().for_each(|row| row.set_ctime(Timestamp::EPOCH));
+        let is_modified = row.body != Body::Directory && rows_differ(&row, &other_row);
+        let (path, is_listed) = (other.relative_path(&there)?, own.contains_directory(there.directory)?);
+        entry.renamed = Some(RenamedEntry { path, is_listed, is_modified });
+    }
+    Ok(entry)
+}
+
+/// Ignores access times, leases, versions, and the layout of extents, which compaction changes.
+fn rows_differ(old: &InodeRow, new: &InodeRow) -> bool {
+    let essence = |row: &InodeRow| {
+        let mut row = InodeRow { atime: Timestamp::EPOCH, names: None, version: None, ..row.clone() };
+        if let Body::File(file) = &mut row.body {
+            (file.writing, file.holes) = (false, None);
+            match &mut file.data {
+                Data::Blocks { next_block, extents } => (*next_block, *extents) = (0, 0),
+                Data::Inline { next_block, .. } => *next_block = None,
+            }
+        }
+        row
+    };
+    essence(old) != essence(new)
+}

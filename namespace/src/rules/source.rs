@@ -1,0 +1,112 @@
+//! The sources of copies that share blocks: files and objects of the present, of a snapshot, or noncurrent versions.
+
+use types::{InodeId, SnapshotId};
+
+use crate::model::{
+    BlockState, Body, BucketRow, Data, Error, ExtentRow, InodeRow, Outcome, Right, Rows, Source, View, Where, path,
+};
+use crate::rules::access::Caller;
+use crate::rules::bucket::{self, Key};
+use crate::rules::home::InodeLocation;
+use crate::rules::snapshots::view::SnapshotView;
+use crate::rules::transaction::Transaction;
+use crate::rules::versions::{self, KeyVersions};
+use crate::rules::{resolve, upload};
+
+/// An object to copy.
+pub(crate) struct SourceObject {
+    pub(crate) row: InodeRow,
+    /// The extents of the range to copy; none if the content is inline.
+    pub(crate) extents: Vec<(u64, ExtentRow)>,
+    /// Empty unless the content is still the one that was uploaded in these parts.
+    pub(crate) part_list: Vec<u8>,
+}
+
+/// Returns a range of an object, if the object is still the one that the caller has seen and none of it is being written.
+pub(crate) fn of_object<V: View>(
+    txn: &Transaction<'_, V>,
+    source: &Source,
+    range: (u64, u64),
+) -> Outcome<SourceObject> {
+    let bucket = bucket::open(&txn.rows, txn.caller, &source.bucket)?;
+    match source.snapshot {
+        Some(snapshot) => {
+            let view = SnapshotView::open(&txn.rows, txn.caller, bucket.inode, snapshot)?;
+            let object = read_object(&view, txn.caller, &bucket, source, range)?;
+            check_committed(&view, &object.extents)?;
+            Ok(object)
+        }
+        None => read_object(&txn.rows, txn.caller, &bucket, source, range),
+    }
+}
+
+fn read_object(
+    view: &impl View,
+    caller: Caller<'_>,
+    bucket: &BucketRow,
+    source: &Source,
+    range: (u64, u64),
+) -> Outcome<SourceObject> {
+    let key = Key::parse(&source.bucket, &source.key)?;
+    let changed = || Error::SourceChanged { place: key.show() };
+    let row = find_object(view, caller, bucket, &key, source.inode)?.ok_or_else(changed)?;
+    caller.check(&row, Right::Read, || key.show())?;
+    if bucket::etag(&row)? != source.etag {
+        return Err(changed().into());
+    }
+    let Body::File(file) = &row.body else { return Err(Error::NotAFile { place: key.show() }.into()) };
+    if let Some(lease) = if file.writing { view.lease(row.inode)? } else { None }
+        && lease.block.is_some()
+    {
+        return Err(Error::LeaseHeld { place: key.show(), holder: lease.session, soft_limit: None }.into());
+    }
+    let extents = match file.data {
+        Data::Blocks { .. } => upload::extents_to_share(view, row.inode, (range.0, range.1.min(file.length.get())))?,
+        Data::Inline { .. } => Vec::new(),
+    };
+    let part_list = if bucket::is_as_given(&row)? { upload::part_list(view, &row)? } else { Vec::new() };
+    Ok(SourceObject { row, extents, part_list })
+}
+
+/// Returns an inode if it is the object at a key or one of its noncurrent versions.
+fn find_object(
+    view: &impl View,
+    caller: Caller<'_>,
+    bucket: &BucketRow,
+    key: &Key,
+    inode: InodeId,
+) -> Outcome<Option<InodeRow>> {
+    let all = KeyVersions::load(view, caller, bucket, key)?;
+    if let Some((_, row)) = all.current.as_ref().filter(|(_, row)| row.inode == inode) {
+        return Ok(Some(row.clone()));
+    }
+    let Some(version) = InodeLocation::of(view, inode)?.and_then(|(_, row)| row.version) else { return Ok(None) };
+    let Some(found) = all.find(view, version.id)? else { return Ok(None) };
+    versions::check_access(view, caller, &found, bucket.inode, key)?;
+    Ok(found.file.map(|(_, row)| row))
+}
+
+/// Opens a snapshot and returns a file in it that the caller may read.
+pub(crate) fn of_snapshot<'a, V: View>(
+    view: &'a V,
+    caller: Caller<'_>,
+    (directory, snapshot): (InodeId, SnapshotId),
+    place: &Where,
+) -> Outcome<(SnapshotView<'a, V>, InodeRow)> {
+    let view = SnapshotView::open(view, caller, directory, snapshot)?;
+    let (_, row) = resolve::find(&view, caller, place)?;
+    if !matches!(row.body, Body::File(_)) {
+        return Err(resolve::not_a_file(place, &row)?.into());
+    }
+    caller.check(&row, Right::Read, || path::show(place))?;
+    Ok((view, row))
+}
+
+/// Refuses extents of a snapshot whose block is still being written. Only the last one can be.
+pub(crate) fn check_committed(view: &impl View, extents: &[(u64, ExtentRow)]) -> Outcome<()> {
+    let Some((_, ExtentRow { block, .. })) = extents.last() else { return Ok(()) };
+    match view.block(*block)?.map(|row| row.state) {
+        Some(BlockState::Writing) => Err(Error::BlockOpen { block: *block }.into()),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,317 @@
+//! Writes and deletions of objects, with and without versioning.
+
+use std::time::Duration;
+
+use types::versioning::{ObjectLock, Versioning};
+use types::{InodeId, VersionId};
+
+use crate::model::{
+    Body, BucketRow, Data, DirectoryProtection, DirectoryRow, EntryRef, Error, FileVersion, InodeRow, ObjectVersion,
+    Outcome, QueryError, Rows, VersionError, VersionRow, View, ViewError, key,
+};
+use crate::rules::accounting::{self, EntryCountChange, UsageChange};
+use crate::rules::bucket::{self, Key};
+use crate::rules::transaction::Transaction;
+use crate::rules::versions::{self, KeyVersions, StoredVersion, lock, noncurrent_slot};
+use crate::rules::{names, protection, trash, tree, upload, xattr};
+
+/// Returns the versioning of a bucket. Without versioned buckets in the cluster it reads nothing.
+pub(crate) fn versioning_of<V: View>(
+    txn: &Transaction<'_, V>,
+    bucket: &BucketRow,
+) -> Result<Option<Versioning>, ViewError> {
+    match txn.system.versioned_buckets {
+        Some(_) => versions::versioning(&txn.rows, bucket.inode),
+        None => Ok(None),
+    }
+}
+
+/// Makes a new file the current version of a key. Returns that version if the bucket has versioning.
+pub(crate) fn put<V: View>(
+    txn: &mut Transaction<'_, V>,
+    bucket: &BucketRow,
+    key: &Key,
+    row: &mut InodeRow,
+    requested: Option<ObjectLock>,
+) -> Outcome<Option<ObjectVersion>> {
+    let versioning = versioning_of(txn, bucket)?;
+    let lock = lock::of_new_version(txn.now, versioning, requested, key)?;
+    let slot = bucket::slot_for_file(txn, bucket, key, (row.uid, row.gid))?;
+    let Some(versioning) = versioning else {
+        tree::place_in_slot(txn, &key.place(bucket), true, &slot, row)?;
+        return Ok(None);
+    };
+    check_own(txn, bucket.inode, &slot, key)?;
+    let mut all = KeyVersions::load(&txn.rows, txn.caller, bucket, key)?;
+    supersede(txn, &mut all, versioning, bucket, key)?;
+    if versioning != Versioning::Suspended {
+        row.version = Some(Box::new(FileVersion { id: next_id(txn), is_null: false, lock }));
+        count_version(txn, slot.directory, 1)?;
+    }
+    tree::place_in_slot(txn, &key.place(bucket), true, &slot, row)?;
+    Ok(Some(versions::describe(&txn.rows, row, versions::id_of(row), true)?))
+}
+
+/// Deletes the object at a key. With versioning it adds a delete marker and returns it. Otherwise the superuser can restore the
+/// object for as long as `keep`.
+pub(crate) fn delete_current<V: View>(
+    txn: &mut Transaction<'_, V>,
+    bucket: &BucketRow,
+    key: &Key,
+    found: Option<(EntryRef, InodeRow)>,
+    keep: Duration,
+) -> Outcome<Option<ObjectVersion>> {
+    if let Some(versioning) = versioning_of(txn, bucket)?.filter(|_| !key.is_directory) {
+        return add_marker(txn, bucket, key, versioning);
+    }
+    let Some((slot, row)) = found else { return Ok(None) };
+    let place = key.place(bucket);
+    tree::check_remove(txn, &place, &slot, &row)?;
+    if txn.rows.directory_of(&row)?.is_some_and(|directory| directory.usage.entries > 0) {
+        // The object of the directory goes, the objects in it stay.
+        bucket::set_implicit(txn, row.inode, true)?;
+    } else {
+        trash::soft_delete(txn, &place, &slot, row, false, keep)?;
+        bucket::prune(txn, bucket.inode, slot.directory)?;
+    }
+    Ok(None)
+}
+
+fn add_marker<V: View>(
+    txn: &mut Transaction<'_, V>,
+    bucket: &BucketRow,
+    key: &Key,
+    versioning: Versioning,
+) -> Outcome<Option<ObjectVersion>> {
+    match upload::check_put(&txn.rows, txn.caller, bucket, key) {
+        // No object can be at this key, so there is nothing to hide.
+        Err(QueryError::Refused(Error::IsDirectory { .. } | Error::NotDirectory { .. })) => return Ok(None),
+        checked => checked?,
+    }
+    let mut all = KeyVersions::load(&txn.rows, txn.caller, bucket, key)?;
+    let parent = all.current.as_ref().map(|(slot, _)| slot.directory);
+    supersede(txn, &mut all, versioning, bucket, key)?;
+    let id = next_id(txn);
+    txn.put(key::version(all.bucket, &all.key, id), &VersionRow { inode: None, since: txn.now, uid: txn.caller.uid() });
+    if versioning == Versioning::Suspended {
+        set_null(txn, &mut all, Some(id));
+    }
+    if let Some(parent) = parent {
+        bucket::prune(txn, bucket.inode, parent)?;
+    }
+    Ok(all.latest(&txn.rows)?.map(|marker| marker.version))
+}
+
+/// Deletes one version or marker permanently. If it was the latest, the next one becomes current.
+pub(crate) fn delete_version<V: View>(
+    txn: &mut Transaction<'_, V>,
+    bucket: &BucketRow,
+    key: &Key,
+    (mut all, found): (KeyVersions, StoredVersion),
+    bypass_governance: bool,
+) -> Outcome<()> {
+    versions::check_access(&txn.rows, txn.caller, &found, bucket.inode, key)?;
+    lock::check_deletion(txn, bucket, key, found.version.lock, bypass_governance)?;
+    let parent = all.current.as_ref().map(|(slot, _)| slot.directory);
+    match (&found.file, found.history) {
+        (Some((slot, row)), None) => {
+            check_own(txn, bucket.inode, slot, key)?;
+            tree::check_remove(txn, &key.place(bucket), slot, row)?;
+        }
+        _ => txn.changes_versions = true,
+    }
+    remove(txn, &mut all, &found)?;
+    if found.version.is_latest {
+        promote(txn, bucket, key, &mut all)?;
+        if let Some(parent) = parent {
+            bucket::prune(txn, bucket.inode, parent)?;
+        }
+    }
+    Ok(())
+}
+
+/// Empties the path of a key for a new version or marker.
+fn supersede<V: View>(
+    txn: &mut Transaction<'_, V>,
+    all: &mut KeyVersions,
+    versioning: Versioning,
+    bucket: &BucketRow,
+    key: &Key,
+) -> Outcome<()> {
+    if let Some((slot, row)) = &all.current {
+        check_own(txn, bucket.inode, slot, key)?;
+        tree::check_remove(txn, &key.place(bucket), slot, row)?;
+        check_closed(txn, row, key)?;
+    }
+    txn.changes_versions = true;
+    if versioning == Versioning::Suspended
+        && let Some(null) = all.find(&txn.rows, VersionId::NULL)?
+    {
+        remove(txn, all, &null)?;
+        set_null(txn, all, None);
+    }
+    let is_null = all.is_current_null();
+    let Some((slot, row)) = all.current.take() else { return Ok(()) };
+    let (id, row) = seal(txn, &slot, row)?;
+    count_version(txn, slot.directory, -1)?;
+    relocate(txn, &row, &slot, &noncurrent_slot(all.bucket, id))?;
+    txn.put(
+        key::version(all.bucket, &all.key, id),
+        &VersionRow { inode: Some(row.inode), since: txn.now, uid: row.uid },
+    );
+    if is_null {
+        set_null(txn, all, Some(id));
+    }
+    Ok(())
+}
+
+/// Moves the newest noncurrent version back to the path of its key, unless a marker hides it.
+fn promote<V: View>(txn: &mut Transaction<'_, V>, bucket: &BucketRow, key: &Key, all: &mut KeyVersions) -> Outcome<()> {
+    let Some(StoredVersion { file: Some((from, mut row)), history: Some((id, _)), .. }) = all.latest(&txn.rows)? else {
+        return Ok(());
+    };
+    let slot = bucket::slot_for_file(txn, bucket, key, (row.uid, row.gid))?;
+    if txn.rows.entry(slot.directory, &slot.name)?.is_some() {
+        return Err(Error::IsDirectory { place: key.show() }.into());
+    }
+    check_own(txn, bucket.inode, &slot, key)?;
+    tree::check_add(txn, &key.place(bucket), &slot)?;
+    let is_null = all.null == Some(id);
+    row.version.iter_mut().for_each(|version| version.is_null = is_null);
+    if is_null {
+        set_null(txn, all, None);
+    }
+    txn.remove(key::version(all.bucket, &all.key, id));
+    relocate(txn, &row, &from, &slot)?;
+    Ok(count_version(txn, slot.directory, 1)?)
+}
+
+fn remove<V: View>(txn: &mut Transaction<'_, V>, all: &mut KeyVersions, found: &StoredVersion) -> Outcome<()> {
+    match found.history {
+        Some((id, _)) => {
+            txn.remove(key::version(all.bucket, &all.key, id));
+            if all.null == Some(id) {
+                set_null(txn, all, None);
+            }
+        }
+        None => all.current = None,
+    }
+    let Some((slot, row)) = &found.file else { return Ok(()) };
+    if found.history.is_none() && row.version.is_some() {
+        count_version(txn, slot.directory, -1)?;
+    }
+    let usage = names::drop_one(txn, slot, row)?;
+    txn.remove(key::entry(slot.directory, &slot.name));
+    Ok(accounting::account(txn, slot.directory, listed(slot, EntryCountChange::removed(&row.body)), usage.negated())?)
+}
+
+/// Makes the current file of a key an immutable version, unless it is one. A file with other names is replaced by a copy that shares
+/// its blocks, so that those stay writable.
+pub(super) fn seal<V: View>(
+    txn: &mut Transaction<'_, V>,
+    slot: &EntryRef,
+    row: InodeRow,
+) -> Outcome<(VersionId, InodeRow)> {
+    if let Some(version) = &row.version {
+        return Ok((version.id, row));
+    }
+    let mut sealed = row.clone();
+    if row.names.is_some() {
+        sealed = copy(txn, &row)?;
+        let change = UsageChange::between(names::drop_one(txn, slot, &row)?, UsageChange::of_one(&sealed.body));
+        txn.put_link(sealed.inode, slot.directory, &slot.name);
+        accounting::account(txn, slot.directory, EntryCountChange::TOUCHED, change)?;
+    }
+    let id = next_id(txn);
+    sealed.version = Some(Box::new(FileVersion { id, is_null: true, lock: ObjectLock::default() }));
+    txn.put_entry(slot.directory, &slot.name, &sealed);
+    count_version(txn, slot.directory, 1)?;
+    Ok((id, sealed))
+}
+
+fn copy<V: View>(txn: &mut Transaction<'_, V>, original: &InodeRow) -> Outcome<InodeRow> {
+    let mut row = InodeRow { inode: txn.next_inode(), names: None, xattrs: None, ..original.clone() };
+    for attribute in original.xattrs.iter().flatten() {
+        let value = xattr::stored(&txn.rows, original, &attribute.name)?.unwrap_or_default();
+        xattr::put(txn, &mut row, &attribute.name, &value);
+    }
+    let inode = row.inode;
+    if let Body::File(file) = &mut row.body {
+        let (range, wanted) = ((0, file.length.get()), file.wanted());
+        if let Data::Blocks { extents, .. } = &mut file.data {
+            let found = upload::extents_to_share(&txn.rows, original.inode, range)?;
+            *extents = upload::share(txn, found, 0, inode, wanted)?;
+        }
+    }
+    Ok(row)
+}
+
+fn relocate<V: View>(
+    txn: &mut Transaction<'_, V>,
+    row: &InodeRow,
+    from: &EntryRef,
+    to: &EntryRef,
+) -> Result<(), ViewError> {
+    txn.remove(key::entry(from.directory, &from.name));
+    let usage = names::put(txn, row, from, to)?;
+    accounting::account(txn, from.directory, listed(from, EntryCountChange::removed(&row.body)), usage.negated())?;
+    accounting::account(txn, to.directory, listed(to, EntryCountChange::added(&row.body)), usage)
+}
+
+/// A noncurrent version is not among the entries of its directory.
+fn listed(slot: &EntryRef, change: EntryCountChange) -> EntryCountChange {
+    if key::is_noncurrent_name(&slot.name) { EntryCountChange::SAME } else { change }
+}
+
+/// Counts a current version in the directories between it and its bucket.
+fn count_version<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId, change: i64) -> Result<(), ViewError> {
+    let mut at = directory;
+    loop {
+        let mut row: DirectoryRow = txn.rows.need(&key::directory(at))?;
+        let protection = row.protection();
+        if protection.versioning.is_some() {
+            return Ok(());
+        }
+        let versions = protection.versions.saturating_add_signed(change);
+        row.set_protection(DirectoryProtection { versions, ..protection });
+        txn.put_directory(at, &row);
+        at = row.parent;
+    }
+}
+
+/// Refuses a slot inside another bucket with versioning, and otherwise lets the command change versions (invariant 4).
+pub(super) fn check_own<V: View>(
+    txn: &mut Transaction<'_, V>,
+    bucket: InodeId,
+    slot: &EntryRef,
+    key: &Key,
+) -> Outcome<()> {
+    if protection::versioned_directory(&txn.rows, slot.directory)? != Some(bucket) {
+        return Err(VersionError::InNestedBucket { place: key.show() }.into());
+    }
+    txn.changes_versions = true;
+    Ok(())
+}
+
+/// Refuses a file that has a writer.
+pub(super) fn check_closed<V: View>(txn: &Transaction<'_, V>, row: &InodeRow, key: &Key) -> Outcome<()> {
+    let is_written = matches!(&row.body, Body::File(file) if file.writing);
+    match if is_written { txn.rows.lease(row.inode)? } else { None } {
+        Some(lease) => Err(Error::LeaseHeld { place: key.show(), holder: lease.session, soft_limit: None }.into()),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn set_null<V: View>(txn: &mut Transaction<'_, V>, all: &mut KeyVersions, id: Option<VersionId>) {
+    let row_key = key::null_version(all.bucket, &all.key);
+    match (all.null, id) {
+        (_, Some(id)) => txn.put(row_key, &id),
+        (Some(_), None) => txn.remove(row_key),
+        (None, None) => {}
+    }
+    all.null = id;
+}
+
+fn next_id<V: View>(txn: &mut Transaction<'_, V>) -> VersionId {
+    VersionId::new(txn.next_inode().get())
+}

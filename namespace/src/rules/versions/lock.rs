@@ -1,0 +1,109 @@
+//! Object lock: retention periods and legal holds. They are checked against the time of the command, for the superuser too.
+
+use types::Timestamp;
+use types::versioning::{ObjectLock, Retention, RetentionMode, Versioning};
+
+use crate::model::{BucketRow, Error, LockChange, Outcome, VersionError, View};
+use crate::rules::bucket::Key;
+use crate::rules::transaction::Transaction;
+use crate::rules::versions::{self, KeyVersions, StoredVersion, changes};
+
+/// Returns the lock of a new version: the requested one, with the default retention of the bucket if it has none.
+pub(super) fn of_new_version(
+    now: Timestamp,
+    versioning: Option<Versioning>,
+    requested: Option<ObjectLock>,
+    key: &Key,
+) -> Outcome<ObjectLock> {
+    let mut lock = requested.unwrap_or_default();
+    let Some(Versioning::Locking { default }) = versioning else {
+        return if lock == ObjectLock::default() { Ok(lock) } else { Err(no_object_lock(key).into()) };
+    };
+    check_future(now, lock.retention, key)?;
+    let default =
+        default.map(|default| Retention { mode: default.mode, until: now.saturating_add(default.period.duration()) });
+    lock.retention = lock.retention.or(default);
+    Ok(lock)
+}
+
+/// Refuses to delete a version that is locked.
+pub(super) fn check_deletion<V: View>(
+    txn: &Transaction<'_, V>,
+    bucket: &BucketRow,
+    key: &Key,
+    lock: ObjectLock,
+    bypass_governance: bool,
+) -> Outcome<()> {
+    if lock.legal_hold == Some(true) {
+        return Err(VersionError::LegalHold { place: key.show() }.into());
+    }
+    check_release(txn, bucket, key, lock.retention, bypass_governance)
+}
+
+/// Returns whether a lock prevents a deletion that does not bypass it.
+pub(super) fn is_locked(lock: ObjectLock, now: Timestamp) -> bool {
+    lock.legal_hold == Some(true) || lock.retention.is_some_and(|retention| retention.until > now)
+}
+
+/// Refuses to end or weaken a retention that is in force.
+fn check_release<V: View>(
+    txn: &Transaction<'_, V>,
+    bucket: &BucketRow,
+    key: &Key,
+    retention: Option<Retention>,
+    bypass_governance: bool,
+) -> Outcome<()> {
+    match retention.filter(|retention| retention.until > txn.now) {
+        None => Ok(()),
+        Some(Retention { mode: RetentionMode::Governance, .. }) if bypass_governance => {
+            versions::check_bucket_owner(&txn.rows, txn.caller, bucket.inode, key.bucket())
+        }
+        Some(Retention { until, .. }) => Err(VersionError::Retained { place: key.show(), until }.into()),
+    }
+}
+
+/// Changes the retention or the legal hold of a version.
+pub(crate) fn change<V: View>(
+    txn: &mut Transaction<'_, V>,
+    bucket: &BucketRow,
+    key: &Key,
+    (mut all, found): (KeyVersions, StoredVersion),
+    change: LockChange,
+) -> Outcome<()> {
+    let Some((slot, row)) = found.file else { return Err(VersionError::IsMarker { place: key.show() }.into()) };
+    if key.is_directory {
+        return Err(Error::IsDirectory { place: key.show() }.into());
+    }
+    let mut lock = found.version.lock;
+    match change {
+        LockChange::LegalHold { is_on } => lock.legal_hold = Some(is_on),
+        LockChange::Retention { retention, bypass_governance } => {
+            check_future(txn.now, retention, key)?;
+            let extends = |(old, new): (Retention, Retention)| new.mode == old.mode && new.until >= old.until;
+            if !lock.retention.zip(retention).is_some_and(extends) {
+                check_release(txn, bucket, key, lock.retention, bypass_governance)?;
+            }
+            lock.retention = retention;
+        }
+    }
+    changes::check_own(txn, bucket.inode, &slot, key)?;
+    changes::check_closed(txn, &row, key)?;
+    if row.version.is_none() {
+        changes::set_null(txn, &mut all, None);
+    }
+    let (_, mut row) = changes::seal(txn, &slot, row)?;
+    row.version.iter_mut().for_each(|version| version.lock = lock);
+    txn.put_entry(slot.directory, &slot.name, &row);
+    Ok(())
+}
+
+fn check_future(now: Timestamp, retention: Option<Retention>, key: &Key) -> Result<(), VersionError> {
+    match retention {
+        Some(retention) if retention.until <= now => Err(VersionError::RetentionInPast { place: key.show() }),
+        Some(_) | None => Ok(()),
+    }
+}
+
+pub(crate) fn no_object_lock(key: &Key) -> VersionError {
+    VersionError::NoObjectLock { bucket: key.bucket().to_owned() }
+}
