@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use crate::{admin, fs, manual, mount, object};
+use crate::{admin, fs, manual, mirror, mount, object};
 #[cfg(feature = "servers")]
 use crate::{bench, cluster::args::ClusterArgs, init, serve};
 
@@ -53,6 +53,8 @@ pub(crate) enum Command {
     Fs(fs::FsArgs),
     /// Manage buckets and objects
     Object(object::ObjectArgs),
+    /// Keep a copy of a directory in another cluster
+    Mirror(mirror::MirrorArgs),
     /// Administer the cluster
     Admin(admin::AdminArgs),
     /// Run benchmarks of this machine and the cluster

@@ -17,6 +17,7 @@ mod fs;
 #[cfg(feature = "servers")]
 mod init;
 mod manual;
+mod mirror;
 mod mount;
 mod object;
 #[cfg(feature = "servers")]
@@ -76,6 +77,10 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Object(args) => {
             log_for_clients()?;
             object::run(args).await
+        }
+        Command::Mirror(args) => {
+            log_for_clients()?;
+            mirror::run(args).await
         }
         Command::Admin(args) => {
             log_for_clients()?;

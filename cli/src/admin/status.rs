@@ -74,6 +74,12 @@ fn lines(
     );
     if let Some(occupancy) = occupancy {
         row("", format!("{} taken by other files and the reserve", sizes.show(occupancy.others)));
+        if occupancy.snapshots > 0 {
+            row(
+                "snapshots",
+                format!("{} of changed and removed files; see ashlar fs snapshot ls", sizes.show(occupancy.snapshots)),
+            );
+        }
         if occupancy.uploads > 0 {
             row("uploads", format!("{} in parts of incomplete uploads", sizes.show(occupancy.uploads)));
         }

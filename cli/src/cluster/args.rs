@@ -1,9 +1,10 @@
 //! Which cluster a command talks to.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use client::{Client, ReadFrom};
+use tls::Credentials;
 use types::shell_word;
 
 use super::address_source::{SOURCE, Source};
@@ -44,10 +45,23 @@ impl ClusterArgs {
 
     /// What the library needs to know.
     pub(crate) fn client_config(&self) -> Result<client::Config, Failure> {
+        Ok(self.load(config::File::use_credentials)?.0)
+    }
+
+    /// Like [`Self::client_config`], but returns the credentials instead of setting them for the whole process.
+    pub(crate) fn config_and_credentials(&self) -> Result<(client::Config, Option<Credentials>), Failure> {
+        self.load(config::File::credentials)
+    }
+
+    fn load(
+        &self,
+        read_credentials: fn(&config::File, &Path) -> Result<Option<Credentials>, config::ConfigError>,
+    ) -> Result<(client::Config, Option<Credentials>), Failure> {
+        let mut credentials = None;
         let (mut settings, addresses) = match &self.config {
             Some(path) if path.as_os_str() != OsString::new() => {
                 let file = config::load(path, &[])?;
-                file.use_credentials(path)?;
+                credentials = read_credentials(&file, path)?;
                 (file.client, file.namenodes)
             }
             _ => (client::Config::default(), Vec::new()),
@@ -61,7 +75,7 @@ impl ClusterArgs {
             None if !settings.namenodes.is_empty() => settings.namenodes,
             None => return Err(Failure::Usage(self.nothing_named())),
         };
-        Ok(settings)
+        Ok((settings, credentials))
     }
 
     fn source(&self) -> Source {

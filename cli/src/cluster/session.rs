@@ -25,7 +25,12 @@ static STEPS: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
 pub(crate) async fn run(config: Config, work: impl AsyncFnOnce(&Client) -> Result<(), Failure>) -> Result<(), Failure> {
     let client = until_interrupted(connect(config)).await?;
     let done = until_interrupted(work(&client)).await;
-    // The work is done, has failed or was dropped; a session that cannot be closed in order ends by itself.
+    close(&client).await;
+    done
+}
+
+/// Closes the session of a client. A session that cannot be closed expires by itself.
+pub(crate) async fn close(client: &Client) {
     let close = async {
         STEPS.close();
         STEPS.wait().await;
@@ -36,7 +41,6 @@ pub(crate) async fn run(config: Config, work: impl AsyncFnOnce(&Client) -> Resul
         Ok(Ok(Ok(()))) => {}
         other => tracing::debug!(?other, "cannot close the session"),
     }
-    done
 }
 
 /// Completes a short step even if the work that waits for it is interrupted.

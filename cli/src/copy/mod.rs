@@ -12,4 +12,5 @@ pub(crate) mod node;
 pub(crate) mod parallel;
 pub(crate) mod preserve;
 pub(crate) mod remote_trees;
+pub(crate) mod transfer;
 pub(crate) mod upload;

@@ -3,6 +3,7 @@
 use client::{Attributes, Client};
 use serde::Serialize;
 
+use super::snapshot;
 use super::walk::LongPath;
 use crate::base::exit::Failure;
 use crate::base::failures::Failures;
@@ -17,6 +18,9 @@ pub(crate) struct DuArgs {
     /// Print one total per argument instead of one line per entry
     #[arg(short, long)]
     summarize: bool,
+    /// Show the space that snapshots hold, for each directory with snapshots in or below the arguments
+    #[arg(long, conflicts_with = "summarize")]
+    snapshots: bool,
     /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
@@ -58,6 +62,9 @@ impl Line {
 }
 
 pub(crate) async fn run(client: &Client, args: DuArgs) -> Result<(), Failure> {
+    if args.snapshots {
+        return snapshot::usage::run(client, &args.paths, Sizes::exact(args.bytes), args.json).await;
+    }
     let mut failures = Failures::default();
     let mut lines = Vec::new();
     for found in remote::expand_following(client, &args.paths, Follow::IfPossible, &mut failures).await? {

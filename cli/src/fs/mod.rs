@@ -18,6 +18,7 @@ mod quota;
 mod recover;
 mod rm;
 mod setrep;
+mod snapshot;
 mod stat;
 mod touch;
 pub(crate) mod trash;
@@ -65,6 +66,8 @@ enum Command {
     Rm(rm::RmArgs),
     /// List, restore or permanently delete items in the trash
     Trash(trash::TrashArgs),
+    /// Take, compare, restore and schedule snapshots of directories
+    Snapshot(snapshot::SnapshotArgs),
     /// Create directories
     Mkdir(mkdir::MkdirArgs),
     /// Show the attributes of files and directories
@@ -111,6 +114,7 @@ pub(crate) async fn run(args: FsArgs) -> Result<(), Failure> {
         Command::Ln(args) => ln::run(client, args).await,
         Command::Rm(args) => rm::run(client, args).await,
         Command::Trash(args) => trash::run(client, args).await,
+        Command::Snapshot(args) => snapshot::run(client, args).await,
         Command::Mkdir(args) => mkdir::run(client, args).await,
         Command::Stat(args) => stat::run(client, args).await,
         Command::Du(args) => du::run(client, args).await,

@@ -1,0 +1,48 @@
+//! Reports on the transfers that the library performs: restores and mirror rounds.
+
+use std::time::Duration;
+
+use client::TransferProgress;
+
+use crate::base::output::{Sizes, count};
+use crate::base::progress::Progress;
+
+const REFRESH: Duration = Duration::from_millis(200);
+
+/// Runs `work`, and shows its counters meanwhile.
+pub(crate) async fn with_progress<T>(
+    verb: &'static str,
+    counters: &TransferProgress,
+    work: impl Future<Output = T>,
+) -> T {
+    let progress = Progress::new(verb, None);
+    let (mut entries, mut bytes) = (0, 0);
+    let (mut work, mut ticks) = (Box::pin(work), tokio::time::interval(REFRESH));
+    let result = loop {
+        tokio::select! {
+            result = &mut work => break result,
+            _ = ticks.tick() => {
+                let now = (counters.entries(), counters.bytes());
+                (entries..now.0).for_each(|_| progress.file_done());
+                progress.bytes(usize::try_from(now.1 - bytes).unwrap_or(usize::MAX));
+                (entries, bytes) = now;
+            }
+        }
+    };
+    progress.end(false);
+    result
+}
+
+/// Formats the counters, such as `3 entries, 1.00KiB`.
+pub(crate) fn totals(counters: &TransferProgress) -> String {
+    format!("{}, {}", count(counters.entries(), "entry", "entries"), Sizes::Human.show(counters.bytes()))
+}
+
+/// Returns a warning if the transfer could not set all owners.
+pub(crate) fn owners_not_kept(counters: &TransferProgress) -> Option<String> {
+    let entries = Some(counters.owners_not_kept()).filter(|entries| *entries > 0)?;
+    Some(format!(
+        "the owner or group of {} differs from the original; only the superuser can set it",
+        count(entries, "entry", "entries")
+    ))
+}

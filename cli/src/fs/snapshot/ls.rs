@@ -1,0 +1,138 @@
+//! `ashlar fs snapshot ls`
+
+use client::{Client, SnapshotDirectory, SnapshotSchedule};
+use serde::Serialize;
+use types::{Path, shell_word};
+
+use crate::base::accounts::user;
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Sizes, Table, local_minutes, print_lines, rfc3339};
+use crate::cluster::remote::{self, RemotePath};
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "HELD is the space of data that has changed or was removed since a snapshot. EXCLUSIVE is the part that no other \
+    snapshot holds. Both include replicas."
+)]
+pub(super) struct LsArgs {
+    /// Directory [default: list the directories that allow snapshots]
+    #[arg(value_name = "DIR", value_parser = remote::argument())]
+    directory: Option<RemotePath>,
+    /// Show sizes in bytes instead of KiB, MiB, GiB
+    #[arg(long)]
+    bytes: bool,
+    /// Print a JSON array with one object per line
+    #[arg(long)]
+    json: bool,
+}
+
+/// The keys are an interface.
+#[derive(Debug, Serialize)]
+struct SnapshotLine {
+    name: String,
+    created: String,
+    uid: u32,
+    protected: bool,
+    held_bytes: u64,
+    exclusive_bytes: u64,
+}
+
+/// The keys are an interface.
+#[derive(Debug, Serialize)]
+struct DirectoryLine {
+    path: String,
+    snapshots: u32,
+    limit: u32,
+    schedules: Vec<ScheduleLine>,
+}
+
+#[derive(Debug, Serialize)]
+struct ScheduleLine {
+    every_seconds: u64,
+    keep: u32,
+    next: String,
+}
+
+pub(super) async fn run(client: &Client, args: LsArgs) -> Result<(), Failure> {
+    match &args.directory {
+        Some(directory) => list_snapshots(client, &directory.path, &args).await,
+        None => list_directories(client, args.json).await,
+    }
+}
+
+/// Returns the snapshots of a directory that must allow them.
+pub(super) async fn of_directory(client: &Client, path: &Path) -> Result<SnapshotDirectory, Failure> {
+    client.snapshots(path).await?.ok_or_else(|| {
+        let command = format!("ashlar fs snapshot allow {}", shell_word(&path.to_string()));
+        Failure::Failed(format!("{path}: it does not allow snapshots (the superuser can run: {command})"))
+    })
+}
+
+async fn list_snapshots(client: &Client, path: &Path, args: &LsArgs) -> Result<(), Failure> {
+    let sizes = Sizes::exact(args.bytes);
+    let (mut lines, mut rows) = (Vec::new(), Vec::new());
+    for snapshot in of_directory(client, path).await?.snapshots {
+        let space = match client.snapshot_space(&snapshot).await {
+            Err(error) if remote::is_absent(&error) => continue,
+            space => space?,
+        };
+        let (held_bytes, exclusive_bytes) = (space.held.get(), space.exclusive.get());
+        let (name, uid) = (snapshot.name, snapshot.creator);
+        rows.push([
+            local_minutes(snapshot.created),
+            user(uid),
+            sizes.show(held_bytes),
+            sizes.show(exclusive_bytes),
+            name.clone(),
+        ]);
+        let created = rfc3339(snapshot.created);
+        lines.push(SnapshotLine { name, created, uid, protected: snapshot.is_protected, held_bytes, exclusive_bytes });
+    }
+    print_lines(&lines, args.json, |heading| {
+        let mut table = Table::new(&[Align::Left, Align::Left, Align::Right, Align::Right, Align::Left]);
+        if heading && !rows.is_empty() {
+            table.row(["CREATED", "USER", "HELD", "EXCLUSIVE", "NAME"]);
+        }
+        rows.into_iter().for_each(|row| table.row(row));
+        table
+    })
+}
+
+async fn list_directories(client: &Client, json: bool) -> Result<(), Failure> {
+    let directories = client.snapshot_summary().await?.directories;
+    let path = |directory: &SnapshotDirectory| String::from_utf8_lossy(&directory.path).into_owned();
+    let schedule = |schedule: &SnapshotSchedule| ScheduleLine {
+        every_seconds: schedule.every.as_secs(),
+        keep: schedule.keep,
+        next: rfc3339(schedule.next),
+    };
+    let line = |directory: &SnapshotDirectory| DirectoryLine {
+        path: path(directory),
+        snapshots: directory.count,
+        limit: directory.limit,
+        schedules: directory.schedules.iter().map(schedule).collect(),
+    };
+    print_lines(&directories.iter().map(line).collect::<Vec<_>>(), json, |heading| {
+        let mut table = Table::new(&[Align::Right, Align::Right, Align::Left, Align::Left]);
+        if heading && !directories.is_empty() {
+            table.row(["SNAPSHOTS", "LIMIT", "SCHEDULES", "PATH"]);
+        }
+        for directory in &directories {
+            table.row([
+                directory.count.to_string(),
+                directory.limit.to_string(),
+                describe(&directory.schedules),
+                path(directory),
+            ]);
+        }
+        table
+    })
+}
+
+/// Formats schedules as one word, such as `24x1h,7x1day`.
+fn describe(schedules: &[SnapshotSchedule]) -> String {
+    let word = |schedule: &SnapshotSchedule| {
+        format!("{}x{}", schedule.keep, humantime::format_duration(schedule.every)).replace(' ', "")
+    };
+    if schedules.is_empty() { "-".to_owned() } else { schedules.iter().map(word).collect::<Vec<_>>().join(",") }
+}

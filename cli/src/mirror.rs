@@ -1,0 +1,200 @@
+//! `ashlar mirror`
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::builder::TypedValueParser as _;
+use client::{Client, Mirror, MirrorOptions, MirrorRound, TransferProgress};
+use types::{Code, Path};
+
+use crate::base::exit::{Failure, complain, to_stderr};
+use crate::base::output::count;
+use crate::cluster::args::ClusterArgs;
+use crate::cluster::remote::{self, RemotePath};
+use crate::cluster::session;
+use crate::copy::transfer;
+
+/// The longest wait after a round has failed.
+const RETRY: Duration = Duration::from_secs(30);
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Each round copies what has changed, and ends with a snapshot mirror-copy-TIME of the target. An interrupted round \
+    is continued by the next one. Do not write to the target."
+)]
+pub(crate) struct MirrorArgs {
+    /// Directory to copy
+    #[arg(value_name = "DIR", value_parser = remote::argument())]
+    directory: RemotePath,
+    /// Client configuration file of the target cluster, and the directory there
+    #[arg(long, value_name = "CONFIG:DIR", value_parser = clap::builder::OsStringValueParser::new().try_map(Target::parse))]
+    to: Target,
+    /// Keep running, and start a round at this interval
+    #[arg(long, value_name = "DURATION", value_parser = interval)]
+    every: Option<Duration>,
+    /// After each round, read both copies completely and compare them
+    #[arg(long)]
+    verify: bool,
+    /// In the first round, replace content of the target that the mirror did not write; it remains in a snapshot
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Target {
+    config: PathBuf,
+    directory: Path,
+}
+
+impl Target {
+    fn parse(text: OsString) -> Result<Self, String> {
+        let text = text.as_bytes();
+        let colon = text.windows(2).position(|pair| pair == b":/").filter(|colon| *colon > 0);
+        let colon =
+            colon.ok_or("expected a configuration file, a colon and an absolute path, such as standby.toml:/data")?;
+        let directory = RemotePath::parse(&text[colon + 1..]).map_err(|error| error.to_string())?.path;
+        Ok(Self { config: OsStr::from_bytes(&text[..colon]).into(), directory })
+    }
+}
+
+fn interval(text: &str) -> Result<Duration, String> {
+    let every = types::duration::parse(text).map_err(|error| error.to_string())?;
+    if every < Duration::from_secs(1) { Err("the interval must be at least 1s".to_owned()) } else { Ok(every) }
+}
+
+/// The reason why a round has not succeeded.
+#[derive(Debug)]
+enum RoundError {
+    Cluster(client::Error),
+    Other(Failure),
+}
+
+impl From<client::Error> for RoundError {
+    fn from(error: client::Error) -> Self {
+        Self::Cluster(error)
+    }
+}
+
+impl RoundError {
+    /// Returns whether the error needs a decision of the user, so that another round is pointless.
+    fn is_final(&self) -> bool {
+        match self {
+            Self::Cluster(error) => {
+                [Code::PreconditionFailed, Code::InvalidArgument, Code::NotSupported, Code::Incompatible]
+                    .contains(&error.code())
+            }
+            Self::Other(_) => true,
+        }
+    }
+
+    fn into_failure(self) -> Failure {
+        match self {
+            Self::Cluster(error) => error.into(),
+            Self::Other(failure) => failure,
+        }
+    }
+}
+
+pub(crate) async fn run(args: MirrorArgs) -> Result<(), Failure> {
+    let mut options = MirrorOptions::default();
+    (options.every, options.force) = (args.every, args.force);
+    loop {
+        let started = Instant::now();
+        let result = connect_and_copy(&args, options).await;
+        let Some(every) = args.every else { return result.map_err(RoundError::into_failure) };
+        let pause = match result {
+            Ok(()) => {
+                options.force = false;
+                every.saturating_sub(started.elapsed())
+            }
+            Err(error) if error.is_final() => return Err(error.into_failure()),
+            Err(error) => {
+                let pause = every.min(RETRY);
+                complain(&format!("{}; retrying in {}", error.into_failure(), humantime::format_duration(pause)));
+                pause
+            }
+        };
+        let wait = async {
+            tokio::time::sleep(pause).await;
+            Ok(())
+        };
+        if session::until_interrupted(wait).await.is_err() {
+            return Ok(());
+        }
+    }
+}
+
+/// Runs one round in sessions of its own, so that it does not depend on the state of an earlier one.
+async fn connect_and_copy(args: &MirrorArgs, options: MirrorOptions) -> Result<(), RoundError> {
+    let mut target = ClusterArgs::default();
+    target.use_file(args.to.config.clone());
+    let mut clients = Vec::new();
+    let work = async {
+        for cluster in [&args.cluster, &target] {
+            clients.push(match cluster.config_and_credentials().map_err(RoundError::Other)? {
+                (config, Some(credentials)) => Client::connect_with(config, &credentials).await?,
+                (config, None) => Client::connect(config).await?,
+            });
+        }
+        copy(args, options, &clients[0], &clients[1]).await
+    };
+    let result = session::until_interrupted(async { Ok(Box::pin(work).await) }).await;
+    for client in &clients {
+        session::close(client).await;
+    }
+    result.map_err(RoundError::Other)?
+}
+
+async fn copy(args: &MirrorArgs, options: MirrorOptions, source: &Client, target: &Client) -> Result<(), RoundError> {
+    let (from, to) = (&args.directory.path, &args.to.directory);
+    let mirror = Mirror::new((source, from), (target, to)).await?;
+    let (progress, started) = (TransferProgress::default(), Instant::now());
+    let round = transfer::with_progress("mirrored", &progress, mirror.round(options, &progress)).await?;
+    if let Some(replaced) = &round.replaced {
+        to_stderr(&format!("the replaced content of {to} remains in the snapshot {}\n", replaced.name));
+    }
+    if let Some(warning) = transfer::owners_not_kept(&progress) {
+        complain(&warning);
+    }
+    let (totals, seconds) = (transfer::totals(&progress), started.elapsed().as_secs_f64());
+    to_stderr(&format!(
+        "mirrored {totals} in {seconds:.1}s; the recovery point is the snapshot {} of {to}\n",
+        round.copy.name
+    ));
+    if args.verify { verify(&mirror, &round).await } else { Ok(()) }
+}
+
+async fn verify(mirror: &Mirror, round: &MirrorRound) -> Result<(), RoundError> {
+    let (progress, mut mismatches) = (TransferProgress::default(), 0);
+    let comparison = mirror.verify(round, &progress, |mismatch| {
+        mismatches += 1;
+        complain(&format!("./{}: {}", String::from_utf8_lossy(&mismatch.path), mismatch.problem));
+    });
+    transfer::with_progress("verified", &progress, comparison).await?;
+    if mismatches > 0 {
+        let remedy =
+            format!("in the target, delete the snapshot {} and these paths, then run with --force", round.copy.name);
+        let message = format!("the copy differs in {} ({remedy})", count(mismatches, "path", "paths"));
+        return Err(RoundError::Other(Failure::Failed(message)));
+    }
+    to_stderr(&format!("verified {}: the copy is identical\n", transfer::totals(&progress)));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_is_split_at_the_first_colon_before_a_slash() {
+        let target = Target::parse("/etc/a:b.toml:/x:/y".into()).expect("valid");
+        assert_eq!((target.config, target.directory.to_string()), ("/etc/a:b.toml".into(), "/x:/y".to_owned()));
+        for wrong in ["", ":/data", "standby.toml", "standby.toml:data", "a:/../b"] {
+            assert!(Target::parse(wrong.into()).is_err(), "{wrong:?}");
+        }
+    }
+}
