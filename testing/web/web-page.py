@@ -159,6 +159,20 @@ def carry_names(browser):
     claim("each is downloaded by its link", sorted(texts) == sorted(NAMES))
 
 
+def snapshots(browser):
+    ashlar("fs", "mkdir", "/kept")
+    ashlar("fs", "put", "-", "/kept/report", input=b"first")
+    ashlar("fs", "snapshot", "allow", "/kept")
+    browser.open("/files/kept")
+    browser.type("form[action^='/take-snapshot/'] input[name=name]", "<b> & 100%")
+    browser.click("form[action^='/take-snapshot/'] button")
+    until("the snapshot is listed", lambda: "All snapshots" in browser.text())
+    ashlar("fs", "rm", "--skip-trash", "/kept/report")
+    browser.click("form[action^='/take-snapshot/'] li a")
+    until("the snapshot opens", lambda: "Snapshots are read-only" in browser.text())
+    claim("it has the removed file, and no forms", "report" in browser.text() and "Upload" not in browser.text())
+
+
 def change(browser):
     """Renames, removes and restores."""
     browser.open("/files/logs/2026-11-03.log")
@@ -240,6 +254,7 @@ def claims(browser, directory):
     claim("a directory is made", True)
     carry_names(browser)
     change(browser)
+    snapshots(browser)
 
     browser.open("/")
     before = browser.script("return performance.timeOrigin")

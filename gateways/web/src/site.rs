@@ -137,6 +137,8 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Site>>)> {
         ("/make-directory", post(forms::make_directory)),
         ("/make-directory/", get(forms::page_of_form).post(forms::make_directory)),
         ("/make-directory/{*path}", get(forms::page_of_form).post(forms::make_directory)),
+        ("/take-snapshot/", get(forms::page_of_form).post(forms::take_snapshot)),
+        ("/take-snapshot/{*path}", get(forms::page_of_form).post(forms::take_snapshot)),
         ("/rename/{*path}", get(forms::page_of_form).post(forms::rename)),
         ("/remove/{*path}", get(forms::page_of_form).post(forms::remove)),
         ("/api/v1/status", get(api::status)),

@@ -32,6 +32,24 @@ pub(super) struct Listing {
     entries: Vec<Entry>,
     /// Where the next page of names is.
     next: Option<String>,
+    /// The newest snapshots, if the directory allows them.
+    snapshots: Option<Vec<SnapshotLink>>,
+    is_in_snapshot: bool,
+}
+
+struct SnapshotLink {
+    name: String,
+    href: String,
+    created: String,
+}
+
+/// The number of snapshots on the page of their directory. `.snapshot` lists all.
+const NEWEST_SNAPSHOTS: usize = 5;
+
+impl Page {
+    fn is_writable(&self) -> bool {
+        !self.listing.as_ref().is_ok_and(|listing| listing.is_in_snapshot)
+    }
 }
 
 struct Entry {
@@ -83,7 +101,18 @@ impl Listing {
             size(usage.bytes)
         );
         let next = entries.last().filter(|_| more).map(after);
-        Ok(Self { summary, entries: entries.iter().map(|entry| Entry::of(path, entry, &users)).collect(), next })
+        let is_in_snapshot = client::is_in_snapshot(attributes.inode);
+        let link = |snapshot: &client::Snapshot| {
+            let segment = encode_query(snapshot.name.as_bytes());
+            let href = format!("/files/{}/.snapshot/{segment}", encode(path)).replacen("//", "/", 1);
+            SnapshotLink { name: shown(snapshot.name.as_bytes()), href, created: moment(snapshot.created) }
+        };
+        // A namenode of an earlier release does not know the request.
+        let allowed = if is_in_snapshot { None } else { client.snapshots(attributes.inode).await.ok().flatten() };
+        let snapshots =
+            allowed.map(|allowed| allowed.snapshots.iter().rev().take(NEWEST_SNAPSHOTS).map(link).collect());
+        let entries = entries.iter().map(|entry| Entry::of(path, entry, &users)).collect();
+        Ok(Self { summary, entries, next, snapshots, is_in_snapshot })
     }
 }
 

@@ -7,6 +7,7 @@ pub(super) struct Forms {
     pub(super) overwrite: bool,
     pub(super) new_directory: Option<String>,
     pub(super) name: String,
+    pub(super) snapshot: Option<String>,
     pub(super) change: Option<String>,
     pub(super) to: Option<String>,
 }
@@ -14,6 +15,6 @@ pub(super) struct Forms {
 impl Forms {
     /// Whether one of them did not work.
     pub(super) fn has_complaint(&self) -> bool {
-        !self.upload.is_empty() || self.new_directory.is_some() || self.change.is_some()
+        !self.upload.is_empty() || self.new_directory.is_some() || self.snapshot.is_some() || self.change.is_some()
     }
 }

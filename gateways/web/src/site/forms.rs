@@ -68,6 +68,34 @@ pub(super) async fn make_directory(
 }
 
 #[derive(Deserialize)]
+pub(super) struct NewSnapshot {
+    form_token: String,
+    name: String,
+}
+
+pub(super) async fn take_snapshot(
+    State(site): State<Arc<Site>>,
+    session: Session,
+    uri: Uri,
+    Form(form): Form<NewSnapshot>,
+) -> Response {
+    let target = match Target::of(&uri, "/take-snapshot/") {
+        Ok(target) => target,
+        Err(failure) => return failure.page(&session),
+    };
+    let taken = async {
+        session.check(&form.form_token)?;
+        Ok::<_, Failure>(site.client_of(&session).await?.create_snapshot(&target.path, &form.name).await?)
+    };
+    match taken.await {
+        Ok(_) => to_page(&target.path),
+        Err(Failure { status, line }) => {
+            show(&site, &session, target, status, Forms { snapshot: Some(line), ..Forms::default() }).await
+        }
+    }
+}
+
+#[derive(Deserialize)]
 pub(super) struct Move {
     form_token: String,
     to: String,

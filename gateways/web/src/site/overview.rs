@@ -77,7 +77,8 @@ fn removed(occupancy: &Occupancy) -> Vec<String> {
         let bytes = if occupancy.deleted == 0 { "replicas".to_owned() } else { size(occupancy.deleted) };
         format!("{bytes} deleted, free by {}", moment(until))
     });
-    trash.into_iter().chain(deleted).collect()
+    let snapshots = (occupancy.snapshots > 0).then(|| format!("{} in snapshots", size(occupancy.snapshots)));
+    trash.into_iter().chain(deleted).chain(snapshots).collect()
 }
 
 pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Response {
