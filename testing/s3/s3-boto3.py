@@ -826,7 +826,7 @@ def pages_of_other_origins_are_let_in_by_rules():
 
 def what_is_not_there_says_so():
     refused(501, "NotImplemented", s3.put_object, Bucket=BUCKET, Key="k", Body=b"1", ServerSideEncryption="AES256")
-    refused(501, "NotImplemented", s3.put_bucket_versioning, Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"})
+    refused(501, "NotImplemented", s3.put_bucket_website, Bucket=BUCKET, WebsiteConfiguration={"IndexDocument": {"Suffix": "index.html"}})
     refused(501, "NotImplemented", s3.put_object, Bucket=BUCKET, Key="k", Body=b"1", IfNoneMatch='"an-etag"')
 
 

@@ -83,3 +83,6 @@ refused "$ashlar" object rb native
 "$ashlar" object rm -r native/
 "$ashlar" object rb native
 echo "ok      ashlar object"
+
+# Last, because its locked buckets cannot be removed.
+"$venv/bin/python" testing/s3/s3-versions.py "$ashlar"

@@ -133,6 +133,16 @@ def by_rclone(directory):
     rclone("purge", f":s3:{BUCKET}/rclone")
     assert rclone("lsf", "-R", f":s3:{BUCKET}", "--include", "/rclone/**") == b""
 
+    versioned = f":s3:{BUCKET}-versioned"
+    rclone("mkdir", versioned)
+    assert b"Enabled" in rclone("backend", "versioning", versioned, "Enabled")
+    for content in [b"old", b"newer"]:
+        pathlib.Path(source, "a.txt").write_bytes(content)
+        rclone("copy", f"{source}/a.txt", versioned)
+    [old] = set(rclone("lsf", "--s3-versions", versioned).decode().split()) - {"a.txt"}
+    assert rclone("cat", "--s3-versions", versioned, "--include", old) == b"old"
+    rclone("purge", versioned)
+
 
 def by_restic(directory):
     restic = program("restic")

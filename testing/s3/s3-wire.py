@@ -416,7 +416,6 @@ def buckets_are_what_they_can_be():
     refused(400, "AccessControlListNotSupported", make, ACL="public-read")
     refused(400, "AccessControlListNotSupported", make, GrantWriteACP="id=1")
     refused(400, "InvalidBucketAclWithObjectOwnership", make, ObjectOwnership="BucketOwnerEnforced", ACL="public-read")
-    refused(501, "NotImplemented", make, ObjectLockEnabledForBucket=True)
     refused(404, "404", s3.head_bucket, Bucket=name)
     expect(ask("PUT", f"/{name}", b"<CreateBucketConfiguration>"), 400, "MalformedXML")
     make(ObjectOwnership="BucketOwnerEnforced", CreateBucketConfiguration={"Tags": [{"Key": "k", "Value": "v"}]})

@@ -9,4 +9,5 @@ pub(crate) mod presign;
 pub(crate) mod public_access;
 pub(crate) mod signature;
 pub(crate) mod signature_v2;
+mod snapshot;
 pub(crate) mod users;

@@ -4,48 +4,52 @@
 use client::objects::BucketSetting;
 use http::StatusCode;
 use s3s::dto::{
-    AbortMultipartUploadInput, AbortMultipartUploadOutput, BucketVersioningStatus, CompleteMultipartUploadInput,
-    CompleteMultipartUploadOutput, CopyObjectInput, CopyObjectOutput, CreateBucketInput, CreateBucketOutput,
-    CreateMultipartUploadInput, CreateMultipartUploadOutput, DeleteBucketCorsInput, DeleteBucketCorsOutput,
-    DeleteBucketEncryptionInput, DeleteBucketEncryptionOutput, DeleteBucketInput, DeleteBucketLifecycleInput,
-    DeleteBucketLifecycleOutput, DeleteBucketOutput, DeleteBucketOwnershipControlsInput,
-    DeleteBucketOwnershipControlsOutput, DeleteBucketPolicyInput, DeleteBucketPolicyOutput,
-    DeleteBucketReplicationInput, DeleteBucketReplicationOutput, DeleteBucketTaggingInput, DeleteBucketTaggingOutput,
-    DeleteBucketWebsiteInput, DeleteBucketWebsiteOutput, DeleteObjectInput, DeleteObjectOutput,
-    DeleteObjectTaggingInput, DeleteObjectTaggingOutput, DeleteObjectsInput, DeleteObjectsOutput,
-    DeletePublicAccessBlockInput, DeletePublicAccessBlockOutput, GetBucketAccelerateConfigurationInput,
-    GetBucketAccelerateConfigurationOutput, GetBucketAclInput, GetBucketAclOutput, GetBucketCorsInput,
-    GetBucketCorsOutput, GetBucketEncryptionInput, GetBucketEncryptionOutput, GetBucketLifecycleConfigurationInput,
-    GetBucketLifecycleConfigurationOutput, GetBucketLocationInput, GetBucketLocationOutput, GetBucketLoggingInput,
-    GetBucketLoggingOutput, GetBucketNotificationConfigurationInput, GetBucketNotificationConfigurationOutput,
-    GetBucketOwnershipControlsInput, GetBucketOwnershipControlsOutput, GetBucketPolicyInput, GetBucketPolicyOutput,
-    GetBucketPolicyStatusInput, GetBucketPolicyStatusOutput, GetBucketReplicationInput, GetBucketReplicationOutput,
-    GetBucketRequestPaymentInput, GetBucketRequestPaymentOutput, GetBucketTaggingInput, GetBucketTaggingOutput,
-    GetBucketVersioningInput, GetBucketVersioningOutput, GetBucketWebsiteInput, GetBucketWebsiteOutput,
-    GetObjectAclInput, GetObjectAclOutput, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectInput,
-    GetObjectLockConfigurationInput, GetObjectLockConfigurationOutput, GetObjectOutput, GetObjectTaggingInput,
-    GetObjectTaggingOutput, GetPublicAccessBlockInput, GetPublicAccessBlockOutput, HeadBucketInput, HeadBucketOutput,
-    HeadObjectInput, HeadObjectOutput, ListBucketsInput, ListBucketsOutput, ListMultipartUploadsInput,
-    ListMultipartUploadsOutput, ListObjectVersionsInput, ListObjectVersionsOutput, ListObjectsInput, ListObjectsOutput,
-    ListObjectsV2Input, ListObjectsV2Output, ListPartsInput, ListPartsOutput, Payer, PutBucketAclInput,
-    PutBucketAclOutput, PutBucketCorsInput, PutBucketCorsOutput, PutBucketOwnershipControlsInput,
-    PutBucketOwnershipControlsOutput, PutBucketPolicyInput, PutBucketPolicyOutput, PutBucketRequestPaymentInput,
-    PutBucketRequestPaymentOutput, PutBucketTaggingInput, PutBucketTaggingOutput, PutObjectAclInput,
-    PutObjectAclOutput, PutObjectInput, PutObjectOutput, PutObjectTaggingInput, PutObjectTaggingOutput,
-    PutPublicAccessBlockInput, PutPublicAccessBlockOutput, RenameObjectInput, RenameObjectOutput, UploadPartCopyInput,
-    UploadPartCopyOutput, UploadPartInput, UploadPartOutput,
+    AbortMultipartUploadInput, AbortMultipartUploadOutput, CompleteMultipartUploadInput, CompleteMultipartUploadOutput,
+    CopyObjectInput, CopyObjectOutput, CreateBucketInput, CreateBucketOutput, CreateMultipartUploadInput,
+    CreateMultipartUploadOutput, DeleteBucketCorsInput, DeleteBucketCorsOutput, DeleteBucketEncryptionInput,
+    DeleteBucketEncryptionOutput, DeleteBucketInput, DeleteBucketLifecycleInput, DeleteBucketLifecycleOutput,
+    DeleteBucketOutput, DeleteBucketOwnershipControlsInput, DeleteBucketOwnershipControlsOutput,
+    DeleteBucketPolicyInput, DeleteBucketPolicyOutput, DeleteBucketReplicationInput, DeleteBucketReplicationOutput,
+    DeleteBucketTaggingInput, DeleteBucketTaggingOutput, DeleteBucketWebsiteInput, DeleteBucketWebsiteOutput,
+    DeleteObjectInput, DeleteObjectOutput, DeleteObjectTaggingInput, DeleteObjectTaggingOutput, DeleteObjectsInput,
+    DeleteObjectsOutput, DeletePublicAccessBlockInput, DeletePublicAccessBlockOutput,
+    GetBucketAccelerateConfigurationInput, GetBucketAccelerateConfigurationOutput, GetBucketAclInput,
+    GetBucketAclOutput, GetBucketCorsInput, GetBucketCorsOutput, GetBucketEncryptionInput, GetBucketEncryptionOutput,
+    GetBucketLifecycleConfigurationInput, GetBucketLifecycleConfigurationOutput, GetBucketLocationInput,
+    GetBucketLocationOutput, GetBucketLoggingInput, GetBucketLoggingOutput, GetBucketNotificationConfigurationInput,
+    GetBucketNotificationConfigurationOutput, GetBucketOwnershipControlsInput, GetBucketOwnershipControlsOutput,
+    GetBucketPolicyInput, GetBucketPolicyOutput, GetBucketPolicyStatusInput, GetBucketPolicyStatusOutput,
+    GetBucketReplicationInput, GetBucketReplicationOutput, GetBucketRequestPaymentInput, GetBucketRequestPaymentOutput,
+    GetBucketTaggingInput, GetBucketTaggingOutput, GetBucketVersioningInput, GetBucketVersioningOutput,
+    GetBucketWebsiteInput, GetBucketWebsiteOutput, GetObjectAclInput, GetObjectAclOutput, GetObjectAttributesInput,
+    GetObjectAttributesOutput, GetObjectInput, GetObjectLegalHoldInput, GetObjectLegalHoldOutput,
+    GetObjectLockConfigurationInput, GetObjectLockConfigurationOutput, GetObjectOutput, GetObjectRetentionInput,
+    GetObjectRetentionOutput, GetObjectTaggingInput, GetObjectTaggingOutput, GetPublicAccessBlockInput,
+    GetPublicAccessBlockOutput, HeadBucketInput, HeadBucketOutput, HeadObjectInput, HeadObjectOutput, ListBucketsInput,
+    ListBucketsOutput, ListMultipartUploadsInput, ListMultipartUploadsOutput, ListObjectVersionsInput,
+    ListObjectVersionsOutput, ListObjectsInput, ListObjectsOutput, ListObjectsV2Input, ListObjectsV2Output,
+    ListPartsInput, ListPartsOutput, Payer, PutBucketAclInput, PutBucketAclOutput, PutBucketCorsInput,
+    PutBucketCorsOutput, PutBucketLifecycleConfigurationInput, PutBucketLifecycleConfigurationOutput,
+    PutBucketOwnershipControlsInput, PutBucketOwnershipControlsOutput, PutBucketPolicyInput, PutBucketPolicyOutput,
+    PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput, PutBucketTaggingInput, PutBucketTaggingOutput,
+    PutBucketVersioningInput, PutBucketVersioningOutput, PutObjectAclInput, PutObjectAclOutput, PutObjectInput,
+    PutObjectLegalHoldInput, PutObjectLegalHoldOutput, PutObjectLockConfigurationInput,
+    PutObjectLockConfigurationOutput, PutObjectOutput, PutObjectRetentionInput, PutObjectRetentionOutput,
+    PutObjectTaggingInput, PutObjectTaggingOutput, PutPublicAccessBlockInput, PutPublicAccessBlockOutput,
+    RenameObjectInput, RenameObjectOutput, UploadPartCopyInput, UploadPartCopyOutput, UploadPartInput,
+    UploadPartOutput,
 };
 use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use types::Path;
 
 use crate::auth::access::Caller;
 use crate::auth::buckets::Buckets;
+use crate::operations::lookup::requested_object;
 use crate::operations::unsupported::granted;
 use crate::operations::{
-    acl, attributes, bucket, complete, copy, defaults, delete, get, list, ownership, put, rename, settings, tags,
-    upload, uploads,
+    acl, attributes, bucket, complete, copy, defaults, delete, get, lifecycle, list, list_versions, lock, ownership,
+    put, rename, settings, tags, upload, uploads, versioning,
 };
-use crate::protocol::failure;
 use crate::protocol::xml;
 
 /// Everything that operations need.
@@ -59,60 +63,49 @@ pub(crate) struct OperationContext {
     pub(crate) md5_etags: bool,
 }
 
-impl OperationContext {
-    /// Who was found to be allowed to do this, see [`crate::auth::access`].
-    async fn caller<T>(&self, request: &S3Request<T>) -> S3Result<Caller> {
-        request.extensions.get().cloned().ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))
-    }
+/// Returns the caller that [`crate::auth::access`] has authorized for a request.
+fn caller_of<T>(request: &S3Request<T>) -> S3Result<Caller> {
+    request.extensions.get().cloned().ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))
 }
 
 #[async_trait::async_trait]
 impl S3 for OperationContext {
     async fn create_bucket(&self, request: S3Request<CreateBucketInput>) -> S3Result<S3Response<CreateBucketOutput>> {
-        let caller = self.caller(&request).await?;
-        let created = bucket::create(&caller, &self.root, &self.region, &request.input).await;
+        let created = bucket::create(&caller_of(&request)?, &self.root, &self.region, &request.input).await;
         self.buckets.forget(&request.input.bucket);
         created.map(S3Response::new)
     }
 
     async fn delete_bucket(&self, request: S3Request<DeleteBucketInput>) -> S3Result<S3Response<DeleteBucketOutput>> {
-        let caller = self.caller(&request).await?;
-        let deleted = bucket::delete(&caller, &request.input).await;
+        let deleted = bucket::delete(&caller_of(&request)?, &request.input).await;
         self.buckets.forget(&request.input.bucket);
         deleted?;
         Ok(S3Response::new(DeleteBucketOutput {}))
     }
 
     async fn head_bucket(&self, request: S3Request<HeadBucketInput>) -> S3Result<S3Response<HeadBucketOutput>> {
-        let caller = self.caller(&request).await?;
-        bucket::head(&caller, &self.region, &request.input.bucket).await.map(S3Response::new)
+        bucket::head(&caller_of(&request)?, &self.region, &request.input.bucket).await.map(S3Response::new)
     }
 
     async fn get_bucket_location(
         &self,
         request: S3Request<GetBucketLocationInput>,
     ) -> S3Result<S3Response<GetBucketLocationOutput>> {
-        let caller = self.caller(&request).await?;
-        bucket::location(&caller, &self.region, &request.input.bucket).await.map(S3Response::new)
+        bucket::location(&caller_of(&request)?, &self.region, &request.input.bucket).await.map(S3Response::new)
     }
 
-    /// There are no versions but the one, which is what S3 says of a bucket that never had any.
     async fn get_bucket_versioning(
         &self,
         request: S3Request<GetBucketVersioningInput>,
     ) -> S3Result<S3Response<GetBucketVersioningOutput>> {
-        let caller = self.caller(&request).await?;
-        caller.objects.bucket(&request.input.bucket).await.map_err(failure::of)?;
-        let status: Option<BucketVersioningStatus> = None;
-        Ok(S3Response::new(GetBucketVersioningOutput { status, ..Default::default() }))
+        versioning::get(&caller_of(&request)?, &request.input.bucket).await.map(S3Response::new)
     }
 
     async fn put_bucket_policy(
         &self,
         request: S3Request<PutBucketPolicyInput>,
     ) -> S3Result<S3Response<PutBucketPolicyOutput>> {
-        let caller = self.caller(&request).await?;
-        settings::put_policy(&caller, &self.buckets, request.input).await?;
+        settings::put_policy(&caller_of(&request)?, &self.buckets, request.input).await?;
         Ok(S3Response::with_status(PutBucketPolicyOutput {}, StatusCode::NO_CONTENT))
     }
 
@@ -120,24 +113,21 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketPolicyInput>,
     ) -> S3Result<S3Response<GetBucketPolicyOutput>> {
-        let caller = self.caller(&request).await?;
-        settings::get_policy(&caller, &self.buckets, &request.input.bucket).await.map(S3Response::new)
+        settings::get_policy(&caller_of(&request)?, &self.buckets, &request.input.bucket).await.map(S3Response::new)
     }
 
     async fn get_bucket_policy_status(
         &self,
         request: S3Request<GetBucketPolicyStatusInput>,
     ) -> S3Result<S3Response<GetBucketPolicyStatusOutput>> {
-        let caller = self.caller(&request).await?;
-        settings::policy_status(&caller, &self.buckets, &request.input.bucket).await.map(S3Response::new)
+        settings::policy_status(&caller_of(&request)?, &self.buckets, &request.input.bucket).await.map(S3Response::new)
     }
 
     async fn delete_bucket_policy(
         &self,
         request: S3Request<DeleteBucketPolicyInput>,
     ) -> S3Result<S3Response<DeleteBucketPolicyOutput>> {
-        let caller = self.caller(&request).await?;
-        settings::remove(&caller, &self.buckets, &request.input.bucket, BucketSetting::Policy).await?;
+        settings::remove(&caller_of(&request)?, &self.buckets, &request.input.bucket, BucketSetting::Policy).await?;
         Ok(S3Response::new(DeleteBucketPolicyOutput {}))
     }
 
@@ -145,8 +135,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutPublicAccessBlockInput>,
     ) -> S3Result<S3Response<PutPublicAccessBlockOutput>> {
-        let caller = self.caller(&request).await?;
-        settings::put_block(&caller, &self.buckets, &request.input).await?;
+        settings::put_block(&caller_of(&request)?, &self.buckets, &request.input).await?;
         Ok(S3Response::new(PutPublicAccessBlockOutput {}))
     }
 
@@ -154,15 +143,14 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetPublicAccessBlockInput>,
     ) -> S3Result<S3Response<GetPublicAccessBlockOutput>> {
-        let caller = self.caller(&request).await?;
-        settings::get_block(&caller, &self.buckets, &request.input.bucket).await.map(S3Response::new)
+        settings::get_block(&caller_of(&request)?, &self.buckets, &request.input.bucket).await.map(S3Response::new)
     }
 
     async fn delete_public_access_block(
         &self,
         request: S3Request<DeletePublicAccessBlockInput>,
     ) -> S3Result<S3Response<DeletePublicAccessBlockOutput>> {
-        let caller = self.caller(&request).await?;
+        let caller = caller_of(&request)?;
         settings::remove(&caller, &self.buckets, &request.input.bucket, BucketSetting::PublicAccessBlock).await?;
         Ok(S3Response::new(DeletePublicAccessBlockOutput {}))
     }
@@ -171,8 +159,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketCorsInput>,
     ) -> S3Result<S3Response<PutBucketCorsOutput>> {
-        let caller = self.caller(&request).await?;
-        settings::put_cors(&caller, &self.buckets, request.input).await?;
+        settings::put_cors(&caller_of(&request)?, &self.buckets, request.input).await?;
         Ok(S3Response::new(PutBucketCorsOutput {}))
     }
 
@@ -180,8 +167,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketCorsInput>,
     ) -> S3Result<S3Response<GetBucketCorsOutput>> {
-        let caller = self.caller(&request).await?;
-        let output = settings::get_cors(&caller, &self.buckets, &request.input.bucket).await?;
+        let output = settings::get_cors(&caller_of(&request)?, &self.buckets, &request.input.bucket).await?;
         xml::answer(&output, GetBucketCorsOutput::default())
     }
 
@@ -189,124 +175,114 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteBucketCorsInput>,
     ) -> S3Result<S3Response<DeleteBucketCorsOutput>> {
-        let caller = self.caller(&request).await?;
-        settings::remove(&caller, &self.buckets, &request.input.bucket, BucketSetting::Cors).await?;
+        settings::remove(&caller_of(&request)?, &self.buckets, &request.input.bucket, BucketSetting::Cors).await?;
         Ok(S3Response::new(DeleteBucketCorsOutput {}))
     }
 
     async fn list_buckets(&self, request: S3Request<ListBucketsInput>) -> S3Result<S3Response<ListBucketsOutput>> {
-        let caller = self.caller(&request).await?;
+        let caller = caller_of(&request)?;
         xml::answer(&bucket::list(&caller, &self.region, request.input).await?, ListBucketsOutput::default())
     }
 
     async fn put_object(&self, request: S3Request<PutObjectInput>) -> S3Result<S3Response<PutObjectOutput>> {
-        let caller = self.caller(&request).await?;
-        put::object(&caller, request, self.md5_etags).await.map(S3Response::new)
+        put::object(&caller_of(&request)?, request, self.md5_etags).await.map(S3Response::new)
     }
 
     async fn get_object(&self, request: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
-        let caller = self.caller(&request).await?;
+        let caller = caller_of(&request)?;
         let output =
             get::get(&caller, &request.input, &request.headers).await.map_err(|error| caller.absence(error))?;
         Ok(S3Response::new(output))
     }
 
     async fn head_object(&self, request: S3Request<HeadObjectInput>) -> S3Result<S3Response<HeadObjectOutput>> {
-        let caller = self.caller(&request).await?;
+        let caller = caller_of(&request)?;
         let output =
             get::head(&caller, &request.input, &request.headers).await.map_err(|error| caller.absence(error))?;
         Ok(S3Response::new(output))
     }
 
     async fn delete_object(&self, request: S3Request<DeleteObjectInput>) -> S3Result<S3Response<DeleteObjectOutput>> {
-        let caller = self.caller(&request).await?;
-        delete::one(&caller, request.input).await.map(S3Response::new)
+        delete::one(&caller_of(&request)?, request.input).await.map(S3Response::new)
     }
 
     async fn delete_objects(
         &self,
         request: S3Request<DeleteObjectsInput>,
     ) -> S3Result<S3Response<DeleteObjectsOutput>> {
-        let caller = self.caller(&request).await?;
         delete::check_digest(&request.headers)?;
-        xml::answer(&delete::many(&caller, request.input).await?, DeleteObjectsOutput::default())
+        xml::answer(&delete::many(&caller_of(&request)?, request.input).await?, DeleteObjectsOutput::default())
     }
 
     async fn list_objects(&self, request: S3Request<ListObjectsInput>) -> S3Result<S3Response<ListObjectsOutput>> {
-        let caller = self.caller(&request).await?;
-        xml::answer(&list::v1(&caller, request.input).await?, ListObjectsOutput::default())
+        xml::answer(&list::v1(&caller_of(&request)?, request.input).await?, ListObjectsOutput::default())
     }
 
     async fn list_objects_v2(
         &self,
         request: S3Request<ListObjectsV2Input>,
     ) -> S3Result<S3Response<ListObjectsV2Output>> {
-        let caller = self.caller(&request).await?;
-        xml::answer(&list::v2(&caller, request.input).await?, ListObjectsV2Output::default())
+        xml::answer(&list::v2(&caller_of(&request)?, request.input).await?, ListObjectsV2Output::default())
     }
 
     async fn list_object_versions(
         &self,
         request: S3Request<ListObjectVersionsInput>,
     ) -> S3Result<S3Response<ListObjectVersionsOutput>> {
-        let caller = self.caller(&request).await?;
-        xml::answer(&list::versions(&caller, request.input).await?, ListObjectVersionsOutput::default())
+        let listing = list_versions::list(&caller_of(&request)?, request.input).await?;
+        xml::answer(&listing, ListObjectVersionsOutput::default())
     }
 
     async fn create_multipart_upload(
         &self,
         request: S3Request<CreateMultipartUploadInput>,
     ) -> S3Result<S3Response<CreateMultipartUploadOutput>> {
-        let caller = self.caller(&request).await?;
-        let output = upload::create(&caller, &request.input).await?;
+        let output = upload::create(&caller_of(&request)?, &request.input).await?;
         let bare = CreateMultipartUploadOutput { key: None, ..output.clone() };
         xml::answer(&output, bare)
     }
 
     async fn upload_part(&self, request: S3Request<UploadPartInput>) -> S3Result<S3Response<UploadPartOutput>> {
-        let caller = self.caller(&request).await?;
-        upload::part(&caller, request).await.map(S3Response::new)
+        upload::part(&caller_of(&request)?, request).await.map(S3Response::new)
     }
 
     async fn upload_part_copy(
         &self,
         request: S3Request<UploadPartCopyInput>,
     ) -> S3Result<S3Response<UploadPartCopyOutput>> {
-        let caller = self.caller(&request).await?;
-        copy::part(&caller, copy::reader(&request.extensions)?, request.input).await.map(S3Response::new)
+        copy::part(&caller_of(&request)?, copy::reader(&request.extensions)?, request.input).await.map(S3Response::new)
     }
 
     async fn complete_multipart_upload(
         &self,
         request: S3Request<CompleteMultipartUploadInput>,
     ) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
-        let caller = self.caller(&request).await?;
-        xml::answer(&complete::complete(&caller, request.input).await?, CompleteMultipartUploadOutput::default())
+        let output = complete::complete(&caller_of(&request)?, request.input).await?;
+        let (version_id, expiration) = (output.version_id.clone(), output.expiration.clone());
+        xml::answer(&output, CompleteMultipartUploadOutput { version_id, expiration, ..Default::default() })
     }
 
     async fn abort_multipart_upload(
         &self,
         request: S3Request<AbortMultipartUploadInput>,
     ) -> S3Result<S3Response<AbortMultipartUploadOutput>> {
-        let caller = self.caller(&request).await?;
-        upload::abort(&caller, &request.input).await.map(S3Response::new)
+        upload::abort(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 
     async fn list_parts(&self, request: S3Request<ListPartsInput>) -> S3Result<S3Response<ListPartsOutput>> {
-        let caller = self.caller(&request).await?;
-        xml::answer(&uploads::parts(&caller, request.input).await?, ListPartsOutput::default())
+        xml::answer(&uploads::parts(&caller_of(&request)?, request.input).await?, ListPartsOutput::default())
     }
 
     async fn list_multipart_uploads(
         &self,
         request: S3Request<ListMultipartUploadsInput>,
     ) -> S3Result<S3Response<ListMultipartUploadsOutput>> {
-        let caller = self.caller(&request).await?;
+        let caller = caller_of(&request)?;
         xml::answer(&uploads::uploads(&caller, request.input).await?, ListMultipartUploadsOutput::default())
     }
 
     async fn copy_object(&self, request: S3Request<CopyObjectInput>) -> S3Result<S3Response<CopyObjectOutput>> {
-        let caller = self.caller(&request).await?;
+        let caller = caller_of(&request)?;
         copy::object(&caller, copy::reader(&request.extensions)?, request.input).await.map(S3Response::new)
     }
 
@@ -314,7 +290,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetObjectAttributesInput>,
     ) -> S3Result<S3Response<GetObjectAttributesOutput>> {
-        let caller = self.caller(&request).await?;
+        let caller = caller_of(&request)?;
         let output = attributes::get(&caller, &request.input).await.map_err(|error| caller.absence(error))?;
         Ok(S3Response::new(output))
     }
@@ -323,41 +299,32 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetObjectTaggingInput>,
     ) -> S3Result<S3Response<GetObjectTaggingOutput>> {
-        let caller = self.caller(&request).await?;
-        let input = &request.input;
-        let tagged = tags::Tagged { bucket: &input.bucket, key: &input.key, version: input.version_id.as_deref() };
-        let tag_set = tagged.get(&caller).await.map_err(|error| caller.absence(error))?;
-        xml::answer(&GetObjectTaggingOutput { tag_set, ..Default::default() }, GetObjectTaggingOutput::default())
+        let output = tags::of_object(&caller_of(&request)?, requested_object!(request.input)?).await?;
+        xml::answer(&output, GetObjectTaggingOutput { tag_set: Vec::new(), ..output.clone() })
     }
 
     async fn put_object_tagging(
         &self,
         request: S3Request<PutObjectTaggingInput>,
     ) -> S3Result<S3Response<PutObjectTaggingOutput>> {
-        let caller = self.caller(&request).await?;
-        let input = &request.input;
-        let tagged = tags::Tagged { bucket: &input.bucket, key: &input.key, version: input.version_id.as_deref() };
-        tagged.put(&caller, &input.tagging).await?;
-        Ok(S3Response::new(PutObjectTaggingOutput::default()))
+        let (name, tag_set) = (requested_object!(request.input)?, &request.input.tagging.tag_set);
+        let version_id = tags::set_of_object(&caller_of(&request)?, name, tag_set).await?;
+        Ok(S3Response::new(PutObjectTaggingOutput { version_id }))
     }
 
     async fn delete_object_tagging(
         &self,
         request: S3Request<DeleteObjectTaggingInput>,
     ) -> S3Result<S3Response<DeleteObjectTaggingOutput>> {
-        let caller = self.caller(&request).await?;
-        let input = &request.input;
-        let tagged = tags::Tagged { bucket: &input.bucket, key: &input.key, version: input.version_id.as_deref() };
-        tagged.delete(&caller).await?;
-        Ok(S3Response::new(DeleteObjectTaggingOutput::default()))
+        let version_id = tags::set_of_object(&caller_of(&request)?, requested_object!(request.input)?, &[]).await?;
+        Ok(S3Response::new(DeleteObjectTaggingOutput { version_id }))
     }
 
     async fn get_bucket_tagging(
         &self,
         request: S3Request<GetBucketTaggingInput>,
     ) -> S3Result<S3Response<GetBucketTaggingOutput>> {
-        let caller = self.caller(&request).await?;
-        let tag_set = tags::of_bucket(&caller, &request.input.bucket).await?;
+        let tag_set = tags::of_bucket(&caller_of(&request)?, &request.input.bucket).await?;
         xml::answer(&GetBucketTaggingOutput { tag_set }, GetBucketTaggingOutput::default())
     }
 
@@ -365,8 +332,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketTaggingInput>,
     ) -> S3Result<S3Response<PutBucketTaggingOutput>> {
-        let caller = self.caller(&request).await?;
-        tags::set_of_bucket(&caller, &request.input.bucket, &request.input.tagging.tag_set).await?;
+        tags::set_of_bucket(&caller_of(&request)?, &request.input.bucket, &request.input.tagging.tag_set).await?;
         Ok(S3Response::new(PutBucketTaggingOutput {}))
     }
 
@@ -374,44 +340,36 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteBucketTaggingInput>,
     ) -> S3Result<S3Response<DeleteBucketTaggingOutput>> {
-        let caller = self.caller(&request).await?;
-        tags::set_of_bucket(&caller, &request.input.bucket, &[]).await?;
+        tags::set_of_bucket(&caller_of(&request)?, &request.input.bucket, &[]).await?;
         Ok(S3Response::new(DeleteBucketTaggingOutput {}))
     }
 
     async fn get_bucket_acl(&self, request: S3Request<GetBucketAclInput>) -> S3Result<S3Response<GetBucketAclOutput>> {
-        let caller = self.caller(&request).await?;
-        acl::of_bucket(&caller, &request.input.bucket).await.map(S3Response::new)
+        acl::of_bucket(&caller_of(&request)?, &request.input.bucket).await.map(S3Response::new)
     }
 
     async fn get_object_acl(&self, request: S3Request<GetObjectAclInput>) -> S3Result<S3Response<GetObjectAclOutput>> {
-        let caller = self.caller(&request).await?;
-        let GetObjectAclInput { bucket, key, version_id, .. } = &request.input;
-        let named = acl::Named { bucket, key, version: version_id.as_deref() };
-        let output = acl::of_object(&caller, &named).await.map_err(|error| caller.absence(error))?;
-        Ok(S3Response::new(output))
+        let caller = caller_of(&request)?;
+        let output = acl::of_object(&caller, requested_object!(request.input)?).await;
+        output.map(S3Response::new).map_err(|error| caller.absence(error))
     }
 
     async fn put_bucket_acl(&self, request: S3Request<PutBucketAclInput>) -> S3Result<S3Response<PutBucketAclOutput>> {
-        let caller = self.caller(&request).await?;
         let input = &request.input;
         let list = (granted!(input), input.access_control_policy.as_ref());
-        acl::put_of_bucket(&caller, &self.buckets, &input.bucket, list).await?;
+        acl::put_of_bucket(&caller_of(&request)?, &self.buckets, &input.bucket, list).await?;
         Ok(S3Response::new(PutBucketAclOutput {}))
     }
 
     async fn put_object_acl(&self, request: S3Request<PutObjectAclInput>) -> S3Result<S3Response<PutObjectAclOutput>> {
-        let caller = self.caller(&request).await?;
         let input = &request.input;
         let list = (granted!(input), input.access_control_policy.as_ref());
-        let named = acl::Named { bucket: &input.bucket, key: &input.key, version: input.version_id.as_deref() };
-        acl::put_of_object(&caller, &named, list).await?;
+        acl::put_of_object(&caller_of(&request)?, requested_object!(input)?, list).await?;
         Ok(S3Response::new(PutObjectAclOutput::default()))
     }
 
     async fn rename_object(&self, request: S3Request<RenameObjectInput>) -> S3Result<S3Response<RenameObjectOutput>> {
-        let caller = self.caller(&request).await?;
-        rename::rename(&caller, &request.input).await?;
+        rename::rename(&caller_of(&request)?, &request.input).await?;
         Ok(S3Response::new(RenameObjectOutput {}))
     }
 
@@ -419,8 +377,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketOwnershipControlsInput>,
     ) -> S3Result<S3Response<GetBucketOwnershipControlsOutput>> {
-        let caller = self.caller(&request).await?;
-        let ownership_controls = Some(ownership::get(&caller, &request.input.bucket).await?);
+        let ownership_controls = Some(ownership::get(&caller_of(&request)?, &request.input.bucket).await?);
         Ok(S3Response::new(GetBucketOwnershipControlsOutput { ownership_controls }))
     }
 
@@ -428,8 +385,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketOwnershipControlsInput>,
     ) -> S3Result<S3Response<PutBucketOwnershipControlsOutput>> {
-        let caller = self.caller(&request).await?;
-        ownership::put(&caller, &self.buckets, &request.input).await?;
+        ownership::put(&caller_of(&request)?, &self.buckets, &request.input).await?;
         Ok(S3Response::new(PutBucketOwnershipControlsOutput {}))
     }
 
@@ -437,8 +393,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteBucketOwnershipControlsInput>,
     ) -> S3Result<S3Response<DeleteBucketOwnershipControlsOutput>> {
-        let caller = self.caller(&request).await?;
-        ownership::delete(&caller, &self.buckets, &request.input.bucket).await?;
+        ownership::delete(&caller_of(&request)?, &self.buckets, &request.input.bucket).await?;
         Ok(S3Response::new(DeleteBucketOwnershipControlsOutput {}))
     }
 
@@ -446,8 +401,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteBucketLifecycleInput>,
     ) -> S3Result<S3Response<DeleteBucketLifecycleOutput>> {
-        let caller = self.caller(&request).await?;
-        defaults::check_owner(&caller, &self.buckets, &request.input.bucket).await?;
+        lifecycle::delete(&caller_of(&request)?, &request.input.bucket).await?;
         Ok(S3Response::new(DeleteBucketLifecycleOutput {}))
     }
 
@@ -455,8 +409,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteBucketEncryptionInput>,
     ) -> S3Result<S3Response<DeleteBucketEncryptionOutput>> {
-        let caller = self.caller(&request).await?;
-        defaults::check_owner(&caller, &self.buckets, &request.input.bucket).await?;
+        defaults::check_owner(&caller_of(&request)?, &self.buckets, &request.input.bucket).await?;
         Ok(S3Response::new(DeleteBucketEncryptionOutput {}))
     }
 
@@ -464,8 +417,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteBucketWebsiteInput>,
     ) -> S3Result<S3Response<DeleteBucketWebsiteOutput>> {
-        let caller = self.caller(&request).await?;
-        defaults::check_owner(&caller, &self.buckets, &request.input.bucket).await?;
+        defaults::check_owner(&caller_of(&request)?, &self.buckets, &request.input.bucket).await?;
         Ok(S3Response::new(DeleteBucketWebsiteOutput {}))
     }
 
@@ -473,8 +425,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteBucketReplicationInput>,
     ) -> S3Result<S3Response<DeleteBucketReplicationOutput>> {
-        let caller = self.caller(&request).await?;
-        defaults::check_owner(&caller, &self.buckets, &request.input.bucket).await?;
+        defaults::check_owner(&caller_of(&request)?, &self.buckets, &request.input.bucket).await?;
         Ok(S3Response::new(DeleteBucketReplicationOutput {}))
     }
 
@@ -482,8 +433,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketRequestPaymentInput>,
     ) -> S3Result<S3Response<GetBucketRequestPaymentOutput>> {
-        let caller = self.caller(&request).await?;
-        defaults::check(&caller, &request.input.bucket).await?;
+        defaults::check(&caller_of(&request)?, &request.input.bucket).await?;
         let payer = Some(Payer::from_static(Payer::BUCKET_OWNER));
         Ok(S3Response::new(GetBucketRequestPaymentOutput { payer }))
     }
@@ -492,9 +442,8 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketRequestPaymentInput>,
     ) -> S3Result<S3Response<PutBucketRequestPaymentOutput>> {
-        let caller = self.caller(&request).await?;
         defaults::check_payer(&request.input.request_payment_configuration.payer)?;
-        defaults::check(&caller, &request.input.bucket).await?;
+        defaults::check(&caller_of(&request)?, &request.input.bucket).await?;
         Ok(S3Response::new(PutBucketRequestPaymentOutput {}))
     }
 
@@ -502,8 +451,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketLoggingInput>,
     ) -> S3Result<S3Response<GetBucketLoggingOutput>> {
-        let caller = self.caller(&request).await?;
-        defaults::check(&caller, &request.input.bucket).await?;
+        defaults::check(&caller_of(&request)?, &request.input.bucket).await?;
         Ok(S3Response::new(GetBucketLoggingOutput::default()))
     }
 
@@ -511,8 +459,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketNotificationConfigurationInput>,
     ) -> S3Result<S3Response<GetBucketNotificationConfigurationOutput>> {
-        let caller = self.caller(&request).await?;
-        defaults::check(&caller, &request.input.bucket).await?;
+        defaults::check(&caller_of(&request)?, &request.input.bucket).await?;
         Ok(S3Response::new(GetBucketNotificationConfigurationOutput::default()))
     }
 
@@ -520,8 +467,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketAccelerateConfigurationInput>,
     ) -> S3Result<S3Response<GetBucketAccelerateConfigurationOutput>> {
-        let caller = self.caller(&request).await?;
-        defaults::check(&caller, &request.input.bucket).await?;
+        defaults::check(&caller_of(&request)?, &request.input.bucket).await?;
         Ok(S3Response::new(GetBucketAccelerateConfigurationOutput::default()))
     }
 
@@ -529,15 +475,15 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketLifecycleConfigurationInput>,
     ) -> S3Result<S3Response<GetBucketLifecycleConfigurationOutput>> {
-        let caller = self.caller(&request).await?;
-        Err(defaults::absent(&caller, &request.input.bucket, S3ErrorCode::NoSuchLifecycleConfiguration).await)
+        let output = lifecycle::get(&caller_of(&request)?, &request.input.bucket).await?;
+        xml::answer(&output, GetBucketLifecycleConfigurationOutput::default())
     }
 
     async fn get_bucket_website(
         &self,
         request: S3Request<GetBucketWebsiteInput>,
     ) -> S3Result<S3Response<GetBucketWebsiteOutput>> {
-        let caller = self.caller(&request).await?;
+        let caller = caller_of(&request)?;
         Err(defaults::absent(&caller, &request.input.bucket, S3ErrorCode::NoSuchWebsiteConfiguration).await)
     }
 
@@ -545,26 +491,71 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketReplicationInput>,
     ) -> S3Result<S3Response<GetBucketReplicationOutput>> {
-        let caller = self.caller(&request).await?;
         let code = S3ErrorCode::ReplicationConfigurationNotFoundError;
-        Err(defaults::absent(&caller, &request.input.bucket, code).await)
+        Err(defaults::absent(&caller_of(&request)?, &request.input.bucket, code).await)
     }
 
     async fn get_bucket_encryption(
         &self,
         request: S3Request<GetBucketEncryptionInput>,
     ) -> S3Result<S3Response<GetBucketEncryptionOutput>> {
-        let caller = self.caller(&request).await?;
         let code = S3ErrorCode::ServerSideEncryptionConfigurationNotFoundError;
-        Err(defaults::absent(&caller, &request.input.bucket, code).await)
+        Err(defaults::absent(&caller_of(&request)?, &request.input.bucket, code).await)
     }
 
     async fn get_object_lock_configuration(
         &self,
         request: S3Request<GetObjectLockConfigurationInput>,
     ) -> S3Result<S3Response<GetObjectLockConfigurationOutput>> {
-        let caller = self.caller(&request).await?;
-        let code = S3ErrorCode::ObjectLockConfigurationNotFoundError;
-        Err(defaults::absent(&caller, &request.input.bucket, code).await)
+        lock::get_configuration(&caller_of(&request)?, &request.input.bucket).await.map(S3Response::new)
+    }
+
+    async fn put_bucket_versioning(
+        &self,
+        request: S3Request<PutBucketVersioningInput>,
+    ) -> S3Result<S3Response<PutBucketVersioningOutput>> {
+        versioning::put(&caller_of(&request)?, &request.input).await.map(S3Response::new)
+    }
+
+    async fn put_bucket_lifecycle_configuration(
+        &self,
+        request: S3Request<PutBucketLifecycleConfigurationInput>,
+    ) -> S3Result<S3Response<PutBucketLifecycleConfigurationOutput>> {
+        lifecycle::put(&caller_of(&request)?, &request.input).await.map(S3Response::new)
+    }
+
+    async fn put_object_lock_configuration(
+        &self,
+        request: S3Request<PutObjectLockConfigurationInput>,
+    ) -> S3Result<S3Response<PutObjectLockConfigurationOutput>> {
+        lock::put_configuration(&caller_of(&request)?, &request.input).await.map(S3Response::new)
+    }
+
+    async fn get_object_retention(
+        &self,
+        request: S3Request<GetObjectRetentionInput>,
+    ) -> S3Result<S3Response<GetObjectRetentionOutput>> {
+        lock::get_retention(&caller_of(&request)?, &request.input).await.map(S3Response::new)
+    }
+
+    async fn get_object_legal_hold(
+        &self,
+        request: S3Request<GetObjectLegalHoldInput>,
+    ) -> S3Result<S3Response<GetObjectLegalHoldOutput>> {
+        lock::get_legal_hold(&caller_of(&request)?, &request.input).await.map(S3Response::new)
+    }
+
+    async fn put_object_retention(
+        &self,
+        request: S3Request<PutObjectRetentionInput>,
+    ) -> S3Result<S3Response<PutObjectRetentionOutput>> {
+        lock::put_retention(&caller_of(&request)?, &request.input).await.map(S3Response::new)
+    }
+
+    async fn put_object_legal_hold(
+        &self,
+        request: S3Request<PutObjectLegalHoldInput>,
+    ) -> S3Result<S3Response<PutObjectLegalHoldOutput>> {
+        lock::put_legal_hold(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 }

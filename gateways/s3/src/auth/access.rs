@@ -22,15 +22,16 @@ use crate::auth::acl::{self, Readers};
 use crate::auth::buckets::{Bucket, BucketPolicy, Buckets};
 use crate::auth::identity::{Identities, Identity};
 use crate::auth::policy::{Decision, Extras, Facts, Requester, actions};
-use crate::auth::signature;
 use crate::auth::signature::Verified;
+use crate::auth::{signature, snapshot};
 use crate::protocol::failure::{self, invalid, not_implemented};
 use crate::protocol::form::FormFields;
 use crate::protocol::key;
 use crate::protocol::request_details::RequestDetails;
-use crate::protocol::{tagging, xml};
+use crate::protocol::{tagging, version, xml};
 
 const EXPECTED_OWNER: &str = "x-amz-expected-bucket-owner";
+const VERSION_ID: &str = "versionId";
 /// What the owner of a bucket can do whatever its policy says: else nobody could mend one that denies everything.
 const ADMINISTRATION: [&str; 4] = ["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy", "GetBucketPolicyStatus"];
 /// What the right to read is, of an access control list.
@@ -68,6 +69,20 @@ impl Caller {
     pub(crate) async fn to_do(&self, actions: &[String], bucket: &str, key: &str) -> S3Result<Self> {
         let found = self.asked.buckets.find(bucket).await?;
         AccessRequest::caller(&self.asked, &found, actions, (bucket, Some(key))).await
+    }
+
+    /// Returns a caller whose further decisions concern a version other than the one in the request's query.
+    pub(crate) fn for_version(&self, version: Option<&str>) -> Self {
+        self.with_facts(|facts| {
+            facts.query.retain(|(name, _)| name != VERSION_ID);
+            facts.query.extend(version.map(|version| (VERSION_ID.to_owned(), version.to_owned())));
+        })
+    }
+
+    /// Returns whether another operation on an object would be done on behalf of the same user.
+    pub(crate) async fn may_also(&self, operation: &str, bucket: &str, key: &str) -> bool {
+        let other = self.to_do(&actions(operation, Extras::default()), bucket, key).await;
+        other.is_ok_and(|other| other.user.uid == self.user.uid)
     }
 
     /// The same with what only the body of the request says.
@@ -118,7 +133,9 @@ impl Caller {
     /// The answer for a key where nothing is, which says so only to those who may know.
     pub(crate) fn absence(&self, error: S3Error) -> S3Error {
         match error.code() {
-            S3ErrorCode::NoSuchKey if !self.sees_absence => S3Error::new(S3ErrorCode::AccessDenied),
+            S3ErrorCode::NoSuchKey | S3ErrorCode::NoSuchVersion if !self.sees_absence => {
+                S3Error::new(S3ErrorCode::AccessDenied)
+            }
             _ => error,
         }
     }
@@ -164,6 +181,7 @@ impl AccessRequest {
         if decision == Decision::Denied {
             return Err(S3Error::new(S3ErrorCode::AccessDenied));
         }
+        snapshot::check_writable(&asked.buckets, bucket, actions, key.unwrap_or_default()).await?;
         if is_owner {
             return Ok(Caller { only: object, ..Self::signer(asked)? });
         }
@@ -195,8 +213,10 @@ impl AccessRequest {
 
     /// The object whose tags or whose access control list decide.
     async fn look(&self, bucket: &str, key: &str) -> S3Result<Option<Found>> {
-        match self.buckets.superuser().objects().head(bucket, key.as_bytes()).await {
-            Ok(found) => Ok(Some(found)),
+        let named = self.facts.query.iter().find(|(name, _)| name == VERSION_ID);
+        let Ok(version) = version::parse(named.map(|(_, version)| version.as_str())) else { return Ok(None) };
+        match self.buckets.superuser().objects().head_version(bucket, key.as_bytes(), version, false).await {
+            Ok(found) => Ok(found.value),
             Err(error) if matches!(error.code(), Code::NotFound | Code::InvalidArgument) => Ok(None),
             Err(error) => Err(failure::of(error)),
         }
@@ -215,7 +235,7 @@ impl AccessRequest {
         }
         match &bucket.policy {
             BucketPolicy::Absent => Decision::Unsaid,
-            BucketPolicy::Known { policy, .. } => policy.decide(self.requester(), actions, resource, facts),
+            BucketPolicy::Known { policy, .. } => snapshot::decide(policy, self.requester(), actions, resource, facts),
             BucketPolicy::Unreadable => Decision::Denied,
         }
     }
@@ -264,7 +284,9 @@ impl S3Access for Access {
                 "the key contains characters that cannot be represented in the XML response; request status 204",
             ));
         }
-        let extras = Extras { tags: tagging.is_some(), acl: acl.is_some(), ..Extras::default() };
+        let (retention, legal_hold) =
+            (request.input.object_lock_mode.is_some(), request.input.object_lock_legal_hold_status.is_some());
+        let extras = Extras { tags: tagging.is_some(), acl: acl.is_some(), retention, legal_hold, ..Extras::default() };
         let tags = tagging::new_tags(tagging.as_deref())?;
         let caller = caller_of(request)?.with_facts(|facts| {
             facts.new_tags = tags;
@@ -303,7 +325,7 @@ impl S3Access for Access {
         let RenameObjectInput { bucket, rename_source, .. } = &request.input;
         let source = key::rename_source(bucket, rename_source)?;
         let taken = [actions("GetObject", Extras::default()), actions("DeleteObject", Extras::default())].concat();
-        same_user(caller, &caller.to_do(&taken, bucket, &source).await?)
+        same_user(caller, &caller.for_version(None).to_do(&taken, bucket, &source).await?)
     }
 }
 
@@ -335,8 +357,9 @@ async fn source_reader<T>(
     if let Some(expected) = expected {
         check_owner(&*caller.asked.buckets.find(bucket).await?, expected)?;
     }
+    let version = version.as_deref().filter(|version| !version.is_empty());
     let extras = Extras { version: version.is_some(), ..Extras::default() };
-    caller.to_do(&actions("GetObject", extras), bucket, key).await.map(SourceReader)
+    caller.for_version(version).to_do(&actions("GetObject", extras), bucket, key).await.map(SourceReader)
 }
 
 fn check_owner(bucket: &Bucket, expected: &str) -> S3Result<()> {
@@ -391,9 +414,16 @@ impl Access {
 fn extras(context: &S3AccessContext<'_>, facts: &Facts) -> Extras {
     let grants = |name: &str| name == "x-amz-acl" || name.starts_with("x-amz-grant-");
     Extras {
-        version: facts.query.iter().any(|(name, value)| name == "versionId" && !value.is_empty()),
+        version: facts.query.iter().any(|(name, value)| name == VERSION_ID && !value.is_empty()),
         tags: context.headers().get("x-amz-tagging").is_some_and(|value| !value.is_empty()),
         acl: context.headers().keys().any(|name| grants(name.as_str())),
+        retention: context.headers().contains_key("x-amz-object-lock-mode"),
+        legal_hold: context.headers().contains_key("x-amz-object-lock-legal-hold"),
+        bypass_governance: context
+            .headers()
+            .get_all("x-amz-bypass-governance-retention")
+            .iter()
+            .any(|value| !value.as_bytes().eq_ignore_ascii_case(b"false")),
     }
 }
 

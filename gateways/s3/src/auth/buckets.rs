@@ -6,7 +6,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use client::objects::{BucketSetting, Objects};
+use client::objects::lifecycle::LifecycleRule;
+use client::objects::{BucketDetails, BucketSetting, Objects};
 use client::{Client, User};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::InodeId;
@@ -36,6 +37,9 @@ pub(crate) struct Bucket {
     pub(crate) ownership: Ownership,
     /// Who may list it because of its access control list.
     pub(crate) readers: Readers,
+    /// Whether versioning was ever configured.
+    pub(crate) is_versioned: bool,
+    pub(crate) lifecycle: Vec<LifecycleRule>,
 }
 
 #[derive(Debug)]
@@ -122,7 +126,8 @@ impl Buckets {
     pub(crate) async fn look_up(&self, name: &str) -> S3Result<Arc<Bucket>> {
         let (since, changes) = (Instant::now(), self.known().changes);
         let superuser = self.0.client.objects();
-        let found = superuser.bucket(name).await.map_err(failure::of)?;
+        let BucketDetails { bucket: found, versioning, lifecycle, .. } =
+            superuser.bucket_details(name).await.map_err(failure::of)?;
         let inode = found.attributes.inode;
         let (ownership, readers) = if found.attributes.no_xattrs {
             (Ownership::default(), Readers::Owner)
@@ -139,6 +144,8 @@ impl Buckets {
             cors: None,
             ownership,
             readers,
+            is_versioned: versioning.is_some(),
+            lifecycle,
         };
         for (setting, value) in found.settings {
             bucket.take(name, setting, &value);

@@ -3,20 +3,13 @@
 use s3s::dto::{AccessControlPolicy, GetBucketAclOutput, GetObjectAclOutput};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
+use super::lookup::RequestedObject;
 use super::settings::own;
 use crate::auth::access::Caller;
 use crate::auth::acl::{Readers, Wanted};
 use crate::auth::buckets::Buckets;
 use crate::protocol::dto::owner;
 use crate::protocol::failure;
-use crate::protocol::key;
-
-/// An object, by bucket and key.
-pub(crate) struct Named<'a> {
-    pub(crate) bucket: &'a str,
-    pub(crate) key: &'a str,
-    pub(crate) version: Option<&'a str>,
-}
 
 pub(crate) async fn of_bucket(caller: &Caller, name: &str) -> S3Result<GetBucketAclOutput> {
     caller.objects.bucket(name).await.map_err(failure::of)?;
@@ -26,9 +19,9 @@ pub(crate) async fn of_bucket(caller: &Caller, name: &str) -> S3Result<GetBucket
     Ok(GetBucketAclOutput { grants: Some(readers.grants(uid)), owner: Some(owner(uid)) })
 }
 
-pub(crate) async fn of_object(caller: &Caller, named: &Named<'_>) -> S3Result<GetObjectAclOutput> {
-    let found = named.find(caller).await?;
-    let bucket = caller.buckets().find(named.bucket).await?;
+pub(crate) async fn of_object(caller: &Caller, name: RequestedObject<'_>) -> S3Result<GetObjectAclOutput> {
+    let found = name.head(caller, false).await?.0.attributes;
+    let bucket = caller.buckets().find(name.bucket).await?;
     let objects = caller.buckets().superuser().objects();
     let readers = if bucket.has_lists() { Readers::load(&objects, found.inode).await? } else { Readers::Owner };
     let (grants, owner) = (Some(readers.grants(found.uid)), Some(owner(found.uid)));
@@ -51,15 +44,15 @@ pub(crate) async fn put_of_bucket(
 /// The owner of an object does it, and that of its bucket.
 pub(crate) async fn put_of_object(
     caller: &Caller,
-    named: &Named<'_>,
+    name: RequestedObject<'_>,
     list: (Wanted<'_>, Option<&AccessControlPolicy>),
 ) -> S3Result<()> {
-    let found = named.find(caller).await?;
-    let bucket = caller.buckets().find(named.bucket).await?;
+    let found = name.head(caller, false).await?.0.attributes;
+    let bucket = caller.buckets().find(name.bucket).await?;
     if ![0, found.uid, bucket.owner.uid].contains(&caller.user.uid) {
         return Err(S3Error::new(S3ErrorCode::AccessDenied));
     }
-    let readers = read(caller, named.bucket, list, found.uid).await?;
+    let readers = read(caller, name.bucket, list, found.uid).await?;
     readers.store(&caller.buckets().superuser().objects(), found.inode).await
 }
 
@@ -74,18 +67,4 @@ async fn read(
     let canned = Readers::of_policy(policy, uid).map(Readers::canned);
     // What no canned list says is granted in another way.
     caller.readers(bucket, Wanted { canned, granted: canned.is_none() }).await
-}
-
-struct Found {
-    inode: types::InodeId,
-    uid: u32,
-}
-
-impl Named<'_> {
-    async fn find(&self, caller: &Caller) -> S3Result<Found> {
-        key::check(self.key)?;
-        key::check_version(self.version)?;
-        let found = caller.objects.head(self.bucket, self.key.as_bytes()).await.map_err(failure::of)?;
-        Ok(Found { inode: found.attributes.inode, uid: found.attributes.uid })
-    }
 }

@@ -8,12 +8,13 @@ use s3s::dto::{
 };
 
 use super::complete::checksum_type;
+use super::lookup::requested_object;
 use crate::auth::access::Caller;
 use crate::protocol::dto::timestamp;
-use crate::protocol::failure::{self, invalid, not_implemented};
-use crate::protocol::key;
+use crate::protocol::failure::{invalid, not_implemented};
 use crate::protocol::parts::{Kept as _, PartList};
 use crate::protocol::properties::{Properties, set_checksum};
+use crate::protocol::version;
 
 /// Parts of one answer.
 const MAX_PARTS: usize = 1000;
@@ -22,8 +23,7 @@ pub(crate) async fn get(caller: &Caller, input: &GetObjectAttributesInput) -> S3
     if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
-    key::check(&input.key)?;
-    key::check_version(input.version_id.as_deref())?;
+    let name = requested_object!(input)?;
     // One header may name several, or several one each.
     let named = input.object_attributes.iter().map(ObjectAttributes::as_str);
     let asked: Vec<&str> = named.flat_map(|names| names.split(',')).map(str::trim).collect();
@@ -31,10 +31,10 @@ pub(crate) async fn get(caller: &Caller, input: &GetObjectAttributesInput) -> S3
     if asked.is_empty() || asked.iter().any(|name| !known.contains(name)) {
         return Err(invalid("Invalid attribute name specified."));
     }
-    let found = caller.objects.head_with_parts(&input.bucket, input.key.as_bytes()).await.map_err(failure::of)?;
-    caller.check_found(&found)?;
+    let (found, version) = name.head(caller, true).await?;
     let asks = |name: &str| asked.contains(&name);
     let mut output = GetObjectAttributesOutput {
+        version_id: version::header(version),
         last_modified: Some(timestamp(found.attributes.mtime)),
         e_tag: asks("ETag").then(|| s3s::dto::ETag::Strong(found.etag.clone())),
         object_size: asks("ObjectSize").then(|| i64::try_from(found.attributes.length.get()).unwrap_or(i64::MAX)),

@@ -8,8 +8,8 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::{Code, Path};
 
 use super::list::{from_token, to_token};
-use super::ownership;
 use super::unsupported::granted;
+use super::{lock, ownership};
 use crate::auth::access::Caller;
 use crate::auth::acl::{Ownership, Readers};
 use crate::protocol::dto::{owner, timestamp};
@@ -32,8 +32,15 @@ pub(crate) async fn create(
     let (tags, ownership, readers) = check_wish(region, input)?;
     let name = types::Name::new(input.bucket.as_bytes());
     let place = name.and_then(|name| root.join(name)).map_err(|_| S3Error::new(S3ErrorCode::InvalidBucketName))?;
+    let wants_lock = input.object_lock_enabled_for_bucket == Some(true);
     match caller.objects.create_bucket(&input.bucket, &place, BUCKET_MODE).await {
         Ok(directory) => {
+            if wants_lock && let Err(refusal) = lock::enable(caller, &input.bucket).await {
+                if let Err(error) = caller.objects.delete_bucket(&input.bucket).await {
+                    tracing::warn!(%error, "cannot remove a new bucket that did not get its object lock");
+                }
+                return Err(refusal);
+            }
             let superuser = caller.buckets().superuser().objects();
             if ownership != Ownership::default() {
                 ownership.store(&superuser, directory.inode).await?;
@@ -49,6 +56,11 @@ pub(crate) async fn create(
         Err(error) if error.code() == Code::Exists => match caller.objects.bucket(&input.bucket).await {
             // As S3 itself: in its oldest region making one's own bucket again is no error.
             Ok(there) if there.attributes.uid == caller.user.uid && region == UNNAMED_REGION => {
+                if wants_lock && !lock::is_enabled(caller, &input.bucket).await? {
+                    let message =
+                        "the bucket exists without object lock; enable versioning and put a lock configuration";
+                    return Err(S3Error::with_message(S3ErrorCode::BucketAlreadyOwnedByYou, message));
+                }
                 Ok(created(&input.bucket))
             }
             Ok(there) if there.attributes.uid == caller.user.uid => {
@@ -64,9 +76,6 @@ pub(crate) async fn create(
 
 /// Refuses what a bucket cannot be; its tags, if it is to have some, and its access control list.
 fn check_wish<'a>(region: &str, input: &'a CreateBucketInput) -> S3Result<(&'a [Tag], Ownership, Readers)> {
-    if input.object_lock_enabled_for_bucket == Some(true) {
-        return Err(not_implemented("object lock"));
-    }
     if input.bucket_namespace.as_ref().is_some_and(|namespace| namespace.as_str() != "global") {
         return Err(not_implemented("a bucket namespace"));
     }

@@ -1,20 +1,20 @@
 //! Putting an object together of its parts.
 
-use client::objects::{Completion, Part, Stored, UploadName};
+use client::objects::{Completion, ObjectLock, Part, Stored, UploadName, Versioned};
 use md5::{Digest as _, Md5};
 use s3s::dto::{ChecksumType, CompleteMultipartUploadInput, CompleteMultipartUploadOutput, CompletedPart, ETag};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::Code;
 
-use super::put;
 use super::upload;
+use super::{lifecycle, put};
 use crate::auth::access::Caller;
 use crate::auth::acl::Readers;
-use crate::protocol::condition;
 use crate::protocol::digest::raw;
 use crate::protocol::failure::{self, not_implemented};
 use crate::protocol::parts::{Begun, ChecksumKind, Kept as _, PartList, PartNotes, whole};
 use crate::protocol::properties::{Algorithm, Checksum, Properties, given_checksums, set_checksum};
+use crate::protocol::{condition, version};
 
 /// Of a part that is not the last.
 const MIN_PART: u64 = 5 << 20;
@@ -68,22 +68,32 @@ pub(crate) async fn complete(
         condition,
         part_list,
     };
-    let stored = caller.objects.complete_upload(&upload, completion).await.map_err(failure::of)?;
+    let tags = put::stored_tags(&completion.attributes);
+    let stored = caller
+        .objects
+        .complete_version(&upload, completion, begun.lock.unwrap_or_default())
+        .await
+        .map_err(failure::of)?;
     let readers = begun.acl.as_deref().and_then(Readers::of_canned).unwrap_or(Readers::Owner);
-    caller.let_read(readers, stored.attributes.inode).await?;
-    Ok(answer(&input, stored, checksum))
+    caller.let_read(readers, stored.value.attributes.inode).await?;
+    Ok(answer(caller, &input, stored, checksum, &tags).await)
 }
 
-fn answer(
+async fn answer(
+    caller: &Caller,
     input: &CompleteMultipartUploadInput,
-    stored: Stored,
+    Versioned { value: stored, version, .. }: Versioned<Stored>,
     checksum: Option<Checksum>,
+    tags: &[u8],
 ) -> CompleteMultipartUploadOutput {
+    let expiration = lifecycle::expiration(caller, (&input.bucket, &input.key), &stored.attributes, tags).await;
     let mut output = CompleteMultipartUploadOutput {
         bucket: Some(input.bucket.clone()),
         key: Some(input.key.clone()),
         location: Some(format!("/{}/{}", input.bucket, input.key)),
         e_tag: Some(ETag::Strong(stored.etag)),
+        version_id: version::header(version),
+        expiration,
         ..Default::default()
     };
     if let Some(checksum) = checksum {
@@ -108,10 +118,11 @@ async fn again(
 ) -> S3Result<CompleteMultipartUploadOutput> {
     let (parts, properties, attributes, part_list) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let completion = Completion { parts, etag, properties, attributes, condition: None, part_list };
-    let stored = caller.objects.complete_upload(upload, completion).await.map_err(failure::of)?;
+    let stored =
+        caller.objects.complete_version(upload, completion, ObjectLock::default()).await.map_err(failure::of)?;
     let found = caller.objects.head(&input.bucket, &upload.key).await.map_err(failure::of)?;
     let checksum = Properties::decode(&found.properties).checksum;
-    Ok(answer(input, stored, checksum.filter(|_| found.as_given)))
+    Ok(answer(caller, input, stored, checksum.filter(|_| found.as_given), &found.tags).await)
 }
 
 /// What the client names, checked for what can be told without the upload.

@@ -1,61 +1,67 @@
 //! Copies of objects, and of parts of them: they share blocks with what they were copied from, unless it is read on behalf of
 //! another user than the copy is written for. Then the bytes pass through here.
 
-use client::objects::{Found, ObjectReader, PutOptions, Source, Stored, TAGS};
+use client::objects::{Found, ObjectLock, ObjectReader, ObjectVersion, PutOptions, Source, Stored, TAGS};
 use md5::{Digest as _, Md5};
 use s3s::dto::{
     CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopyPartResult, CopySource, ETag, MetadataDirective,
     TaggingDirective, UploadPartCopyInput, UploadPartCopyOutput,
 };
 use s3s::{S3Error, S3ErrorCode, S3Result};
-use types::Code;
+use types::{Code, VersionId};
 
 use super::complete::checksum_type;
-use super::put;
+use super::lookup::RequestedObject;
 use super::unsupported::{acl_of, properties_of, unsupported};
 use super::upload;
+use super::{lifecycle, lock, put};
 use crate::auth::access::{Caller, SourceReader};
 use crate::protocol::condition::{self, Verdict, Wanted};
 use crate::protocol::digest::{self, Digested, Digester};
 use crate::protocol::dto::timestamp;
 use crate::protocol::failure::{self, invalid, not_implemented};
-use crate::protocol::key;
+use crate::protocol::lock::lock_of;
 use crate::protocol::parts::{Begun, Kept as _, PartNotes};
 use crate::protocol::properties::{Algorithm, Checksum, Properties, set_checksum};
+use crate::protocol::{key, version};
 
 /// How often a source that changes meanwhile is looked at anew.
 const ATTEMPTS: usize = 8;
 /// Of an etag that is the MD5 of the content.
 const MD5_DIGITS: usize = 32;
 
-/// Where a copy comes from.
-struct From {
-    bucket: String,
-    key: String,
+/// The object that was chosen as the source of a copy.
+struct ChosenSource {
+    object: Source,
+    /// The version that the request names.
+    requested: Option<VersionId>,
+    /// The value of `x-amz-copy-source-version-id`.
+    version_id: Option<String>,
 }
 
-fn from(source: &CopySource) -> S3Result<From> {
+fn from(source: &CopySource) -> S3Result<RequestedObject<'_>> {
     let CopySource::Bucket { bucket, key, version_id } = source else {
         return Err(not_implemented("a copy from an access point"));
     };
-    key::check(key)?;
-    key::check_version(version_id.as_deref())?;
-    Ok(From { bucket: bucket.to_string(), key: key.to_string() })
+    RequestedObject::new(bucket, key, version_id.as_deref())
 }
 
 /// The source as it is now, if it is what the request makes a condition.
-async fn look(reader: &Caller, from: &From, wanted: &Wanted<'_>) -> S3Result<(Found, Source)> {
-    let found = reader.objects.head(&from.bucket, from.key.as_bytes()).await;
-    let found = found.map_err(|error| reader.absence(failure::of(error)))?;
-    reader.check_found(&found)?;
+async fn look(reader: &Caller, from: RequestedObject<'_>, wanted: &Wanted<'_>) -> S3Result<(Found, ChosenSource)> {
+    let (found, version) = from.head(reader, false).await.map_err(|error| match error.code() {
+        S3ErrorCode::MethodNotAllowed => {
+            S3Error::with_message(S3ErrorCode::InvalidRequest, "the source of a copy cannot be a delete marker")
+        }
+        _ => reader.absence(error),
+    })?;
     let modified = i64::try_from(found.attributes.mtime.nanos() / 1_000_000_000).unwrap_or(i64::MAX);
     match wanted.judge(&found.etag, modified) {
         Verdict::Holds => {}
         Verdict::Failed | Verdict::NotModified => return Err(S3Error::new(S3ErrorCode::PreconditionFailed)),
     }
-    let (bucket, key) = (from.bucket.clone(), from.key.clone().into_bytes());
-    let source = Source { bucket, key, inode: found.attributes.inode, etag: found.etag.clone() };
-    Ok((found, source))
+    let (bucket, key) = (from.bucket.to_owned(), from.key.as_bytes().to_vec());
+    let object = Source { bucket, key, inode: found.attributes.inode, etag: found.etag.clone() };
+    Ok((found, ChosenSource { object, requested: from.version, version_id: version::header(version) }))
 }
 
 /// What is kept with the source still belongs to its content.
@@ -72,13 +78,15 @@ pub(crate) fn reader(extensions: &http::Extensions) -> S3Result<&Caller> {
 pub(crate) async fn object(caller: &Caller, reader: &Caller, input: CopyObjectInput) -> S3Result<CopyObjectOutput> {
     key::check(&input.key)?;
     unsupported!(input).refuse()?;
+    let lock = lock_of!(input)?;
+    lock::check_new(caller, &input.bucket, &input.key, lock).await?;
     let readers = caller.readers(&input.bucket, acl_of!(input)).await?;
     if input.copy_source_sse_customer_algorithm.is_some() || input.copy_source_sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
     let from = from(&input.copy_source)?;
     let replaces = replaces_metadata(input.metadata_directive.as_ref())?;
-    if from.bucket == input.bucket && from.key == input.key && !replaces {
+    if from.bucket == input.bucket && from.key == input.key && from.version.is_none() && !replaces {
         let message = "This copy request is illegal because it is trying to copy an object to itself without changing the \
                        object's metadata, storage class, website redirect location or encryption attributes.";
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
@@ -92,7 +100,7 @@ pub(crate) async fn object(caller: &Caller, reader: &Caller, input: CopyObjectIn
     };
     let asked = input.checksum_algorithm.as_ref().map(|named| upload::algorithm(named.as_str())).transpose()?;
     for _ in 0..ATTEMPTS {
-        let (found, source) = look(reader, &from, &wanted).await?;
+        let (found, source) = look(reader, from, &wanted).await?;
         let mut properties = if replaces { properties_of!(input) } else { Properties::decode(&found.properties) };
         put::check_metadata(&properties)?;
         properties.checksum = checksum_of(&found);
@@ -106,30 +114,31 @@ pub(crate) async fn object(caller: &Caller, reader: &Caller, input: CopyObjectIn
         }
         let checksum = properties.checksum.clone();
         let attributes = tags(&input, &found)?;
+        let tags = put::stored_tags(&attributes);
         let options = PutOptions { etag, properties: properties.encode(), attributes, condition: condition.clone() };
-        let stored = if from.key.ends_with('/') || input.key.ends_with('/') {
+        let stored = if input.key.ends_with('/') || from.key.ends_with('/') {
             if found.attributes.length.get() > 0 {
                 return Err(invalid("a key that ends with a slash is a directory and cannot have content"));
             }
-            caller.objects.put(&input.bucket, input.key.as_bytes(), bytes::Bytes::new(), options).await.map(Some)
+            store_empty((caller, &input.bucket, &input.key), options, lock).await.map(Some)
         } else if caller.user.uid == reader.user.uid {
-            caller.objects.copy(&source, &input.bucket, input.key.as_bytes(), options).await.map(Some)
+            let copied =
+                caller.objects.copy_version(&source.object, (&input.bucket, input.key.as_bytes()), options, lock);
+            copied.await.map(|copied| Some((copied.value, copied.version)))
         } else {
-            transfer((reader, &source), (caller, &input.bucket, &input.key), options).await
+            transfer((reader, &source), (caller, &input.bucket, &input.key), options, lock).await
         };
         match stored {
-            Ok(Some(stored)) => {
+            Ok(Some((stored, version))) => {
                 caller.let_read(readers, stored.attributes.inode).await?;
-                let mut result = CopyObjectResult {
-                    e_tag: Some(ETag::Strong(stored.etag)),
-                    last_modified: Some(timestamp(stored.attributes.mtime)),
+                return Ok(CopyObjectOutput {
+                    expiration: lifecycle::expiration(caller, (&input.bucket, &input.key), &stored.attributes, &tags)
+                        .await,
+                    copy_object_result: Some(copy_result(stored, checksum)),
+                    copy_source_version_id: source.version_id,
+                    version_id: version::header(version),
                     ..Default::default()
-                };
-                if let Some(checksum) = checksum {
-                    result.checksum_type = Some(checksum_type(&checksum));
-                    set_checksum!(result, checksum);
-                }
-                return Ok(CopyObjectOutput { copy_object_result: Some(result), ..Default::default() });
+                });
             }
             Ok(None) => {}
             Err(error) if error.code() == Code::SourceChanged => {}
@@ -139,24 +148,53 @@ pub(crate) async fn object(caller: &Caller, reader: &Caller, input: CopyObjectIn
     Err(S3Error::with_message(S3ErrorCode::OperationAborted, "the source kept changing during the copy"))
 }
 
-/// Writes the bytes of the source anew; none if it has changed.
-async fn transfer(
-    (reader, source): (&Caller, &Source),
+fn copy_result(stored: Stored, checksum: Option<Checksum>) -> CopyObjectResult {
+    let mut result = CopyObjectResult {
+        e_tag: Some(ETag::Strong(stored.etag)),
+        last_modified: Some(timestamp(stored.attributes.mtime)),
+        ..Default::default()
+    };
+    if let Some(checksum) = checksum {
+        result.checksum_type = Some(checksum_type(&checksum));
+        set_checksum!(result, checksum);
+    }
+    result
+}
+
+/// Stores a copy from or to the key of a directory. Such a key has no versions.
+async fn store_empty(
     (caller, bucket, key): (&Caller, &str, &str),
     options: PutOptions,
-) -> Result<Option<Stored>, client::Error> {
+    lock: ObjectLock,
+) -> Result<(Stored, Option<ObjectVersion>), client::Error> {
+    if key.ends_with('/') {
+        return Ok((caller.objects.put(bucket, key.as_bytes(), bytes::Bytes::new(), options).await?, None));
+    }
+    let written = caller.objects.writer(bucket, key.as_bytes(), Some(0)).await?.finish_version(options, lock).await?;
+    Ok((written.value, written.version))
+}
+
+/// Writes the bytes of the source anew; none if it has changed.
+async fn transfer(
+    (reader, source): (&Caller, &ChosenSource),
+    (caller, bucket, key): (&Caller, &str, &str),
+    options: PutOptions,
+    lock: ObjectLock,
+) -> Result<Option<(Stored, Option<ObjectVersion>)>, client::Error> {
     let Some(mut object) = open(reader, source).await? else { return Ok(None) };
     let length = object.found().attributes.length.get();
     let mut writer = caller.objects.writer(bucket, key.as_bytes(), Some(length)).await?;
     while let Some(chunk) = object.next_chunk().await? {
         writer.write(chunk).await?;
     }
-    writer.finish(options).await.map(Some)
+    writer.finish_version(options, lock).await.map(|written| Some((written.value, written.version)))
 }
 
 /// The source, if it is still the one that was looked at.
-async fn open(reader: &Caller, source: &Source) -> Result<Option<ObjectReader>, client::Error> {
-    let object = reader.objects.open(&source.bucket, &source.key).await?;
+async fn open(reader: &Caller, source: &ChosenSource) -> Result<Option<ObjectReader>, client::Error> {
+    let ChosenSource { object: source, requested, .. } = source;
+    let opened = reader.objects.open_version(&source.bucket, &source.key, *requested, false).await?;
+    let Some(object) = opened.value else { return Ok(None) };
     let found = object.found();
     let is_same = found.attributes.inode == source.inode && found.etag == source.etag;
     Ok(is_same.then_some(object))
@@ -183,7 +221,7 @@ fn tags(input: &CopyObjectInput, found: &Found) -> S3Result<Vec<(Vec<u8>, Vec<u8
 /// Reads the source, or a range of it, for its digests; none if it has changed.
 async fn digest(
     reader: &Caller,
-    source: &Source,
+    source: &ChosenSource,
     range: Option<(u64, u64)>,
     algorithm: Algorithm,
 ) -> S3Result<Option<Digested>> {
@@ -223,7 +261,7 @@ pub(crate) async fn part(
         if_unmodified_since: input.copy_source_if_unmodified_since.as_ref(),
     };
     for _ in 0..ATTEMPTS {
-        let (found, source) = look(reader, &from, &wanted).await?;
+        let (found, source) = look(reader, from, &wanted).await?;
         let length = found.attributes.length.get();
         let (start, end) = match asked {
             None => (0, length),
@@ -244,7 +282,11 @@ pub(crate) async fn part(
             if let Some(checksum) = checksum {
                 set_checksum!(result, checksum);
             }
-            return Ok(UploadPartCopyOutput { copy_part_result: Some(result), ..Default::default() });
+            return Ok(UploadPartCopyOutput {
+                copy_part_result: Some(result),
+                copy_source_version_id: source.version_id,
+                ..Default::default()
+            });
         }
     }
     Err(S3Error::with_message(S3ErrorCode::OperationAborted, "the source kept changing during the copy"))
@@ -260,7 +302,7 @@ async fn share(
     (upload, number): (&client::objects::UploadName, u16),
     begun: &Begun,
     found: &Found,
-    source: &Source,
+    source: &ChosenSource,
     (start, end): (u64, u64),
 ) -> S3Result<Copied> {
     let is_whole = start == 0 && end == found.attributes.length.get();
@@ -273,7 +315,7 @@ async fn share(
         found.etag.clone()
     } else {
         // Without the bytes there is no MD5 of them. This names them as exactly, and is as long.
-        hex::encode(Md5::digest(format!("{} {} {start}-{end}", source.inode, found.etag)))
+        hex::encode(Md5::digest(format!("{} {} {start}-{end}", source.object.inode, found.etag)))
     };
     if let (Some(algorithm), None) = (begun.algorithm, &checksum) {
         let Some(digested) = digest(caller, source, Some((start, end)), algorithm).await? else { return Ok(None) };
@@ -281,7 +323,8 @@ async fn share(
         checksum = Some(digested.checksum);
     }
     let notes = PartNotes { checksum: checksum.clone() }.to_bytes();
-    let shared = caller.objects.share_part(upload, number, source, (start, end - start), etag.clone(), notes).await;
+    let shared =
+        caller.objects.share_part(upload, number, &source.object, (start, end - start), etag.clone(), notes).await;
     match shared {
         Ok(stored) => Ok(Some((etag, checksum, stored.modified))),
         Err(error) if matches!(error.code(), Code::SourceChanged | Code::StoredOtherwise) => Ok(None),
@@ -293,7 +336,7 @@ async fn share(
 async fn write(
     caller: &Caller,
     (upload, number): (&client::objects::UploadName, u16),
-    (reader, source): (&Caller, &Source),
+    (reader, source): (&Caller, &ChosenSource),
     (start, end): (u64, u64),
     algorithm: Option<Algorithm>,
 ) -> S3Result<Copied> {

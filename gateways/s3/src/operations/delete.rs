@@ -1,5 +1,6 @@
 //! Removing objects.
 
+use client::objects::Condition;
 use futures::{StreamExt as _, stream};
 use http::HeaderMap;
 use s3s::dto::{
@@ -7,13 +8,16 @@ use s3s::dto::{
     Error, ObjectIdentifier,
 };
 use s3s::{S3Error, S3ErrorCode, S3Result};
+use types::VersionId;
 
+use super::lookup::{RequestedObject, requested_object};
+use super::versioning;
 use crate::auth::access::Caller;
 use crate::auth::policy;
 use crate::protocol::condition;
 use crate::protocol::document;
 use crate::protocol::failure::{self, not_implemented};
-use crate::protocol::key;
+use crate::protocol::version;
 
 /// Objects that one request removes at a time.
 const AT_ONCE: usize = 16;
@@ -23,11 +27,41 @@ pub(crate) async fn one(caller: &Caller, input: DeleteObjectInput) -> S3Result<D
     if input.if_match_last_modified_time.is_some() || input.if_match_size.is_some() {
         return Err(not_implemented("a condition on time or size"));
     }
-    key::check(&input.key)?;
-    key::check_version(input.version_id.as_deref())?;
+    refuse_mfa(input.mfa.as_deref())?;
     let condition = condition::of_change(input.if_match.as_ref(), None)?;
-    caller.objects.delete(&input.bucket, input.key.as_bytes(), condition).await.map_err(failure::of)?;
-    Ok(DeleteObjectOutput::default())
+    delete(caller, requested_object!(input)?, condition, input.bypass_governance_retention == Some(true)).await
+}
+
+/// Deletes the named version permanently. Without a version, a bucket with versioning gets a delete marker.
+async fn delete(
+    caller: &Caller,
+    name: RequestedObject<'_>,
+    condition: Option<Condition>,
+    bypass_governance: bool,
+) -> S3Result<DeleteObjectOutput> {
+    let (bucket, key) = (name.bucket, name.key.as_bytes());
+    let version = match name.version {
+        // This also works at a cluster level without versions.
+        Some(VersionId::NULL) if !versioning::is_configured(caller, bucket).await? => None,
+        version => version,
+    };
+    let affected = match version {
+        Some(id) => caller
+            .objects
+            .delete_version((bucket, key), id, condition, bypass_governance)
+            .await
+            .map_err(failure::of_locked)?,
+        None => caller.objects.delete_current(bucket, key, condition).await.map_err(failure::of)?,
+    };
+    Ok(DeleteObjectOutput {
+        delete_marker: affected.is_some_and(|version| version.is_delete_marker).then_some(true),
+        version_id: version.map(version::format).or_else(|| version::header(affected)),
+        ..Default::default()
+    })
+}
+
+fn refuse_mfa(token: Option<&str>) -> S3Result<()> {
+    token.map_or(Ok(()), |_| Err(not_implemented("MFA delete")))
 }
 
 /// A list of what is to be removed must not have lost anything on its way.
@@ -44,16 +78,22 @@ pub(crate) async fn many(caller: &Caller, input: DeleteObjectsInput) -> S3Result
     if objects.is_empty() || objects.len() > MAX_OBJECTS {
         return Err(S3Error::new(S3ErrorCode::MalformedXML));
     }
+    refuse_mfa(input.mfa.as_deref())?;
+    let bypass = input.bypass_governance_retention == Some(true);
     let quiet = input.delete.quiet == Some(true);
     let bucket = input.bucket.as_str();
-    let done = stream::iter(objects).map(|object| async move { (remove(caller, bucket, &object).await, object) });
+    let done =
+        stream::iter(objects).map(|object| async move { (remove(caller, bucket, &object, bypass).await, object) });
     let done: Vec<_> = done.buffered(AT_ONCE).collect().await;
     let (mut deleted, mut errors) = (Vec::new(), Vec::new());
     for (result, object) in done {
         let ObjectIdentifier { key, version_id, .. } = object;
         match result {
-            Ok(()) if quiet => {}
-            Ok(()) => deleted.push(DeletedObject { key: Some(key), version_id, ..Default::default() }),
+            Ok(_) if quiet => {}
+            Ok(DeleteObjectOutput { delete_marker, version_id: affected, .. }) => {
+                let delete_marker_version_id = delete_marker.and(affected);
+                deleted.push(DeletedObject { key: Some(key), version_id, delete_marker, delete_marker_version_id });
+            }
             Err(error) => errors.push(Error {
                 code: Some(error.code().as_str().to_owned()),
                 message: error.message().map(str::to_owned),
@@ -65,16 +105,20 @@ pub(crate) async fn many(caller: &Caller, input: DeleteObjectsInput) -> S3Result
     Ok(DeleteObjectsOutput { deleted: Some(deleted), errors: Some(errors), ..Default::default() })
 }
 
-async fn remove(caller: &Caller, bucket: &str, object: &ObjectIdentifier) -> S3Result<()> {
+async fn remove(
+    caller: &Caller,
+    bucket: &str,
+    object: &ObjectIdentifier,
+    bypass_governance: bool,
+) -> S3Result<DeleteObjectOutput> {
     if object.last_modified_time.is_some() || object.size.is_some() {
         return Err(not_implemented("a condition on time or size"));
     }
-    key::check(&object.key)?;
-    key::check_version(object.version_id.as_deref())?;
+    let name = RequestedObject::new(bucket, &object.key, object.version_id.as_deref())?;
     let wanted = object.e_tag.clone().map(ETagCondition::ETag);
     let condition = condition::of_change(wanted.as_ref(), None)?;
-    let version = object.version_id.as_ref().is_some_and(|version| !version.is_empty());
-    let actions = policy::actions("DeleteObject", policy::Extras { version, ..policy::Extras::default() });
-    let caller = caller.to_do(&actions, bucket, &object.key).await?;
-    caller.objects.delete(bucket, object.key.as_bytes(), condition).await.map_err(failure::of)
+    let extras = policy::Extras { version: name.version.is_some(), bypass_governance, ..policy::Extras::default() };
+    let caller = caller.for_version(object.version_id.as_deref());
+    let caller = caller.to_do(&policy::actions("DeleteObject", extras), bucket, &object.key).await?;
+    delete(&caller, name, condition, bypass_governance).await
 }

@@ -1,23 +1,26 @@
 //! Reading an object, and looking at one.
 
 use bytes::Bytes;
-use client::objects::{Found, ObjectReader};
+use client::objects::{Found, ObjectLock, ObjectReader, ObjectVersion};
 use futures::stream;
 use http::{HeaderMap, StatusCode};
 use s3s::dto::{
-    ChecksumType, ETag, GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput, Metadata, Range,
-    StreamingBlob, Timestamp, TimestampFormat,
+    ChecksumType, ETag, GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput, Metadata,
+    ObjectLockLegalHoldStatus, ObjectLockMode, Range, StreamingBlob,
 };
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use super::complete::checksum_type;
+use super::lookup::{RequestedObject, requested_object};
+use super::{lifecycle, lock};
 use crate::auth::access::Caller;
 use crate::protocol::condition::{Verdict, Wanted};
-use crate::protocol::dto::timestamp;
+use crate::protocol::dto::{http_date, timestamp};
 use crate::protocol::failure::{self, not_implemented};
-use crate::protocol::key;
+use crate::protocol::lock::{hold_name, mode_name, retain_until};
 use crate::protocol::parts::{Kept as _, PartList};
 use crate::protocol::properties::{Checksum, Properties, set_checksum};
+use crate::protocol::version;
 
 /// What S3 says of an object that was stored without a type.
 const NO_TYPE: &str = "binary/octet-stream";
@@ -34,7 +37,7 @@ struct Part {
 
 /// The two answers have the same fields and no type in common.
 macro_rules! output {
-    ($output:ident, $input:ident, $found:ident, $part:ident, $described:ident) => {{
+    ($output:ident, $input:ident, $found:ident, $part:ident, $described:ident, $version:ident) => {{
         let Described { properties, metadata, checksum, kind } = $described;
         let mut output = $output {
             accept_ranges: Some("bytes".to_owned()),
@@ -52,9 +55,20 @@ macro_rules! output {
             parts_count: $part.count,
             tag_count: super::tags::count(&$found),
             e_tag: Some(ETag::Strong($found.etag)),
-            expires: http_date($input.response_expires.as_ref())?.or(properties.expires),
+            expires: $input.response_expires.as_ref().map(http_date).transpose()?.or(properties.expires),
             last_modified: Some(timestamp($found.attributes.mtime)),
             metadata,
+            version_id: $version.id,
+            expiration: $version.expiration,
+            object_lock_mode: $version
+                .lock
+                .retention
+                .map(|retention| ObjectLockMode::from_static(mode_name(retention.mode))),
+            object_lock_retain_until_date: $version.lock.retention.map(retain_until),
+            object_lock_legal_hold_status: $version
+                .lock
+                .legal_hold
+                .map(|is_on| ObjectLockLegalHoldStatus::from_static(hold_name(is_on))),
             ..Default::default()
         };
         if let Some(checksum) = checksum {
@@ -86,16 +100,9 @@ pub(crate) async fn get(caller: &Caller, input: &GetObjectInput, headers: &Heade
     if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
-    key::check(&input.key)?;
-    key::check_version(input.version_id.as_deref())?;
-    let (bucket, key) = (&input.bucket, input.key.as_bytes());
-    let reader = match input.part_number {
-        None => caller.objects.open(bucket, key).await,
-        Some(_) => caller.objects.open_with_parts(bucket, key).await,
-    };
-    let reader = reader.map_err(failure::of)?;
+    let name = requested_object!(input)?;
+    let (reader, version) = name.open(caller, input.part_number.is_some()).await?;
     let found = reader.found().clone();
-    caller.check_found(&found)?;
     let wanted = Wanted {
         if_match: input.if_match.as_ref(),
         if_none_match: input.if_none_match.as_ref(),
@@ -105,9 +112,10 @@ pub(crate) async fn get(caller: &Caller, input: &GetObjectInput, headers: &Heade
     check_condition(&wanted, &found)?;
     let range = input.range.as_ref().filter(|_| is_still_wanted(headers, &found));
     let part = part(&found, range, input.part_number)?;
+    let version = VersionHeaders::of(caller, name, &found, version).await;
     let described = Described::of(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
     let body = Some(body(reader, part.start, part.end));
-    Ok(GetObjectOutput { body, ..output!(GetObjectOutput, input, found, part, described) })
+    Ok(GetObjectOutput { body, ..output!(GetObjectOutput, input, found, part, described, version) })
 }
 
 pub(crate) async fn head(caller: &Caller, input: &HeadObjectInput, headers: &HeaderMap) -> S3Result<HeadObjectOutput> {
@@ -115,15 +123,8 @@ pub(crate) async fn head(caller: &Caller, input: &HeadObjectInput, headers: &Hea
     if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
-    key::check(&input.key)?;
-    key::check_version(input.version_id.as_deref())?;
-    let (bucket, key) = (&input.bucket, input.key.as_bytes());
-    let found = match input.part_number {
-        None => caller.objects.head(bucket, key).await,
-        Some(_) => caller.objects.head_with_parts(bucket, key).await,
-    };
-    let found = found.map_err(failure::of)?;
-    caller.check_found(&found)?;
+    let name = requested_object!(input)?;
+    let (found, version) = name.head(caller, input.part_number.is_some()).await?;
     let wanted = Wanted {
         if_match: input.if_match.as_ref(),
         if_none_match: input.if_none_match.as_ref(),
@@ -133,8 +134,9 @@ pub(crate) async fn head(caller: &Caller, input: &HeadObjectInput, headers: &Hea
     check_condition(&wanted, &found)?;
     let range = input.range.as_ref().filter(|_| is_still_wanted(headers, &found));
     let part = part(&found, range, input.part_number)?;
+    let version = VersionHeaders::of(caller, name, &found, version).await;
     let described = Described::of(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
-    Ok(output!(HeadObjectOutput, input, found, part, described))
+    Ok(output!(HeadObjectOutput, input, found, part, described, version))
 }
 
 /// What was kept with an object.
@@ -161,14 +163,23 @@ impl Described {
     }
 }
 
-/// A time as headers have it.
-fn http_date(asked: Option<&Timestamp>) -> S3Result<Option<String>> {
-    let write = |at: &Timestamp| {
-        let mut text = Vec::new();
-        at.format(TimestampFormat::HttpDate, &mut text).map_err(S3Error::internal_error)?;
-        String::from_utf8(text).map_err(S3Error::internal_error)
-    };
-    asked.map(write).transpose()
+/// The headers about the version, its lock and its expiration.
+struct VersionHeaders {
+    id: Option<String>,
+    lock: ObjectLock,
+    expiration: Option<String>,
+}
+
+impl VersionHeaders {
+    async fn of(caller: &Caller, name: RequestedObject<'_>, found: &Found, version: Option<ObjectVersion>) -> Self {
+        let expiration = match version {
+            Some(version) if !version.is_latest => None,
+            Some(_) | None => {
+                lifecycle::expiration(caller, (name.bucket, name.key), &found.attributes, &found.tags).await
+            }
+        };
+        Self { id: version::header(version), lock: lock::visible(caller, name, version).await, expiration }
+    }
 }
 
 pub(crate) fn check_condition(wanted: &Wanted<'_>, found: &Found) -> S3Result<()> {
@@ -182,7 +193,7 @@ pub(crate) fn check_condition(wanted: &Wanted<'_>, found: &Found) -> S3Result<()
             if let Ok(etag) = ETag::Strong(found.etag.clone()).to_http_header() {
                 headers.insert(http::header::ETAG, etag);
             }
-            if let Ok(Some(modified)) = http_date(Some(&timestamp(found.attributes.mtime)))
+            if let Ok(modified) = http_date(&timestamp(found.attributes.mtime))
                 && let Ok(modified) = modified.parse()
             {
                 headers.insert(http::header::LAST_MODIFIED, modified);
@@ -199,7 +210,7 @@ fn is_still_wanted(headers: &HeaderMap, found: &Found) -> bool {
     let Some(named) = headers.get(http::header::IF_RANGE) else { return true };
     let is_etag =
         ETag::parse_http_header(named.as_bytes()).is_ok_and(|etag| etag.as_strong() == Some(found.etag.as_str()));
-    let modified = http_date(Some(&timestamp(found.attributes.mtime))).ok().flatten();
+    let modified = http_date(&timestamp(found.attributes.mtime)).ok();
     is_etag || modified.is_some_and(|modified| modified.as_bytes() == named.as_bytes())
 }
 

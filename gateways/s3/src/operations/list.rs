@@ -6,9 +6,8 @@ use client::Attributes;
 use client::objects::{KeyItem, KeyPage, ListKeys, MAX_KEYS};
 use s3s::S3Result;
 use s3s::dto::{
-    CommonPrefix, ETag, EncodingType, ListObjectVersionsInput, ListObjectVersionsOutput, ListObjectsInput,
-    ListObjectsOutput, ListObjectsV2Input, ListObjectsV2Output, Object, ObjectStorageClass, ObjectVersion,
-    ObjectVersionStorageClass,
+    CommonPrefix, ETag, EncodingType, ListObjectsInput, ListObjectsOutput, ListObjectsV2Input, ListObjectsV2Output,
+    Object, ObjectStorageClass,
 };
 
 use crate::auth::access::Caller;
@@ -70,7 +69,7 @@ fn encode(key: &[u8]) -> String {
     encoded
 }
 
-fn max(asked: Option<i32>) -> S3Result<u32> {
+pub(super) fn max(asked: Option<i32>) -> S3Result<u32> {
     match asked {
         None => Ok(MAX_KEYS),
         Some(asked) => match u32::try_from(asked) {
@@ -168,67 +167,6 @@ pub(crate) async fn v1(caller: &Caller, input: ListObjectsInput) -> S3Result<Lis
         next_marker: next,
         encoding_type,
         contents: Some(contents),
-        common_prefixes: Some(prefixes),
-        ..Default::default()
-    })
-}
-
-/// Of each object there is one version, whose id is `null`.
-pub(crate) async fn versions(caller: &Caller, input: ListObjectVersionsInput) -> S3Result<ListObjectVersionsOutput> {
-    let ListObjectVersionsInput {
-        bucket,
-        prefix,
-        delimiter,
-        key_marker,
-        version_id_marker,
-        max_keys,
-        encoding_type,
-        ..
-    } = input;
-    let encoding = Encoding::of(encoding_type.as_ref())?;
-    let said = |marker: Option<&str>| marker.is_some_and(|marker| !marker.is_empty());
-    if said(version_id_marker.as_deref()) && !said(key_marker.as_deref()) {
-        return Err(invalid("A version-id marker cannot be specified without a key marker."));
-    }
-    let asked = ListRequest {
-        bucket: &bucket,
-        prefix: prefix.as_deref(),
-        delimiter: delimiter.as_deref().filter(|delimiter| !delimiter.is_empty()),
-        after: key_marker.clone().unwrap_or_default().into_bytes(),
-        max: max(max_keys)?,
-        encoding,
-    };
-    let page = ask(caller, &asked).await?;
-    let next = page.items.last().filter(|_| page.more).map(|last| encoding.key(last.name()));
-    let (mut versions, mut prefixes) = (Vec::new(), Vec::new());
-    for item in page.items {
-        match item {
-            KeyItem::Prefix(prefix) => prefixes.push(CommonPrefix { prefix: Some(encoding.key(&prefix)) }),
-            KeyItem::Object { key, attributes, etag } => versions.push(ObjectVersion {
-                key: Some(encoding.key(&key)),
-                e_tag: Some(ETag::Strong(etag)),
-                is_latest: Some(true),
-                last_modified: Some(timestamp(attributes.mtime)),
-                owner: Some(owner(attributes.uid)),
-                size: Some(size(&attributes)),
-                storage_class: Some(ObjectVersionStorageClass::from_static(STANDARD)),
-                version_id: Some("null".to_owned()),
-                ..Default::default()
-            }),
-        }
-    }
-    Ok(ListObjectVersionsOutput {
-        name: Some(asked.bucket.to_owned()),
-        prefix: Some(encoding.text(asked.prefix).unwrap_or_default()),
-        delimiter: encoding.text(asked.delimiter),
-        key_marker: Some(encoding.text(key_marker.as_deref()).unwrap_or_default()),
-        version_id_marker: Some(version_id_marker.unwrap_or_default()),
-        max_keys: i32::try_from(asked.max).ok(),
-        is_truncated: Some(next.is_some()),
-        next_version_id_marker: next.as_ref().map(|_| "null".to_owned()),
-        next_key_marker: next,
-        encoding_type,
-        versions: Some(versions),
         common_prefixes: Some(prefixes),
         ..Default::default()
     })

@@ -10,14 +10,16 @@ use s3s::stream::upload_stream::UploadStreamError;
 use s3s::{BodySizeLimitExceeded, S3Error, S3ErrorCode, S3Request, S3Result, StdError};
 
 use super::unsupported::{acl_of, properties_of, unsupported};
+use super::{lifecycle, lock};
 use crate::auth::access::Caller;
 use crate::protocol::condition;
 use crate::protocol::digest::{Digested, Digester, Wanted};
 use crate::protocol::expected::Expected;
 use crate::protocol::failure::{self, invalid, not_implemented};
-use crate::protocol::key;
+use crate::protocol::lock::lock_of;
 use crate::protocol::properties::{Checksum, Properties, set_checksum};
 use crate::protocol::tagging::{self, given_tags};
+use crate::protocol::{key, version};
 
 /// Of the user's metadata, as S3 has it.
 const MAX_METADATA: usize = 2 << 10;
@@ -32,6 +34,8 @@ pub(crate) async fn object(
     let S3Request { mut input, headers, trailing_headers, .. } = request;
     key::check(&input.key)?;
     refuse_unsupported(&input)?;
+    let lock = lock_of!(input)?;
+    lock::check_new(caller, &input.bucket, &input.key, lock).await?;
     let readers = caller.readers(&input.bucket, acl_of!(input)).await?;
     let condition = condition::of_change(input.if_match.as_ref(), input.if_none_match.as_ref())?;
     let expected = Expected::of(&input, &headers)?;
@@ -40,12 +44,13 @@ pub(crate) async fn object(
     let attributes = tags(input.tagging.as_deref())?;
     let length = length_said(input.content_length, &headers)?;
     let body = input.body.take().unwrap_or_else(|| StreamingBlob::from_bytes(Bytes::new()));
-    let stored = if input.key.ends_with('/') {
+    let tags = stored_tags(&attributes);
+    let (stored, version, digested) = if input.key.ends_with('/') {
         let digested = digest_empty(body, expected.wanted(false)).await?;
         expected.check(&digested, trailing_headers.as_ref())?;
         let options = PutOptions { etag: None, properties: properties.encode(), attributes, condition };
         let put = caller.objects.put(&input.bucket, input.key.as_bytes(), Bytes::new(), options).await;
-        (put.map_err(failure::of)?, digested)
+        (put.map_err(failure::of)?, None, digested)
     } else {
         let writer = caller.objects.writer(&input.bucket, input.key.as_bytes(), length).await.map_err(failure::of)?;
         let (writer, digested) = receive(writer, body, length, expected.wanted(md5_etags)).await?;
@@ -53,10 +58,12 @@ pub(crate) async fn object(
         properties.checksum = Some(digested.checksum.clone());
         let etag = Some(etag(&digested, writer.position())?);
         let options = PutOptions { etag, properties: properties.encode(), attributes, condition };
-        (writer.finish(options).await.map_err(failure::of)?, digested)
+        let written = writer.finish_version(options, lock).await.map_err(failure::of)?;
+        (written.value, written.version, digested)
     };
-    caller.let_read(readers, stored.0.attributes.inode).await?;
-    Ok(answer(&stored.0, &stored.1.checksum))
+    caller.let_read(readers, stored.attributes.inode).await?;
+    let expiration = lifecycle::expiration(caller, (&input.bucket, &input.key), &stored.attributes, &tags).await;
+    Ok(PutObjectOutput { version_id: version::header(version), expiration, ..answer(&stored, &digested.checksum) })
 }
 
 /// The etag of what was put: the MD5 of its content, or else something that nothing else has. It has a dash, so that no client
@@ -187,6 +194,11 @@ pub(crate) fn tags(header: Option<&str>) -> S3Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let tags = given_tags(header)?;
     tagging::check(&tags, tagging::Limits::OBJECT)?;
     Ok(if tags.is_empty() { Vec::new() } else { vec![(TAGS.to_vec(), tagging::query(&tags))] })
+}
+
+/// Returns the stored form of the tags among the attributes of a new object.
+pub(super) fn stored_tags(attributes: &[(Vec<u8>, Vec<u8>)]) -> Vec<u8> {
+    attributes.iter().find(|(name, _)| name == TAGS).map(|(_, tags)| tags.clone()).unwrap_or_default()
 }
 
 #[cfg(test)]

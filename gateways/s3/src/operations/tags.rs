@@ -1,45 +1,41 @@
 //! Tags of objects and of buckets: attributes that the mount shows too.
 
-use client::objects::Found;
-use s3s::dto::{Tag, Tagging};
+use client::objects::{Found, TAGS};
+use s3s::dto::{GetObjectTaggingOutput, Tag};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::Code;
 
+use super::lookup::RequestedObject;
 use crate::auth::access::Caller;
 use crate::protocol::failure;
-use crate::protocol::key;
 use crate::protocol::tagging::{self, Limits};
+use crate::protocol::version;
 
-/// An object's, by bucket and key.
-pub(crate) struct Tagged<'a> {
-    pub(crate) bucket: &'a str,
-    pub(crate) key: &'a str,
-    pub(crate) version: Option<&'a str>,
+/// How often tagging follows an object that is replaced meanwhile.
+const ATTEMPTS: usize = 8;
+
+pub(crate) async fn of_object(caller: &Caller, name: RequestedObject<'_>) -> S3Result<GetObjectTaggingOutput> {
+    let (found, version) = name.head(caller, false).await.map_err(|error| caller.absence(error))?;
+    Ok(GetObjectTaggingOutput { tag_set: of(&found)?, version_id: version::header(version) })
 }
 
-impl Tagged<'_> {
-    fn check(&self) -> S3Result<()> {
-        key::check(self.key)?;
-        key::check_version(self.version)
+/// Replaces the tags of a version, and returns its id.
+pub(crate) async fn set_of_object(
+    caller: &Caller,
+    name: RequestedObject<'_>,
+    tags: &[Tag],
+) -> S3Result<Option<String>> {
+    tagging::check(tags, Limits::OBJECT)?;
+    let stored = Some(tagging::query(tags)).filter(|stored| !stored.is_empty());
+    for _ in 0..ATTEMPTS {
+        let (found, version) = name.head(caller, false).await?;
+        match caller.objects.set_attribute(found.attributes.inode, TAGS, stored.as_deref()).await {
+            Ok(()) => return Ok(version::header(version)),
+            Err(error) if error.code() == Code::NotFound => {}
+            Err(error) => return Err(failure::of(error)),
+        }
     }
-
-    pub(crate) async fn get(&self, caller: &Caller) -> S3Result<Vec<Tag>> {
-        self.check()?;
-        let found = caller.objects.head(self.bucket, self.key.as_bytes()).await.map_err(failure::of)?;
-        of(&found)
-    }
-
-    pub(crate) async fn put(&self, caller: &Caller, tagging: &Tagging) -> S3Result<()> {
-        self.check()?;
-        tagging::check(&tagging.tag_set, Limits::OBJECT)?;
-        let tags = tagging::query(&tagging.tag_set);
-        caller.objects.set_tags(self.bucket, Some(self.key.as_bytes()), &tags).await.map_err(failure::of)
-    }
-
-    pub(crate) async fn delete(&self, caller: &Caller) -> S3Result<()> {
-        self.check()?;
-        caller.objects.set_tags(self.bucket, Some(self.key.as_bytes()), b"").await.map_err(failure::of)
-    }
+    Err(S3Error::with_message(S3ErrorCode::OperationAborted, "the object kept being replaced while it was tagged"))
 }
 
 /// The tags of an object that was found.

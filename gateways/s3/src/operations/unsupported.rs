@@ -7,18 +7,13 @@ use crate::protocol::failure::not_implemented;
 /// What the request asks for besides storing an object.
 pub(crate) struct Unsupported<'a> {
     pub(crate) encrypted: bool,
-    pub(crate) locked: bool,
     pub(crate) redirected: bool,
     pub(crate) class: Option<&'a str>,
 }
 
 impl Unsupported<'_> {
     pub(crate) fn refuse(&self) -> S3Result<()> {
-        for (asked, what) in [
-            (self.encrypted, "server-side encryption"),
-            (self.locked, "object lock"),
-            (self.redirected, "website redirection"),
-        ] {
+        for (asked, what) in [(self.encrypted, "server-side encryption"), (self.redirected, "website redirection")] {
             if asked {
                 return Err(not_implemented(what));
             }
@@ -38,9 +33,6 @@ macro_rules! unsupported {
                 || $input.sse_customer_algorithm.is_some()
                 || $input.sse_customer_key.is_some()
                 || $input.ssekms_key_id.is_some(),
-            locked: $input.object_lock_mode.is_some()
-                || $input.object_lock_legal_hold_status.is_some()
-                || $input.object_lock_retain_until_date.is_some(),
             redirected: $input.website_redirect_location.is_some(),
             class: $input.storage_class.as_ref().map(|class| class.as_str()),
         }

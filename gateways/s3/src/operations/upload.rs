@@ -1,7 +1,7 @@
 //! Objects in parts: begun, filled, given up.
 
 use bytes::Bytes;
-use client::objects::UploadName;
+use client::objects::{ObjectLock, UploadName};
 use http::HeaderMap;
 use s3s::dto::{
     AbortMultipartUploadInput, AbortMultipartUploadOutput, ChecksumAlgorithm, ChecksumType, CreateMultipartUploadInput,
@@ -9,13 +9,14 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
-use super::put;
 use super::unsupported::{acl_of, properties_of, unsupported};
+use super::{lock, put};
 use crate::auth::access::Caller;
 use crate::auth::acl::Readers;
 use crate::protocol::expected::Expected;
 use crate::protocol::failure::{self, invalid, not_implemented};
 use crate::protocol::key;
+use crate::protocol::lock::lock_of;
 use crate::protocol::parts::{Begun, ChecksumKind, Kept as _, PartNotes};
 use crate::protocol::properties::{Algorithm, given_checksums, set_checksum};
 
@@ -29,6 +30,8 @@ pub(crate) async fn create(
 ) -> S3Result<CreateMultipartUploadOutput> {
     key::check(&input.key)?;
     unsupported!(input).refuse()?;
+    let lock = lock_of!(input)?;
+    lock::check_new(caller, &input.bucket, &input.key, lock).await?;
     let readers = caller.readers(&input.bucket, acl_of!(input)).await?;
     let acl = (readers != Readers::Owner).then(|| readers.canned().to_owned());
     let algorithm = input.checksum_algorithm.as_ref().map(|named| algorithm(named.as_str())).transpose()?;
@@ -37,7 +40,7 @@ pub(crate) async fn create(
     put::check_metadata(&properties)?;
     put::tags(input.tagging.as_deref())?;
     let tags = input.tagging.clone().filter(|tags| !tags.is_empty());
-    let begun = Begun { properties, tags, algorithm, kind, acl };
+    let begun = Begun { properties, tags, algorithm, kind, acl, lock: (lock != ObjectLock::default()).then_some(lock) };
     let upload = caller.objects.create_upload(&input.bucket, input.key.as_bytes(), begun.to_bytes()).await;
     let upload = upload.map_err(failure::of)?;
     Ok(CreateMultipartUploadOutput {

@@ -15,6 +15,7 @@ const PARENT_IS_FILE: &str = "ObjectParentIsFile";
 pub(crate) fn of(error: Error) -> S3Error {
     let code = match error.code() {
         _ if error.is_safe_mode() => S3ErrorCode::ServiceUnavailable,
+        _ if error.is_read_only() => return read_only(),
         Code::NotFound => S3ErrorCode::NoSuchKey,
         Code::NoSuchBucket => S3ErrorCode::NoSuchBucket,
         Code::NoSuchUpload => S3ErrorCode::NoSuchUpload,
@@ -63,6 +64,24 @@ pub(crate) fn of(error: Error) -> S3Error {
     answer
 }
 
+/// Converts the error of an operation that object lock may refuse, and keeps the reason of the refusal.
+pub(crate) fn of_locked(error: Error) -> S3Error {
+    match error.code() {
+        Code::NotPermitted if !error.is_safe_mode() && !error.is_read_only() => {
+            S3Error::with_message(S3ErrorCode::AccessDenied, readable(&error.to_string()))
+        }
+        _ => of(error),
+    }
+}
+
+/// Returns the refusal of a change to a snapshot.
+pub(crate) fn read_only() -> S3Error {
+    S3Error::with_message(
+        S3ErrorCode::AccessDenied,
+        "snapshots are read-only; copy the object out of .snapshot/ to change it",
+    )
+}
+
 fn conflict(code: &'static str, error: &Error) -> S3Error {
     let mut answer = S3Error::with_message(S3ErrorCode::Custom(code.into()), readable(&error.to_string()));
     answer.set_status_code(StatusCode::CONFLICT);
@@ -100,6 +119,11 @@ pub(crate) fn custom(code: &'static str, status: StatusCode, message: &'static s
 /// A request that cannot be understood.
 pub(crate) fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidArgument, message)
+}
+
+/// Returns the refusal of a document that does not follow its schema.
+pub(crate) fn malformed(message: &'static str) -> S3Error {
+    S3Error::with_message(S3ErrorCode::MalformedXML, message)
 }
 
 /// Something that is not there yet, rather than ignored (invariant 5).

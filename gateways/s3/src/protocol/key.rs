@@ -7,6 +7,7 @@ use crate::protocol::failure::invalid;
 
 /// Of a key in bytes.
 const MAX_KEY: usize = 1024;
+pub(crate) const SNAPSHOT_PREFIX: &str = ".snapshot/";
 
 /// Refuses a key that cannot have a file below its bucket; nothing is rewritten.
 pub(crate) fn check(key: &str) -> S3Result<()> {
@@ -31,12 +32,9 @@ pub(crate) fn check(key: &str) -> S3Result<()> {
     }
 }
 
-/// Refuses any version but the only one there is.
-pub(crate) fn check_version(version: Option<&str>) -> S3Result<()> {
-    match version {
-        None | Some("null" | "") => Ok(()),
-        Some(_) => Err(S3Error::new(S3ErrorCode::NoSuchVersion)),
-    }
+/// Returns `KEY` of a key or prefix of the form `.snapshot/NAME/KEY`.
+pub(crate) fn in_snapshot(key: &str) -> Option<&str> {
+    key.strip_prefix(SNAPSHOT_PREFIX)?.split_once('/').map(|(_, key)| key)
 }
 
 /// The key that is renamed. It may come with its bucket in front, which is then that of the request.
@@ -81,7 +79,6 @@ mod tests {
         for key in ["k/".repeat(513), "n".repeat(256), "n".repeat(256) + "/a"] {
             assert_eq!(*check(&key).expect_err("too long").code(), S3ErrorCode::KeyTooLongError);
         }
-        assert!(check_version(Some("null")).is_ok() && check_version(Some("1")).is_err());
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! What the gateway keeps with a multipart upload, with each of its parts, and with the object that they become. The
 //! namenodes do not look into it: a byte of version, then CBOR by field number.
 
+use client::objects::ObjectLock;
 use minicbor::{Decode, Encode};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
@@ -25,6 +26,9 @@ pub(crate) struct Begun {
     /// The canned access control list that the object is to get.
     #[n(4)]
     pub(crate) acl: Option<String>,
+    /// The retention and legal hold that the object is to get.
+    #[n(5)]
+    pub(crate) lock: Option<ObjectLock>,
 }
 
 /// What the checksum of an object in parts is made of.
@@ -153,6 +157,7 @@ mod tests {
     #[test]
     fn what_is_kept_keeps_its_bytes() {
         let begun = Begun {
+            lock: None,
             properties: Properties { content_type: Some("t".to_owned()), ..Properties::default() },
             tags: Some("a=b".to_owned()),
             algorithm: Some(Algorithm::Crc32c),

@@ -21,21 +21,14 @@ const MAX_VALUE: usize = 256;
 
 /// In the order of their keys.
 pub(crate) fn parse(query: &str) -> S3Result<Vec<Tag>> {
-    let pair = |pair: &str| {
-        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let read = |text: &str| urlencoding::decode(&text.replace('+', " ")).map(std::borrow::Cow::into_owned);
-        let wrong = |_| S3Error::with_message(S3ErrorCode::InvalidArgument, "the tags are not a valid query string");
-        Ok(Tag { key: Some(read(key).map_err(wrong)?), value: Some(read(value).map_err(wrong)?) })
-    };
-    let mut tags: Vec<Tag> = query.split('&').filter(|pair| !pair.is_empty()).map(pair).collect::<S3Result<_>>()?;
-    tags.sort_by(|one, other| one.key.cmp(&other.key));
-    Ok(tags)
+    let wrong = || S3Error::with_message(S3ErrorCode::InvalidArgument, "the tags are not a valid query string");
+    let tags = types::tags::parse(query.as_bytes()).ok_or_else(wrong)?;
+    Ok(tags.into_iter().map(|(key, value)| Tag { key: Some(key), value: Some(value) }).collect())
 }
 
 /// Names and values of tags that are kept already. What does not read counts as none.
 pub(crate) fn pairs(query: &str) -> Vec<(String, String)> {
-    let tags = parse(query).unwrap_or_default();
-    tags.into_iter().map(|tag| (tag.key.unwrap_or_default(), tag.value.unwrap_or_default())).collect()
+    types::tags::parse(query.as_bytes()).unwrap_or_default()
 }
 
 /// The other way round.

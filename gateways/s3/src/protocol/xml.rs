@@ -12,7 +12,7 @@ use s3s::{Body, S3Error, S3Response, S3Result};
 struct Written(Bytes);
 
 /// An answer with `output` for its document, and with the headers of `bare`.
-pub(crate) fn answer<T: Serialize>(output: &T, bare: T) -> S3Result<S3Response<T>> {
+pub(crate) fn answer<T>(output: &impl Serialize, bare: T) -> S3Result<S3Response<T>> {
     let mut document = Vec::with_capacity(1024);
     let mut serializer = Serializer::new(&mut document);
     serializer.decl().and_then(|()| output.serialize(&mut serializer)).map_err(S3Error::internal_error)?;

@@ -98,6 +98,12 @@ pub(crate) struct Extras {
     pub(crate) tags: bool,
     /// It brings an access control list along.
     pub(crate) acl: bool,
+    /// It sets a retention on the new object.
+    pub(crate) retention: bool,
+    /// It sets a legal hold on the new object.
+    pub(crate) legal_hold: bool,
+    /// It requests to bypass a retention in governance mode.
+    pub(crate) bypass_governance: bool,
 }
 
 /// The rights that an operation takes, all of them. Operations that are named like their action come last.
@@ -148,6 +154,15 @@ pub(crate) fn actions(operation: &str, extras: Extras) -> Vec<String> {
     }
     if extras.acl && named.contains(&"PutObject") {
         named.push("PutObjectAcl");
+    }
+    if extras.retention && named.contains(&"PutObject") {
+        named.push("PutObjectRetention");
+    }
+    if extras.legal_hold && named.contains(&"PutObject") {
+        named.push("PutObjectLegalHold");
+    }
+    if extras.bypass_governance && matches!(named[..], ["DeleteObjectVersion" | "PutObjectRetention"]) {
+        named.push("BypassGovernanceRetention");
     }
     named.into_iter().map(|name| format!("s3:{name}")).collect()
 }

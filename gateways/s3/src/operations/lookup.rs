@@ -1,0 +1,93 @@
+//! Finds the version of an object that a request names, and reports missing versions and delete markers.
+
+use client::objects::{Found, ObjectReader, ObjectVersion, Versioned};
+use http::header::{ALLOW, LAST_MODIFIED};
+use http::{HeaderMap, HeaderName};
+use s3s::{S3Error, S3ErrorCode, S3Result};
+use types::{Code, VersionId};
+
+use crate::auth::access::Caller;
+use crate::protocol::dto::{http_date, timestamp};
+use crate::protocol::{failure, key, version};
+
+/// An object, or one of its versions.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RequestedObject<'a> {
+    pub(crate) bucket: &'a str,
+    pub(crate) key: &'a str,
+    /// `None` means the current version.
+    pub(crate) version: Option<VersionId>,
+}
+
+/// Returns the [`RequestedObject`] of a request. The inputs have no type in common.
+macro_rules! requested_object {
+    ($input:expr) => {
+        $crate::operations::lookup::RequestedObject::new(&$input.bucket, &$input.key, $input.version_id.as_deref())
+    };
+}
+pub(crate) use requested_object;
+
+impl<'a> RequestedObject<'a> {
+    pub(crate) fn new(bucket: &'a str, key: &'a str, version: Option<&str>) -> S3Result<Self> {
+        key::check(key)?;
+        Ok(Self { bucket, key, version: version::parse(version)? })
+    }
+
+    pub(crate) async fn head(self, caller: &Caller, with_parts: bool) -> S3Result<(Found, Option<ObjectVersion>)> {
+        let found = caller.objects.head_version(self.bucket, self.key.as_bytes(), self.version, with_parts).await;
+        let (found, version) = self.expect_object(caller, found).await?;
+        caller.check_found(&found)?;
+        Ok((found, version))
+    }
+
+    pub(crate) async fn open(
+        self,
+        caller: &Caller,
+        with_parts: bool,
+    ) -> S3Result<(ObjectReader, Option<ObjectVersion>)> {
+        let opened = caller.objects.open_version(self.bucket, self.key.as_bytes(), self.version, with_parts).await;
+        let (reader, version) = self.expect_object(caller, opened).await?;
+        caller.check_found(reader.found())?;
+        Ok((reader, version))
+    }
+
+    async fn expect_object<T>(
+        self,
+        caller: &Caller,
+        found: Result<Versioned<Option<T>>, client::Error>,
+    ) -> S3Result<(T, Option<ObjectVersion>)> {
+        match found {
+            Ok(Versioned { value: Some(value), version, .. }) => Ok((value, version)),
+            Ok(Versioned { version, .. }) => Err(self.marker_error(version)),
+            Err(error) if error.code() == Code::NotFound => Err(self.not_found(caller).await),
+            Err(error) => Err(failure::of(error)),
+        }
+    }
+
+    /// Returns `NoSuchVersion` or `NoSuchKey`. Without versioning, the null version is the object itself.
+    pub(crate) async fn not_found(self, caller: &Caller) -> S3Error {
+        let names_version = match self.version {
+            Some(VersionId::NULL) => caller.buckets().find(self.bucket).await.is_ok_and(|bucket| bucket.is_versioned),
+            other => other.is_some(),
+        };
+        S3Error::new(if names_version { S3ErrorCode::NoSuchVersion } else { S3ErrorCode::NoSuchKey })
+    }
+
+    /// Returns the error for a delete marker: 405 if the request names it, and 404 if it is merely the latest version.
+    pub(crate) fn marker_error(self, marker: Option<ObjectVersion>) -> S3Error {
+        let mut headers = vec![
+            (HeaderName::from_static("x-amz-delete-marker"), Some("true".to_owned())),
+            (HeaderName::from_static("x-amz-version-id"), version::header(marker)),
+        ];
+        let mut error = S3Error::new(S3ErrorCode::NoSuchKey);
+        if self.version.is_some() {
+            error = S3Error::with_message(S3ErrorCode::MethodNotAllowed, "the version is a delete marker");
+            headers.push((ALLOW, Some("DELETE".to_owned())));
+            headers.push((LAST_MODIFIED, marker.and_then(|marker| http_date(&timestamp(marker.modified)).ok())));
+        }
+        let headers: HeaderMap =
+            headers.into_iter().filter_map(|(name, value)| Some((name, value?.parse().ok()?))).collect();
+        error.set_headers(headers);
+        error
+    }
+}

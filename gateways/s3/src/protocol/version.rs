@@ -1,0 +1,44 @@
+//! Version ids as requests and responses spell them.
+
+use client::objects::ObjectVersion;
+use s3s::{S3Error, S3ErrorCode, S3Result};
+use types::VersionId;
+
+const NULL: &str = "null";
+
+/// Parses the version that a request names. Each id has one spelling, so that a policy's `s3:versionid` is reliable.
+pub(crate) fn parse(text: Option<&str>) -> S3Result<Option<VersionId>> {
+    match text {
+        None | Some("") => Ok(None),
+        Some(NULL) => Ok(Some(VersionId::NULL)),
+        Some(text) => match text.parse() {
+            Ok(id) if format(id) == text => Ok(Some(id)),
+            Ok(_) | Err(_) => Err(S3Error::new(S3ErrorCode::NoSuchVersion)),
+        },
+    }
+}
+
+pub(crate) fn format(id: VersionId) -> String {
+    if id == VersionId::NULL { NULL.to_owned() } else { id.to_string() }
+}
+
+/// Returns the value of `x-amz-version-id`, which a bucket that never had versioning omits.
+pub(crate) fn header(version: Option<ObjectVersion>) -> Option<String> {
+    version.map(|version| format(version.id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_id_has_one_spelling() {
+        for id in [VersionId::NULL, VersionId::new(17)] {
+            assert_eq!(parse(Some(&format(id))).ok(), Some(Some(id)));
+        }
+        assert_eq!(parse(Some("")).ok(), Some(None));
+        for wrong in ["17", "ver_017", "ver_+17", "ver_0", "NULL"] {
+            assert_eq!(*parse(Some(wrong)).expect_err(wrong).code(), S3ErrorCode::NoSuchVersion);
+        }
+    }
+}
