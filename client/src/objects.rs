@@ -5,6 +5,7 @@
 //! `..\xFF` and `...\xFF`.
 
 mod attribute;
+mod condition;
 #[doc(hidden)]
 pub mod fuzzing;
 mod properties;
@@ -28,6 +29,7 @@ use crate::model::error::{Error, Fault};
 use crate::model::{error, wire};
 
 pub use crate::files::writer::StoredPart;
+pub use condition::Condition;
 pub use properties::{Algorithm, Checksum, Properties};
 pub use reader::ObjectReader;
 pub use sparse::SparseObjectWriter;
@@ -55,20 +57,6 @@ const ATTEMPTS: usize = 8;
 /// general errors described for [`Client`].
 #[derive(Debug, Clone)]
 pub struct Objects(Client);
-
-/// A precondition on the object at a key, checked atomically with the change.
-///
-/// A condition that needs an object fails with [`Code::NotFound`] if there is none. Any other violation fails with
-/// [`Code::PreconditionFailed`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Condition {
-    /// No object exists at the key.
-    Absent,
-    /// An object exists at the key.
-    Exists,
-    /// The object exists and has one of these etags.
-    Matches(Vec<String>),
-}
 
 /// The preconditions of [`Objects::rename`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -537,8 +525,8 @@ impl Objects {
             bucket: bucket.to_owned(),
             from: key::to_path(from),
             to: key::to_path(to),
-            from_condition: from_condition.map(writer::condition),
-            to_condition: to_condition.map(writer::condition),
+            from_condition: from_condition.map(Condition::into_wire),
+            to_condition: to_condition.map(Condition::into_wire),
         };
         let done = self.0.0.metadata.call(Op::RenameKey(op), Scope::Update).await;
         done.map(|_| ()).map_err(|fault| Error::new("rename", show(bucket, from), fault))

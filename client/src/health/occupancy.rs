@@ -102,7 +102,7 @@ mod tests {
             Some(RemovedSpace { trash: ByteSize::mib(1), deleted: ByteSize::mib(2), until, uploads: ByteSize::new(7) });
         let json = keys(&cluster);
         let wanted = serde_json::json!({
-            "uploads": 7, "trash": 1 << 20, "deleted": 2 << 20, "deleted_until": "2017-07-14T02:40:00Z", "others": 147_u64 << 30,
+            "uploads": 7, "snapshots": 0, "trash": 1 << 20, "deleted": 2 << 20, "deleted_until": "2017-07-14T02:40:00Z", "others": 147_u64 << 30,
         });
         assert_eq!(json["occupancy"], wanted);
     }

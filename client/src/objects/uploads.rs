@@ -288,7 +288,7 @@ impl Objects {
             etag,
             properties,
             attributes: attributes.into_iter().map(|(name, value)| v1::Attribute { name, value }).collect(),
-            condition: condition.map(writer::condition),
+            condition: condition.map(Condition::into_wire),
             part_list,
             lock: versions::wire_lock(lock),
         };

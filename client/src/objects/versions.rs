@@ -7,7 +7,7 @@ use types::lifecycle::{self, LifecycleRule};
 use types::versioning::{ObjectLock, Retention, Versioning};
 use types::{ByteSize, Code, Timestamp, VersionId};
 
-use super::{Bucket, Condition, Found, ListKeys, MAX_KEYS, ObjectReader, Objects, Stored, key, reader, show, writer};
+use super::{Bucket, Condition, Found, ListKeys, MAX_KEYS, ObjectReader, Objects, Stored, key, reader, show};
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::{Error, Fault, broken};
 
@@ -173,7 +173,7 @@ impl Objects {
         let op = v1::DeleteKey {
             bucket: bucket.to_owned(),
             key: key::to_path(key),
-            condition: condition.map(writer::condition),
+            condition: condition.map(Condition::into_wire),
         };
         self.remove(Op::DeleteKey(op)).await.map_err(|fault| Error::new("delete", show(bucket, key), fault))
     }
@@ -191,7 +191,7 @@ impl Objects {
         condition: Option<Condition>,
         bypass_governance: bool,
     ) -> Result<Option<ObjectVersion>, Error> {
-        let (name, condition) = (bucket.to_owned(), condition.map(writer::condition));
+        let (name, condition) = (bucket.to_owned(), condition.map(Condition::into_wire));
         let op = v1::DeleteVersion {
             bucket: name,
             key: key::to_path(key),

@@ -95,19 +95,9 @@ pub(super) fn publish(bucket: &str, key: &[u8], content: Option<Content>, option
         etag,
         properties,
         attributes: attributes.into_iter().map(|(name, value)| v1::Attribute { name, value }).collect(),
-        condition: condition.map(self::condition),
+        condition: condition.map(Condition::into_wire),
         lock: None,
     }
-}
-
-pub(super) fn condition(condition: Condition) -> v1::Condition {
-    use v1::condition::Kind;
-    let kind = match condition {
-        Condition::Absent => Kind::Absent(true),
-        Condition::Exists => Kind::Exists(true),
-        Condition::Matches(etags) => Kind::Matches(v1::Etags { etags }),
-    };
-    v1::Condition { kind: Some(kind) }
 }
 
 /// What is answered with an object as it was stored.

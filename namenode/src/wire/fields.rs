@@ -1,5 +1,6 @@
 //! What messages have in common: places, numbers, lists.
 
+use namespace::bucket::Condition;
 use namespace::command::{BlockDone, Destination, Layout, Ownership, UploadName, Where};
 use namespace::placement;
 use proto::{WireError, v1};
@@ -148,4 +149,17 @@ pub(crate) fn part_number(number: u32) -> Result<u16, WireError> {
 
 pub(crate) fn trash_item(wire: u64, field: &'static str) -> Result<TrashId, WireError> {
     if wire == 0 { Err(wrong(field, "refers to item 0")) } else { Ok(TrashId::new(wire)) }
+}
+
+pub(super) fn condition(wire: v1::Condition) -> Result<Condition, WireError> {
+    use v1::condition::Kind;
+    match wire.kind.ok_or(wrong("Condition.kind", "is missing"))? {
+        Kind::Absent(_) => Ok(Condition::Absent),
+        Kind::Exists(_) => Ok(Condition::Exists),
+        Kind::Matches(v1::Etags { etags }) if etags.len() <= FEW => {
+            let etags = etags.into_iter().map(|etag| label(etag, "Condition.matches"));
+            Ok(Condition::Matches { etags: etags.collect::<Result<_, _>>()? })
+        }
+        Kind::Matches(_) => Err(wrong("Condition.matches", "has too many items")),
+    }
 }

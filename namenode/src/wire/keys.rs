@@ -1,7 +1,7 @@
 //! Objects at keys, buckets and access keys, between RPC messages and what the state machine speaks.
 
 use namespace::access_key::AccessKeyRow;
-use namespace::bucket::{BucketSetting, Condition};
+use namespace::bucket::BucketSetting;
 use namespace::command::{
     Attribute, Command, Content, CreateBucket, DeleteBucket, KeyRename, Publication, Publish, PutAccessKey,
     RemoveAccessKey, RenameKey, SetBucketSetting, SoftDeleteKey, Source,
@@ -14,7 +14,7 @@ use namespace::version::ObjectVersion;
 use proto::{WireError, v1};
 use types::{Code, SnapshotId, Timestamp, lifecycle};
 
-use super::fields::{key, label};
+use super::fields::{condition, key, label};
 use super::{
     FEW, MAX_XATTR, Refused, block_done, inline_content, inode, layout, ownership, place, principal, wrong, xattr_name,
 };
@@ -158,19 +158,6 @@ fn key_pair(public: &[u8], acts_for: Vec<v1::UidRange>) -> Result<Option<UserKey
 
 pub(super) fn remove_access_key(wire: v1::RemoveAccessKey) -> Result<Command, WireError> {
     Ok(Command::RemoveAccessKey(RemoveAccessKey { id: label(wire.id, "RemoveAccessKey.id")? }))
-}
-
-pub(super) fn condition(wire: v1::Condition) -> Result<Condition, WireError> {
-    use v1::condition::Kind;
-    match wire.kind.ok_or(wrong("Condition.kind", "is missing"))? {
-        Kind::Absent(_) => Ok(Condition::Absent),
-        Kind::Exists(_) => Ok(Condition::Exists),
-        Kind::Matches(v1::Etags { etags }) if etags.len() <= FEW => {
-            let etags = etags.into_iter().map(|etag| label(etag, "Condition.matches"));
-            Ok(Condition::Matches { etags: etags.collect::<Result<_, _>>()? })
-        }
-        Kind::Matches(_) => Err(wrong("Condition.matches", "has too many items")),
-    }
 }
 
 pub(super) fn object(row: &Attributes, etag: String, version: Option<ObjectVersion>) -> Answer {

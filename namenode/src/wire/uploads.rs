@@ -7,8 +7,9 @@ use namespace::query::{Part, Parts, Upload, UploadItem, UploadPage};
 use proto::{WireError, v1};
 use types::{ByteSize, InodeId, Timestamp};
 
+use super::fields::condition;
 use super::fields::{key, label, part_number, upload_name};
-use super::keys::{condition, kept, too_long};
+use super::keys::{kept, too_long};
 use super::{MAX_XATTR, Refused, block_done, inode, layout, ownership, wrong};
 use crate::settings::Settings;
 use crate::wire::keys::source;

@@ -5,8 +5,8 @@ use namespace::version::{LockChange, ObjectVersion, VersionItem, VersionPage};
 use proto::{WireError, v1};
 use types::{Code, VersionId, lifecycle};
 
-use super::fields::{key, label, wrong};
-use super::{Refused, keys, trash};
+use super::fields::{condition, key, label, wrong};
+use super::{Refused, trash};
 use crate::settings::Settings;
 
 pub(super) fn set_versioning(wire: v1::SetVersioning) -> Result<Command, WireError> {
@@ -37,7 +37,7 @@ pub(super) fn delete(wire: v1::DeleteVersion, settings: &Settings) -> Result<Com
         bucket: label(wire.bucket, "DeleteVersion.bucket")?,
         key: key(wire.key, "DeleteVersion.key")?,
         version: VersionId::new(wire.version),
-        condition: wire.condition.map(keys::condition).transpose()?,
+        condition: wire.condition.map(condition).transpose()?,
         bypass_governance: wire.bypass_governance,
         keep_nanos: trash::nanos(settings.removal.delete_grace),
     }))

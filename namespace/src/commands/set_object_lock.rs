@@ -6,7 +6,7 @@ use crate::commands::operation::Operation;
 use crate::model::{AuditSubject, AuditedOperation, Error, LockChange, Outcome, Reply, View};
 use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
-use crate::rules::versions::{self, KeyVersions, lock};
+use crate::rules::versions::{self, KeyVersions, changes, lock};
 
 /// Changes the retention or the legal hold of a version. Requires the owner of the bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -44,7 +44,7 @@ impl Operation for SetObjectLock {
             Some(id) => all.find(&txn.rows, id)?.ok_or_else(|| versions::not_found(&key))?,
             None => all.latest(&txn.rows)?.ok_or_else(|| Error::NotFound { place: key.show() })?,
         };
-        lock::change(txn, &bucket, &key, (all, found), self.change)?;
+        changes::change_lock(txn, &bucket, &key, (all, found), self.change)?;
         Ok(Reply::Done)
     }
 }

@@ -1,9 +1,8 @@
 //! Blocks and their replicas, the extents that hold them, and the right to write them.
 
 use minicbor::{Decode, Encode};
-use types::{BlockId, BlockOffset, ByteSize, GenStamp, NodeId, SessionId, StorageId};
+use types::{BlockId, BlockOffset, ByteSize, GenStamp, NodeId, SessionId, StorageId, Timestamp};
 
-use crate::model::snapshot::PreservedExtents;
 use crate::model::spread::SpreadRule;
 
 /// One storage that holds, or is to hold, a replica, and the node it is in.
@@ -63,6 +62,17 @@ pub struct BlockRow {
     /// Absent if no snapshot has a preserved extent in the block. Needs level 3.
     #[n(10)]
     pub preserved: Option<PreservedExtents>,
+}
+
+/// The references of snapshots to a block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
+pub struct PreservedExtents {
+    /// The number of preserved extents in the block.
+    #[n(0)]
+    pub count: u64,
+    /// The replicas stay on disk at least until this time, for which the last file had scheduled their deletion.
+    #[n(1)]
+    pub until: Option<Timestamp>,
 }
 
 /// What a file asks of the blocks that hold it.

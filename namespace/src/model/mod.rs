@@ -52,7 +52,8 @@ pub(crate) use arguments::{
 };
 pub(crate) use audit::{AuditSubject, AuditedOperation};
 pub(crate) use block::{
-    BlockLocation, BlockRequirements, BlockRow, BlockState, ExtentRow, LeaseRow, LocatedBlock, ShortBlock,
+    BlockLocation, BlockRequirements, BlockRow, BlockState, ExtentRow, LeaseRow, LocatedBlock, PreservedExtents,
+    ShortBlock,
 };
 pub(crate) use bucket::{BucketLayout, BucketRow, BucketSetting, Condition};
 pub(crate) use delegation::{Delegation, DelegationRow, Grant, HolderRow, InodeRange, Reservation};
@@ -79,8 +80,7 @@ pub(crate) use reply::{NewBlock, Reply};
 pub(crate) use rows::Rows;
 pub(crate) use session::{HandlesRow, ResultRow, SessionRow};
 pub(crate) use snapshot::{
-    HoldersRow, PreservedExtents, PreservedRow, SnapshotOrigin, SnapshotRow, SnapshotSchedule, SnapshotSettings,
-    TreeSnapshot,
+    HoldersRow, PreservedRow, SnapshotOrigin, SnapshotRow, SnapshotSchedule, SnapshotSettings, TreeSnapshot,
 };
 pub(crate) use spread::SpreadRule;
 pub(crate) use system::SystemRow;

@@ -127,14 +127,3 @@ pub(crate) struct PreservedRow {
     #[cbor(with = "minicbor::bytes")]
     pub(crate) value: Option<Vec<u8>>,
 }
-
-/// The references of snapshots to a block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
-pub struct PreservedExtents {
-    /// The number of preserved extents in the block.
-    #[n(0)]
-    pub count: u64,
-    /// The replicas stay on disk at least until this time, for which the last file had scheduled their deletion.
-    #[n(1)]
-    pub until: Option<Timestamp>,
-}

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use types::versioning::{ObjectLock, Versioning};
+use types::versioning::{ObjectLock, Retention, Versioning};
 use types::{InodeId, VersionId};
 
 use crate::model::{
-    Body, BucketRow, Data, DirectoryProtection, DirectoryRow, EntryRef, Error, FileVersion, InodeRow, ObjectVersion,
-    Outcome, QueryError, Rows, VersionError, VersionRow, View, ViewError, key,
+    Body, BucketRow, Data, DirectoryProtection, DirectoryRow, EntryRef, Error, FileVersion, InodeRow, LockChange,
+    ObjectVersion, Outcome, QueryError, Rows, VersionError, VersionRow, View, ViewError, key,
 };
 use crate::rules::accounting::{self, EntryCountChange, UsageChange};
 use crate::rules::bucket::{self, Key};
@@ -314,4 +314,39 @@ pub(super) fn set_null<V: View>(txn: &mut Transaction<'_, V>, all: &mut KeyVersi
 
 fn next_id<V: View>(txn: &mut Transaction<'_, V>) -> VersionId {
     VersionId::new(txn.next_inode().get())
+}
+
+/// Changes the retention or the legal hold of a version.
+pub(crate) fn change_lock<V: View>(
+    txn: &mut Transaction<'_, V>,
+    bucket: &BucketRow,
+    key: &Key,
+    (mut all, found): (KeyVersions, StoredVersion),
+    change: LockChange,
+) -> Outcome<()> {
+    let Some((slot, row)) = found.file else { return Err(VersionError::IsMarker { place: key.show() }.into()) };
+    if key.is_directory {
+        return Err(Error::IsDirectory { place: key.show() }.into());
+    }
+    let mut lock = found.version.lock;
+    match change {
+        LockChange::LegalHold { is_on } => lock.legal_hold = Some(is_on),
+        LockChange::Retention { retention, bypass_governance } => {
+            lock::check_future(txn.now, retention, key)?;
+            let extends = |(old, new): (Retention, Retention)| new.mode == old.mode && new.until >= old.until;
+            if !lock.retention.zip(retention).is_some_and(extends) {
+                lock::check_release(txn, bucket, key, lock.retention, bypass_governance)?;
+            }
+            lock.retention = retention;
+        }
+    }
+    check_own(txn, bucket.inode, &slot, key)?;
+    check_closed(txn, &row, key)?;
+    if row.version.is_none() {
+        set_null(txn, &mut all, None);
+    }
+    let (_, mut row) = seal(txn, &slot, row)?;
+    row.version.iter_mut().for_each(|version| version.lock = lock);
+    txn.put_entry(slot.directory, &slot.name, &row);
+    Ok(())
 }

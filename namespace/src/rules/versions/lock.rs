@@ -3,10 +3,10 @@
 use types::Timestamp;
 use types::versioning::{ObjectLock, Retention, RetentionMode, Versioning};
 
-use crate::model::{BucketRow, Error, LockChange, Outcome, VersionError, View};
+use crate::model::{BucketRow, Outcome, VersionError, View};
 use crate::rules::bucket::Key;
 use crate::rules::transaction::Transaction;
-use crate::rules::versions::{self, KeyVersions, StoredVersion, changes};
+use crate::rules::versions;
 
 /// Returns the lock of a new version: the requested one, with the default retention of the bucket if it has none.
 pub(super) fn of_new_version(
@@ -46,7 +46,7 @@ pub(super) fn is_locked(lock: ObjectLock, now: Timestamp) -> bool {
 }
 
 /// Refuses to end or weaken a retention that is in force.
-fn check_release<V: View>(
+pub(super) fn check_release<V: View>(
     txn: &Transaction<'_, V>,
     bucket: &BucketRow,
     key: &Key,
@@ -62,42 +62,7 @@ fn check_release<V: View>(
     }
 }
 
-/// Changes the retention or the legal hold of a version.
-pub(crate) fn change<V: View>(
-    txn: &mut Transaction<'_, V>,
-    bucket: &BucketRow,
-    key: &Key,
-    (mut all, found): (KeyVersions, StoredVersion),
-    change: LockChange,
-) -> Outcome<()> {
-    let Some((slot, row)) = found.file else { return Err(VersionError::IsMarker { place: key.show() }.into()) };
-    if key.is_directory {
-        return Err(Error::IsDirectory { place: key.show() }.into());
-    }
-    let mut lock = found.version.lock;
-    match change {
-        LockChange::LegalHold { is_on } => lock.legal_hold = Some(is_on),
-        LockChange::Retention { retention, bypass_governance } => {
-            check_future(txn.now, retention, key)?;
-            let extends = |(old, new): (Retention, Retention)| new.mode == old.mode && new.until >= old.until;
-            if !lock.retention.zip(retention).is_some_and(extends) {
-                check_release(txn, bucket, key, lock.retention, bypass_governance)?;
-            }
-            lock.retention = retention;
-        }
-    }
-    changes::check_own(txn, bucket.inode, &slot, key)?;
-    changes::check_closed(txn, &row, key)?;
-    if row.version.is_none() {
-        changes::set_null(txn, &mut all, None);
-    }
-    let (_, mut row) = changes::seal(txn, &slot, row)?;
-    row.version.iter_mut().for_each(|version| version.lock = lock);
-    txn.put_entry(slot.directory, &slot.name, &row);
-    Ok(())
-}
-
-fn check_future(now: Timestamp, retention: Option<Retention>, key: &Key) -> Result<(), VersionError> {
+pub(super) fn check_future(now: Timestamp, retention: Option<Retention>, key: &Key) -> Result<(), VersionError> {
     match retention {
         Some(retention) if retention.until <= now => Err(VersionError::RetentionInPast { place: key.show() }),
         Some(_) | None => Ok(()),
