@@ -13,6 +13,7 @@ mod quota;
 mod requests;
 mod scripts;
 mod shared;
+mod snapshots;
 mod two_mounts;
 
 /// Says loudly that a test does not run, and why.

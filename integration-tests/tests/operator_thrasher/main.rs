@@ -48,6 +48,7 @@ episodes! {
     operations::balance,
     operations::drain_volume,
     operations::excessive_policy,
+    operations::restore_snapshot,
     writers::safe_mode,
     writers::fill_quota,
     writers::fill_cluster,

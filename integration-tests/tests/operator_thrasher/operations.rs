@@ -1,6 +1,7 @@
 //! Episodes in which an operator gives up redundancy or moves replicas.
 
 use anyhow::{Context, Result};
+use integration_tests::Pattern;
 
 use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
 use crate::world::{SECOND_VOLUME, World};
@@ -110,6 +111,43 @@ pub(crate) async fn excessive_policy(world: &mut World) -> Result<()> {
     world.cluster.shell(&format!("ashlar admin policy set replication {}", world.replication))?;
     // This replaces the file that has too few replicas.
     world.try_write()
+}
+
+/// A file that only a snapshot holds survives a reclaim and a stopped datanode, and is restored and mirrored.
+pub(crate) async fn restore_snapshot(world: &mut World) -> Result<()> {
+    let (directory, mirror, content) =
+        (world.new_path(), world.new_path(), Pattern(world.rng.next()).bytes(0, 1_500_000).to_vec());
+    let (file, config) = (format!("{directory}/file"), world.cluster.root().join("client.toml"));
+    world.cluster.shell(&format!("ashlar fs mkdir {directory} && ashlar fs snapshot allow {directory}"))?;
+    world.put(&file, &content)?;
+    world.cluster.ashlar(&["fs", "snapshot", "create", &directory, "before"])?;
+    world.remove(&file)?;
+    world.cluster.ashlar(&["admin", "reclaim", "--yes"])?;
+    let difference = world.cluster.ashlar(&["fs", "snapshot", "diff", &directory, "before"])?;
+    anyhow::ensure!(difference.lines().any(|line| line == "- file"), "{difference}");
+    world.stored.insert(format!("{directory}/.snapshot/before/file"), content.clone());
+    let datanode = world.any_datanode();
+    world.cluster.stop(datanode).await?;
+    is_usable(world).await?;
+    world.cluster.spawn(datanode)?;
+    world.cluster.until_healthy().await?;
+    world.cluster.ashlar(&["fs", "snapshot", "restore", &directory, "before", "--yes"])?;
+    world.cluster.shell(&format!("ashlar mirror {directory} --to {}:{mirror} --verify", config.display()))?;
+    world.stored.extend([(file, content.clone()), (format!("{mirror}/file"), content)]);
+    is_usable(world).await?;
+    for path in [directory, mirror] {
+        for name in world
+            .cluster
+            .ashlar(&["fs", "snapshot", "ls", &path])?
+            .lines()
+            .filter_map(|line| line.split(' ').next_back())
+        {
+            world.cluster.ashlar(&["fs", "snapshot", "rm", &path, name, "--yes"])?;
+        }
+        world.cluster.ashlar(&["fs", "snapshot", "allow", &path, "--off"])?;
+        world.remove(&path)?;
+    }
+    Ok(())
 }
 
 /// All namenodes are lost after a backup. One is restored, so no episode can follow.

@@ -6,6 +6,7 @@
 
 mod checks;
 mod disks;
+mod history;
 mod trouble;
 mod worker;
 mod world;
@@ -15,10 +16,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
-use client::{Client, Config};
+use client::{Client, Config, User};
 use integration_tests::thrasher::{DATANODES, SeededRng, plan};
 use integration_tests::{Cluster, Options};
 
+use history::History;
 use worker::Worker;
 use world::World;
 
@@ -79,12 +81,21 @@ async fn thrash(cluster: &mut Cluster, world: &Arc<World>, seed: u64, duration: 
         let worker = Worker::new(number, !is_hasty, client, config, Arc::clone(world), dice.child(number));
         workers.push(if number < PATIENT + HASTY { tokio::spawn(worker.work()) } else { tokio::spawn(worker.read()) });
     }
+    let standby = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }.fast_repair();
+    let standby = Cluster::start(standby.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let superuser = Config { namenodes, user: User { uid: 0, gid: 0, groups: Vec::new() }, ..Config::default() };
+    let history = History::new(Client::connect(superuser).await?, &standby.client().await?, Arc::clone(world)).await?;
+    let history = tokio::spawn(history.run());
     let troubled = trouble::make(cluster, world, plan(seed, duration), dice.child(u64::MAX)).await;
     world.end();
     for worker in workers {
         tokio::time::timeout(END, worker).await.context("a worker hangs")???;
     }
     troubled?;
+    let history = tokio::time::timeout(END, history).await.context("a snapshot or a mirror round hangs")??;
+    cluster.until_healthy().await?;
+    history.finish().await?;
+    standby.finish(&[]).await?;
     let wrong = world.violations();
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
     checks::healed(cluster, world).await?;

@@ -11,4 +11,5 @@ mod manifest;
 mod object_gateway;
 mod rolling;
 mod rows;
+mod snapshots;
 mod web_routes;

@@ -111,12 +111,12 @@ impl S3Client {
         Ok(())
     }
 
-    async fn get(&self, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
+    pub(crate) async fn get(&self, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
         self.send("GET", path, query, b"").await
     }
 
     /// Sends a signed request. Neither `path` nor `query` has characters that need an escape.
-    async fn send(&self, method: &str, path: &str, query: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
+    pub(crate) async fn send(&self, method: &str, path: &str, query: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
         let date = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
         let Ok(parsed) = AmzDate::parse(&date) else { bail!("{date} is no date") };
         let (host, checksum) = (self.gateway.to_string(), hash(body));

@@ -1,0 +1,129 @@
+//! A mirror between two clusters with different keys.
+
+use std::process::Stdio;
+
+use anyhow::{Result, ensure};
+use integration_tests::http::get;
+use integration_tests::{Cluster, Options, manual, until};
+
+use crate::snapshots::{has, names, put, refused};
+
+const ROUND: &str = "ashlar mirror --config primary.toml /data --to standby.toml:/data --verify";
+
+struct Sites {
+    primary: Cluster,
+    standby: Cluster,
+}
+
+impl Sites {
+    async fn start() -> Result<Self> {
+        let options =
+            Options { namenodes: 1, datanodes: 1, init: vec!["--keys"], superuser: true, ..Options::default() }
+                .with("ASHLAR_NAMENODE__REPLICATION", "1")
+                .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s");
+        let (primary, standby) = (Cluster::start(options.clone()).await?, Cluster::start(options).await?);
+        primary.shell("ashlar fs mkdir -p /data/sub")?;
+        Ok(Self { primary, standby })
+    }
+
+    /// Replaces the file names of the manual with those of the clusters.
+    fn fill(&self, line: &str) -> String {
+        let config = |cluster: &Cluster| cluster.root().join("client.toml").display().to_string();
+        line.replace("primary.toml", &config(&self.primary)).replace("standby.toml", &config(&self.standby))
+    }
+
+    /// Runs a command line, and returns all that it printed.
+    fn run(&self, line: &str) -> Result<String> {
+        self.primary
+            .shell(&format!("out=$({} 2>&1) && echo \"$out\" || {{ echo \"$out\" >&2; exit 1; }}", self.fill(line)))
+    }
+
+    fn follow(&self, heading: &str) -> Result<()> {
+        manual::commands("mirror.md", heading, &[])?
+            .iter()
+            .try_for_each(|line| self.primary.shell(&self.fill(line)).map(drop))
+    }
+
+    async fn finish(self) -> Result<()> {
+        self.primary.finish(&[]).await?;
+        self.standby.finish(&[]).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failover_and_failback_work_as_documented() -> Result<()> {
+    let mut sites = Sites::start().await?;
+    put(&sites.primary, "/data/sub/old", 1, 5 << 20)?;
+    sites.follow("Set up a mirror")?;
+    put(&sites.primary, "/data/not-mirrored", 2, 300_000)?;
+    sites.primary.kill_all()?;
+
+    sites.follow("Fail over")?;
+    ensure!(has(&sites.standby, "/data/sub/old", 1, 5 << 20));
+    put(&sites.standby, "/data/on-standby", 3, 300_000)?;
+
+    ["nn1", "dn1"].into_iter().try_for_each(|name| sites.primary.spawn(name))?;
+    sites.primary.until_healthy().await?;
+    sites.follow("Fail back")?;
+    ensure!(
+        has(&sites.primary, "/data/on-standby", 3, 300_000) && !has(&sites.primary, "/data/not-mirrored", 2, 300_000)
+    );
+    let kept = names(&sites.primary, "/data")?.into_iter().find(|name| name.starts_with("before-mirror-"));
+    ensure!(kept.is_some_and(|name| has(&sites.primary, &format!("/data/.snapshot/{name}/not-mirrored"), 2, 300_000)));
+    sites.run(ROUND)?;
+    sites.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_round_copies_only_changes_and_refuses_a_changed_target() -> Result<()> {
+    let sites = Sites::start().await?;
+    put(&sites.primary, "/data/sub/large", 1, 5 << 20)?;
+    sites.primary.shell("ashlar fs ln /data/sub/large /data/link && ashlar fs ln -s sub/large /data/symlink")?;
+    let first = sites.run(ROUND)?;
+    ensure!(first.contains("5.00MiB in") && first.contains("the copy is identical"), "{first}");
+
+    sites
+        .primary
+        .shell("ashlar fs mv /data/sub /data/moved && ashlar fs chmod 600 /data/link && ashlar fs rm /data/symlink")?;
+    put(&sites.primary, "/data/new", 2, 1000)?;
+    let second = sites.run(ROUND)?;
+    ensure!(second.contains(" 1000B in") && second.contains("the copy is identical"), "{second}");
+    ensure!(names(&sites.primary, "/data")?.len() == 1 && names(&sites.standby, "/data")?.len() == 1);
+
+    put(&sites.standby, "/data/foreign", 3, 10)?;
+    refused(&sites.primary, &sites.fill(ROUND), "\"foreign\" has changed there")?;
+    ensure!(has(&sites.standby, "/data/foreign", 3, 10));
+    sites.run(&format!("{ROUND} --force"))?;
+    ensure!(!has(&sites.standby, "/data/foreign", 3, 10));
+    refused(&sites.primary, &sites.fill("ashlar mirror /data --to primary.toml:/data/moved/copy"), "overlap")?;
+    sites.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_round_leaves_the_recovery_point_and_is_continued() -> Result<()> {
+    let sites = Sites::start().await?;
+    put(&sites.primary, "/data/first", 1, 300_000)?;
+    sites.run(ROUND)?;
+    let recovery_point = format!("/data/.snapshot/{}", names(&sites.standby, "/data")?[0]);
+    put(&sites.primary, "/data/first", 2, 5 << 20)?;
+    put(&sites.primary, "/data/sub/second", 3, 10)?;
+
+    // The round cannot finish while the datanode of the target is stopped.
+    sites.standby.pause("dn1")?;
+    let arguments = sites.fill(ROUND);
+    let mut round = sites.primary.command().args(arguments.split(' ').skip(1)).stderr(Stdio::null()).spawn()?;
+    let has_begun = until("the round has begun", async || Ok(names(&sites.standby, "/data")?.len() > 1)).await;
+    round.kill()?;
+    round.wait()?;
+    has_begun?;
+    sites.standby.resume("dn1")?;
+    sites.standby.until_healthy().await?;
+    ensure!(has(&sites.standby, &format!("{recovery_point}/first"), 1, 300_000));
+
+    sites.run(ROUND)?;
+    ensure!(has(&sites.standby, "/data/first", 2, 5 << 20) && names(&sites.standby, "/data")?.len() == 1);
+    let web = sites.standby.web_address("nn1")?;
+    let lag = "ashlar_namenode_mirror_lag_seconds{directory=\"/data\"}";
+    until("the target reports its lag", async || Ok(get(web, "/metrics", &[]).await?.text().contains(lag))).await?;
+    sites.finish().await
+}
