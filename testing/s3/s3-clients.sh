@@ -7,7 +7,8 @@ cd "$(dirname "$0")/../.."
 . scripts/cluster.sh
 need_tool s3-clients/bin/aws cluster "S3 CLIENTS WERE NOT TRIED"
 venv=$tools/s3-clients
-start_s3_cluster
+# Lifecycle rules are applied at this interval.
+ASHLAR_NAMENODE__TTL_INTERVAL=1s start_s3_cluster
 export AWS_CONFIG_FILE=$dir/aws-config
 
 # A second user, who owns nothing.
@@ -53,6 +54,12 @@ assert urllib.request.urlopen(sys.argv[1]).read() == open(sys.argv[2], "rb").rea
 END
 "$aws" s3 rm --quiet --recursive s3://tree
 "$aws" s3 rb s3://tree >/dev/null
+"$aws" s3 mb s3://kept >/dev/null
+"$aws" s3api put-bucket-versioning --bucket kept --versioning-configuration Status=Enabled
+version=$("$aws" s3api put-object --bucket kept --key page --body docs/s3.md --query VersionId --output text)
+"$aws" s3 rm --quiet s3://kept/page
+"$aws" s3api get-object --bucket kept --key page --version-id "$version" "$dir/version" >/dev/null
+cmp docs/s3.md "$dir/version"
 echo "ok      the AWS CLI"
 
 # Objects by the library, beside the gateway.

@@ -147,7 +147,10 @@ def by_rclone(directory):
 def by_restic(directory):
     restic = program("restic")
     source, back = tree(f"{directory}/tree"), f"{directory}/back"
-    environment = {**os.environ, "RESTIC_PASSWORD": "x", "RESTIC_REPOSITORY": f"s3:{ENDPOINT}/{BUCKET}/restic",
+    s3, bucket = module("boto3").client("s3"), f"{BUCKET}-restic"
+    s3.create_bucket(Bucket=bucket)
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    environment = {**os.environ, "RESTIC_PASSWORD": "x", "RESTIC_REPOSITORY": f"s3:{ENDPOINT}/{bucket}/restic",
                    "RESTIC_CACHE_DIR": f"{directory}/cache"}
     restic = [restic, *(["--cacert", CA] if CA else [])]
     run(*restic, "init", env=environment)
@@ -159,6 +162,11 @@ def by_restic(directory):
     same_trees(source, back)
     run(*restic, "forget", "--keep-last", "1", "--prune", env=environment)
     run(*restic, "check", env=environment)
+    history = s3.list_object_versions(Bucket=bucket)
+    assert any(marker["Key"].startswith("restic/snapshots/") for marker in history["DeleteMarkers"]), history
+    for version in history["Versions"] + history["DeleteMarkers"]:
+        s3.delete_object(Bucket=bucket, Key=version["Key"], VersionId=version["VersionId"])
+    s3.delete_bucket(Bucket=bucket)
 
 
 def by_s3fs(directory):

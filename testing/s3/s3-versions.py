@@ -353,6 +353,18 @@ def lifecycle_rules_are_stored_and_validated():
     refused(404, "NoSuchLifecycleConfiguration", s3.get_bucket_lifecycle_configuration, Bucket=bucket)
 
 
+def lifecycle_rule_expires_matching_objects():
+    plain, versioned = new_bucket(), new_bucket("Enabled")
+    rule = {"Status": "Enabled", "Filter": {"Prefix": "logs/"}, "Expiration": {"Date": datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)}}
+    for bucket in [plain, versioned]:
+        for key in ["kept", "logs/1"]:
+            put_result = s3.put_object(Bucket=bucket, Key=key, Body=b"content")
+        s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+        s3.get_waiter("object_not_exists").wait(Bucket=bucket, Key="logs/1", WaiterConfig={"Delay": 1, "MaxAttempts": 120})
+        assert read(Bucket=bucket, Key="kept") == b"content"
+    assert read(Bucket=versioned, Key="logs/1", VersionId=put_result["VersionId"]) == b"content"
+
+
 def snapshot_is_read_only_and_obeys_policy():
     bucket = new_bucket()
     for key in ["open", "secret/a"]:
@@ -380,7 +392,7 @@ def snapshot_is_read_only_and_obeys_policy():
 CLAIMS = [overwrite_keeps_versions, delete_marker_hides_object, suspended_bucket_replaces_null_version, version_listing_pages_in_order,
           noncurrent_version_can_be_copied_and_tagged, policy_decides_by_named_version, lock_configuration_needs_versioning,
           retention_protects_version, legal_hold_protects_copies_and_uploads, lock_operations_need_their_own_permissions,
-          lifecycle_rules_are_stored_and_validated, snapshot_is_read_only_and_obeys_policy]
+          lifecycle_rules_are_stored_and_validated, lifecycle_rule_expires_matching_objects, snapshot_is_read_only_and_obeys_policy]
 
 if __name__ == "__main__":
     claims.run(CLAIMS)
