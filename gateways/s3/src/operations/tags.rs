@@ -11,7 +11,7 @@ use crate::protocol::failure;
 use crate::protocol::tagging::{self, Limits};
 use crate::protocol::version;
 
-/// How often tagging follows an object that is replaced meanwhile.
+/// The most attempts to tag an object that is replaced meanwhile.
 const ATTEMPTS: usize = 8;
 
 pub(crate) async fn of_object(caller: &Caller, name: RequestedObject<'_>) -> S3Result<GetObjectTaggingOutput> {
