@@ -167,6 +167,7 @@ def snapshots(browser):
     browser.type("form[action^='/take-snapshot/'] input[name=name]", "<b> & 100%")
     browser.click("form[action^='/take-snapshot/'] button")
     until("the snapshot is listed", lambda: "All snapshots" in browser.text())
+    browser.shoot("snapshots")
     ashlar("fs", "rm", "--skip-trash", "/kept/report")
     browser.click("form[action^='/take-snapshot/'] li a")
     until("the snapshot opens", lambda: "Snapshots are read-only" in browser.text())
