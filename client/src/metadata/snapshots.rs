@@ -26,7 +26,7 @@ const CONCURRENT_STATS: usize = 64;
 /// The session of answers that no namenode gave.
 const NO_SESSION: SessionId = SessionId::new(0);
 
-enum Resolved {
+enum ResolvedPlace {
     Present,
     /// The `.snapshot` directory of this directory.
     List(Box<v1::SnapshotDirectory>),
@@ -77,23 +77,25 @@ pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Resul
         resolved.push(resolve(metadata, place).await?);
     }
     match (op, &resolved[..]) {
-        (op, all) if all.iter().all(|place| matches!(place, Resolved::Present)) => {
+        (op, all) if all.iter().all(|place| matches!(place, ResolvedPlace::Present)) => {
             metadata.ask_present(op, scope).await
         }
-        (Op::CloneRange(clone), [Resolved::Past(from), Resolved::Present]) => {
+        (Op::CloneRange(clone), [ResolvedPlace::Past(from), ResolvedPlace::Present]) => {
             let clone = v1::CloneRange { from: Some(from.inside.clone()), snapshot: Some(from.snapshot), ..clone };
             metadata.ask_present(Op::CloneRange(clone), scope).await.map_err(|fault| from.translate(fault))
         }
         (Op::FindSnapshots(_), _) => Ok((Reply::SnapshotDirectories(v1::SnapshotDirectories::default()), NO_SESSION)),
-        (Op::Access(access), [Resolved::Past(_) | Resolved::List(_)]) if access.mask & 2 != 0 => Err(Fault::ReadOnly),
-        (op, [Resolved::Past(place)]) if scope == Scope::Read => read(metadata, place, op).await,
-        (op, [Resolved::List(directory)]) if scope == Scope::Read => read_list(metadata, directory, op).await,
-        (_, [Resolved::Missing(fault)]) if scope == Scope::Read => Err(fault.clone()),
+        (Op::Access(access), [ResolvedPlace::Past(_) | ResolvedPlace::List(_)]) if access.mask & 2 != 0 => {
+            Err(Fault::ReadOnly)
+        }
+        (op, [ResolvedPlace::Past(place)]) if scope == Scope::Read => read(metadata, place, op).await,
+        (op, [ResolvedPlace::List(directory)]) if scope == Scope::Read => read_list(metadata, directory, op).await,
+        (_, [ResolvedPlace::Missing(fault)]) if scope == Scope::Read => Err(fault.clone()),
         _ => Err(Fault::ReadOnly),
     }
 }
 
-async fn resolve(metadata: &Metadata, given: v1::Where) -> Result<Resolved, Fault> {
+async fn resolve(metadata: &Metadata, given: v1::Where) -> Result<ResolvedPlace, Fault> {
     let names: Vec<Vec<u8>> = follow::names(&given.path).map(<[u8]>::to_vec).collect();
     let base = InodeId::new(given.base);
     if let Some(directory) = snapshots_of(base) {
@@ -104,7 +106,7 @@ async fn resolve(metadata: &Metadata, given: v1::Where) -> Result<Resolved, Faul
     if is_in_snapshot(base) {
         let (snapshot, inode) = metadata.snapshot_inodes().decode(base)?;
         let inside = v1::Where { base: inode.get(), path: given.path.clone() };
-        return Ok(Resolved::Past(PastPlace { snapshot, inside, given, skipped: 0 }));
+        return Ok(ResolvedPlace::Past(PastPlace { snapshot, inside, given, skipped: 0 }));
     }
     for at in (0..names.len()).filter(|at| is_snapshot_directory(&names[*at])) {
         let parent = v1::Where { base: given.base, path: follow::joined(&names[..at]) };
@@ -116,7 +118,7 @@ async fn resolve(metadata: &Metadata, given: v1::Where) -> Result<Resolved, Faul
             Err(fault) => return Err(fault),
         }
     }
-    Ok(Resolved::Present)
+    Ok(ResolvedPlace::Present)
 }
 
 /// Resolves `names[at..]` in the `.snapshot` directory of `parent`. Returns `None` if `parent` does not allow snapshots.
@@ -125,16 +127,24 @@ async fn enter(
     parent: v1::Where,
     given: &v1::Where,
     (names, at): (&[Vec<u8>], usize),
-) -> Result<Option<Resolved>, Fault> {
+) -> Result<Option<ResolvedPlace>, Fault> {
     let name = names.get(at).map(|name| String::from_utf8(name.clone()).unwrap_or_default());
     let Some(directory) = find(metadata, parent, name).await? else { return Ok(None) };
-    let Some(name) = names.get(at) else { return Ok(Some(Resolved::List(Box::new(directory)))) };
+    let Some(name) = names.get(at) else { return Ok(Some(ResolvedPlace::List(Box::new(directory)))) };
     let Some(found) = directory.snapshots.first() else {
         let (path, name) = (String::from_utf8_lossy(&directory.path), String::from_utf8_lossy(name));
-        return Ok(Some(Resolved::Missing(refused(Code::NotFound, format!("{path} has no snapshot named {name:?}")))));
+        return Ok(Some(ResolvedPlace::Missing(refused(
+            Code::NotFound,
+            format!("{path} has no snapshot named {name:?}"),
+        ))));
     };
     let inside = v1::Where { base: found.directory, path: follow::joined(&names[at + 1..]) };
-    Ok(Some(Resolved::Past(PastPlace { snapshot: reference(found), inside, given: given.clone(), skipped: at + 1 })))
+    Ok(Some(ResolvedPlace::Past(PastPlace {
+        snapshot: reference(found),
+        inside,
+        given: given.clone(),
+        skipped: at + 1,
+    })))
 }
 
 async fn find(
