@@ -99,7 +99,7 @@ pub struct Relay {
     slowest_below: Vec<u32>,
     /// The number of hops below this one.
     downstream: usize,
-    /// How long the latest acknowledgement from below took. No disk below took longer for those packets.
+    /// The latency of the latest downstream acknowledgement, which bounds that of every downstream disk for those packets.
     below_latency: Duration,
 }
 

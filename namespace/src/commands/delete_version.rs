@@ -9,7 +9,7 @@ use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{KeyVersions, changes};
 
-/// Deletes one version of an object, or a delete marker, permanently. A missing version is no error.
+/// Deletes one version of an object, or a delete marker, permanently. It succeeds if the version does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct DeleteVersion {
     #[n(0)]

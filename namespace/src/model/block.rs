@@ -49,7 +49,7 @@ pub struct BlockRow {
     #[n(6)]
     #[cbor(default)]
     pub leaving: Vec<BlockLocation>,
-    /// How many bytes of it extents hold, of one file or of several. The block is dropped at zero, unless it is `preserved` (invariant 11).
+    /// The bytes that the extents of all files refer to. The block is dropped at zero, unless it is `preserved` (invariant 11).
     #[n(7)]
     pub live: ByteSize,
     /// The generation that a recovery under way will end the block with. Readers keep to `generation` until then; nothing
