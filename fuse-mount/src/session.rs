@@ -204,18 +204,16 @@ fn config(options: &Options) -> fuser::Config {
     config
 }
 
-/// Resolves a mount point to its canonical path. Unmounts the mount that a killed daemon has left there.
+/// Resolves a mount point to its canonical path. Unmounts the mounts that killed daemons have left there.
 fn resolve(point: &Path) -> io::Result<PathBuf> {
     let point: PathBuf = std::path::absolute(point)?.components().collect();
-    match std::fs::metadata(&point) {
-        Err(error) if error.raw_os_error() == Some(libc::ENOTCONN) => {
-            tracing::warn!(point = %point.display(), "unmounting a stale mount whose daemon has exited");
-            detach(&point)?;
-        }
-        Ok(found) if !found.is_dir() => return Err(io::ErrorKind::NotADirectory.into()),
-        found => {
-            found?;
-        }
+    // The kernel answers stat(2) from its cache even for a dead mount, but never statfs(2).
+    while rustix::fs::statfs(&point).is_err_and(|error| error == rustix::io::Errno::NOTCONN) {
+        tracing::warn!(point = %point.display(), "unmounting a stale mount whose daemon has exited");
+        detach(&point)?;
+    }
+    if !std::fs::metadata(&point)?.is_dir() {
+        return Err(io::ErrorKind::NotADirectory.into());
     }
     point.canonicalize()
 }
