@@ -80,7 +80,7 @@ pub use files::reader::FileReader;
 pub use files::trash::{BURIED, TrashItem, Trashed};
 pub use files::unnamed::SparseWriter;
 pub use files::watcher::Watcher;
-pub use files::writer::{FileWriter, StoredBlock};
+pub use files::writer::{FileJournal, FileWriter, StoredBlock};
 pub use metadata::credentials::{use_credentials, use_old_cluster_key};
 pub use metadata::watching::{Changed, ChangedChild, Event};
 pub use model::attributes::{Attributes, Defaults, Durability, Entry, Kind, ParseDurabilityError, Quota, Usage};

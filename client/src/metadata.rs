@@ -6,6 +6,7 @@ pub(crate) mod credentials;
 mod deferred;
 mod dial;
 mod follow;
+pub(crate) mod journals;
 mod operations;
 pub(crate) mod other_server;
 pub(crate) mod snapshots;

@@ -289,6 +289,7 @@ impl Reporter {
             bad_sources: Vec::new(),
             offered: None,
             gathered: None,
+            records: None,
         });
     }
 

@@ -191,7 +191,14 @@ mod tests {
         metrics.opened_locally(None);
         metrics.heartbeat(None);
         let task = Some(v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub::default())) });
-        metrics.did(&v1::TaskResult { task, error: None, bad_sources: Vec::new(), offered: None, gathered: None });
+        metrics.did(&v1::TaskResult {
+            task,
+            error: None,
+            bad_sources: Vec::new(),
+            offered: None,
+            gathered: None,
+            records: None,
+        });
         let (volume, report) = report(1, false);
         metrics.show(volume, &report);
         let mut told = telemetry::text(&registry);
@@ -209,7 +216,14 @@ mod tests {
         metrics.wrote(None);
         metrics.read(Some(Code::NoSuchBlock));
         let task = Some(v1::Task { kind: Some(v1::task::Kind::Delete(v1::DeleteReplica::default())) });
-        metrics.did(&v1::TaskResult { task, error: None, bad_sources: Vec::new(), offered: None, gathered: None });
+        metrics.did(&v1::TaskResult {
+            task,
+            error: None,
+            bad_sources: Vec::new(),
+            offered: None,
+            gathered: None,
+            records: None,
+        });
         let text = telemetry::text(&registry);
         for line in [
             "ashlar_datanode_scrub_bytes_total 7",

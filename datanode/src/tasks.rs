@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 use types::inventory::Bucket;
+use types::journal::RecordHeader;
 use types::{BlockId, ByteSize, Code, GenStamp, StorageId, Term};
 
 use crate::copy::{self, Copy};
@@ -298,29 +299,39 @@ async fn takeover_task(node: &Node, queued: Queued, known: &RunningTasks) {
     if !node.is_current(term) {
         return forget(known, &key);
     }
-    let outcome = match key {
-        Key::Offer(storage, block, generation) => {
-            on_volume(node, storage, move |volume| volume.offer(block, generation).map(Some)).await
+    let mut result = v1::TaskResult::default();
+    let outcome = match (&key, &task.kind) {
+        (&Key::Offer(storage, block, generation), _) => {
+            let offered = on_volume(node, storage, move |volume| volume.offer(block, generation)).await;
+            offered.map(|Offered { length, intact, reaches_sync_mark }| {
+                result.offered = Some(v1::Offered { length: length.get(), intact, reaches_sync_mark });
+            })
         }
-        Key::End(storage, block, generation, length) => {
-            on_volume(node, storage, move |volume| volume.end(block, generation, length).map(|()| None)).await
+        (&Key::End(storage, block, generation, length), Some(v1::task::Kind::End(end))) => {
+            let checkpoint = end.journal_checkpoint;
+            let ended = on_volume(node, storage, move |volume| {
+                volume.end(block, generation, length)?;
+                checkpoint.map(|checkpoint| volume.journal_records(block, generation, checkpoint)).transpose()
+            });
+            ended.await.map(|records| result.records = records.as_deref().map(journal_records))
         }
-        Key::Delete(..) | Key::Copy(..) | Key::Gather(..) | Key::Check(..) => {
-            unreachable!("they have queues of their own")
-        }
+        _ => unreachable!("other tasks have queues of their own"),
     };
-    match &outcome {
-        Ok(offered) => info!(?key, ?offered, "replica recovery step finished"),
-        Err((code, reason)) => warn!(?key, %code, reason, "replica recovery step failed"),
+    match outcome {
+        Ok(()) => info!(?key, offered = ?result.offered, "replica recovery step finished"),
+        Err((code, reason)) => {
+            warn!(?key, %code, reason, "replica recovery step failed");
+            result.error = Some(proto::error(code, reason));
+        }
     }
-    let (offered, error) = match outcome {
-        Ok(offered) => (offered, None),
-        Err((code, reason)) => (None, Some(proto::error(code, reason))),
-    };
-    let offered = offered.map(|Offered { length, intact }| v1::Offered { length: length.get(), intact });
-    // Forgotten first: whoever hears the result may ask for the next step at once.
+    // Forgotten first: the leader may order the next step as soon as it has the result.
     forget(known, &key);
-    node.add_result(v1::TaskResult { task: Some(task), error, offered, ..v1::TaskResult::default() });
+    node.add_result(v1::TaskResult { task: Some(task), ..result });
+}
+
+fn journal_records(records: &[RecordHeader]) -> v1::JournalRecords {
+    let (offsets, lengths) = records.iter().map(|record| (record.offset, record.length)).unzip();
+    v1::JournalRecords { offsets, lengths, mtime: records.last().map_or(0, |last| last.mtime.signed_nanos()) }
 }
 
 async fn on_volume<T: Send + 'static>(

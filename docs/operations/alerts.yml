@@ -119,6 +119,13 @@ groups:
         annotations:
           summary: "Volume {{ $labels.volume }} of {{ $labels.instance }} has less than a tenth left."
           runbook: Add a datanode or a disk, or remove data. Below 5% the cluster counts as degraded.
+      - alert: AshlarJournalStuck
+        expr: min(ashlar_namenode_write_journals_recovering) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: Files cannot be read, because the recovery of their write journals does not end.
+          runbook: "`ashlar admin doctor` names the files and the missing datanodes. Bring one of these back."
       - alert: AshlarSnapshotSpace
         expr: max(ashlar_namenode_tree_snapshot_bytes) > sum(ashlar_datanode_volume_free_bytes)
         for: 1h

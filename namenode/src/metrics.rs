@@ -1,6 +1,7 @@
 //! What a namenode counts. Made where the process starts, and handed down; numbers that nobody counts as they change are
 //! brought up to date by [`Probe::observe`].
 
+mod journals;
 mod observed;
 mod snapshots;
 

@@ -18,10 +18,13 @@ impl Probe {
     pub async fn observe(&self) {
         let Some(service) = self.0.upgrade() else { return };
         let reader = Arc::clone(&service);
-        let observe =
-            move || reader.metrics.observed.snapshots.observe(&reader.state.store.state().snapshot(), wall_clock());
+        let observe = move || {
+            let (observed, state) = (&reader.metrics.observed, reader.state.store.state());
+            observed.journals.observe(&state.snapshot())?;
+            observed.snapshots.observe(&state.snapshot(), wall_clock())
+        };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(observe).await {
-            tracing::warn!(%error, "cannot read the snapshots for the metrics");
+            tracing::warn!(%error, "cannot read the state for the metrics");
         }
         match rpc::status(&service).await {
             Ok(status) => {

@@ -8,6 +8,7 @@ mod delegations;
 pub(crate) mod fields;
 mod inherited;
 mod inventory;
+mod journals;
 mod keys;
 mod reply;
 mod sessions;
@@ -43,6 +44,7 @@ use fields::{
 };
 pub(crate) use inherited::{inherit, intended_path, is_nameless, spread};
 pub(crate) use inventory::{Deltas, deltas, digests, page};
+pub(crate) use journals::JournalTail;
 pub(crate) use keys::{access_keys, buckets, key_page, opened_object};
 pub(crate) use reply::{
     done, extents, in_force, listing, opened, refusal, renewed, reply, stated, supergroup, xattr, xattr_names,
@@ -167,7 +169,7 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         }
         Kind::AllocateBlocks(allocate) => return Ok(content::allocate(allocate, settings)?),
         Kind::ReleaseBlocks(release) => content::release(release)?,
-        Kind::WriteExtents(write) => content::write(write, settings)?,
+        Kind::WriteExtents(write) => content::write(write, settings)?.into(),
         Kind::Truncate(truncate) => content::truncate(truncate, settings)?,
         Kind::Punch(punch) => content::punch(punch, settings)?,
         Kind::CloneRange(clone) => content::clone_range(clone, settings)?,
@@ -179,6 +181,10 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         Kind::ReleaseLocks(release) => sessions::release(&release)?,
         Kind::OpenHandle(open) => sessions::open(open, settings)?,
         Kind::CloseHandles(close) => sessions::close(close)?,
+        Kind::OpenJournal(wire) => return Ok(journals::open(wire)?),
+        Kind::CheckpointJournal(wire) => journals::checkpoint(wire, settings)?,
+        Kind::CloseJournal(wire) => journals::close(wire)?,
+        Kind::AcceptJournalLoss(wire) => journals::accept_loss(wire)?,
         Kind::Delegate(wire) => delegations::delegate(wire, settings)?,
         // That of a stream is read by `commit_deferred`.
         Kind::CommitDeferred(_) => return Err(wrong("DeferredChange.op", "cannot be deferred").into()),

@@ -7,7 +7,7 @@
 use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Timestamp};
 
 use crate::model::incident::{Incident, IncidentKind, IncidentsRow};
-use crate::model::{Policy, PolicyRow, PolicyValue, Rows, View, ViewError, Write, codec, key};
+use crate::model::{JournalRow, Policy, PolicyRow, PolicyValue, Rows, View, ViewError, Write, codec, key};
 
 /// More of anything than a cluster uses between a backup and its loss.
 pub const SKIPPED: u64 = 1_000_000_000_000;
@@ -55,6 +55,8 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     let write = |key: &[u8], value: Vec<u8>| Write { key: key.to_vec(), value: Some(value) };
     // A holder has used inode numbers that the backup still has as reserved, and may have returned and got delegations since.
     system.delegations = None;
+    // The replicas of a journal are deleted soon after it was closed, so its recovery would not end.
+    system.blocks -= system.journals.take().unwrap_or(0);
     let mut writes = vec![
         write(key::SYSTEM, codec::encode(&system)),
         write(key::POLICY, codec::encode(&policies)),
@@ -62,6 +64,11 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     ];
     for range in key::of_delegations() {
         writes.extend(view.page(&range, usize::MAX)?.into_iter().map(|(key, _)| Write { key, value: None }));
+    }
+    for (key, value) in view.page(&key::all_journals(), usize::MAX)? {
+        let JournalRow { session, block, .. } = codec::decode(&key, &value)?;
+        let rows = [key, key::journal_of_session(session, block.inode()), key::block(block)];
+        writes.extend(rows.map(|key| Write { key, value: None }));
     }
     Ok(writes)
 }

@@ -15,12 +15,19 @@ pub(crate) struct RecoverArgs {
     /// Also recover files whose writers may still be running, which then lose their lease; owner only
     #[arg(short, long)]
     force: bool,
+    /// End the recovery of a write journal whose datanodes are lost, giving up the last synced writes; owner only
+    #[arg(long, conflicts_with = "force")]
+    accept_loss: bool,
 }
 
 pub(crate) async fn run(client: &Client, args: RecoverArgs) -> Result<(), Failure> {
     let mut failures = Failures::default();
     for RemotePath { path, .. } in &args.paths {
-        if let Err(error) = client.recover_lease(path, args.force).await {
+        let recovered = match args.accept_loss {
+            true => client.accept_journal_loss(path).await,
+            false => client.recover_lease(path, args.force).await,
+        };
+        if let Err(error) = recovered {
             let advice = [(Code::LeaseHeld, "-f revokes the lease of that writer immediately")];
             failures.add(advise(&error, if args.force { &[] } else { &advice }))?;
         }

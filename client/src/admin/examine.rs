@@ -59,6 +59,15 @@ pub struct StuckFile {
     pub nodes: Vec<NodeId>,
 }
 
+impl StuckFile {
+    pub(crate) const JOURNAL: &str = "a client with a write journal";
+
+    /// Returns whether recovery waits for a write journal, in which case the file cannot be read either.
+    pub fn has_journal(&self) -> bool {
+        self.recovering && self.writer == Self::JOURNAL
+    }
+}
+
 /// A failed connection to a datanode that should be reachable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -173,7 +182,7 @@ fn examined(wire: v1::ExamineReply, before: u64, after: u64) -> Examined {
             .map(|file| StuckFile {
                 inode: InodeId::new(file.inode),
                 path: file.path,
-                writer: file.writer,
+                writer: if file.journal { StuckFile::JOURNAL.to_owned() } else { file.writer },
                 since: Duration::from_millis(file.silent_ms),
                 recovering: file.recovering,
                 nodes: file.nodes.into_iter().map(NodeId::new).collect(),

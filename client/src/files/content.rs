@@ -488,14 +488,8 @@ impl Client {
             }
             [..] => return Err(Fault::SessionLost),
         };
-        let write = v1::WriteExtents {
-            place: Some(wire::place(at)),
-            blocks: blocks.iter().map(StoredBlock::done).collect(),
-            edits: edits.iter().map(|edit| wire_edit(edit, blocks)).collect::<Result<_, _>>()?,
-            append,
-            terms: Some(terms(options)),
-            inline: inline.map(Vec::from),
-        };
+        let write =
+            v1::WriteExtents { append, inline: inline.map(Vec::from), ..write_extents(at, blocks, edits, options)? };
         self.written(Op::WriteExtents(write), scope).await.map(|(written, _)| written)
     }
 
@@ -509,6 +503,21 @@ impl Client {
             other => Err(Metadata::unexpected(&other)),
         }
     }
+}
+
+pub(crate) fn write_extents(
+    at: &Place,
+    blocks: &[StoredBlock],
+    edits: &[Edit],
+    options: ContentOptions,
+) -> Result<v1::WriteExtents, Fault> {
+    Ok(v1::WriteExtents {
+        place: Some(wire::place(at)),
+        blocks: blocks.iter().map(StoredBlock::done).collect(),
+        edits: edits.iter().map(|edit| wire_edit(edit, blocks)).collect::<Result<_, _>>()?,
+        terms: Some(terms(options)),
+        ..Default::default()
+    })
 }
 
 fn wire_edit(edit: &Edit, blocks: &[StoredBlock]) -> Result<v1::Edit, Fault> {

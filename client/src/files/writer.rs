@@ -2,6 +2,7 @@
 
 mod append;
 mod file;
+mod journal;
 mod once;
 mod pipeline;
 mod spares;
@@ -31,6 +32,7 @@ use crate::model::wire;
 pub(crate) use append::recover;
 pub(crate) use file::Closed;
 pub use file::StoredPart;
+pub use journal::FileJournal;
 pub use once::StoredBlock;
 pub(crate) use once::{probe, store};
 

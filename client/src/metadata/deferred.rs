@@ -84,6 +84,9 @@ impl Deferral {
 
     /// Answers an operation, locally if possible.
     pub(super) async fn call(&self, metadata: &Metadata, op: Op, scope: Scope) -> Result<Answer, Fault> {
+        if metadata.watching().journals.forbids_deferral(&op) {
+            return Box::pin(self.direct(metadata, op, scope)).await;
+        }
         let principal = metadata.principal.as_ref().unwrap_or(&self.principal);
         let mut tried = None;
         for _ in 0..PREPARATIONS {

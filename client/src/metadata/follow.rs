@@ -183,6 +183,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         Op::OpenHandle(op) => [op.place.as_mut(), None],
         Op::Append(op) => [op.place.as_mut(), None],
         Op::RecoverLease(op) => [op.place.as_mut(), None],
+        Op::AcceptJournalLoss(op) => [op.place.as_mut(), None],
         Op::CreateBucket(op) => [op.place.as_mut(), None],
         Op::Access(op) => [op.place.as_mut(), None],
         Op::Stat(op) => [op.place.as_mut(), None],
@@ -220,6 +221,9 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         | Op::ListTrash(_)
         | Op::SetSupergroup(_)
         | Op::FindSupergroup(_)
+        | Op::OpenJournal(_)
+        | Op::CheckpointJournal(_)
+        | Op::CloseJournal(_)
         | Op::SetLock(_)
         | Op::TestLock(_)
         | Op::ReleaseLocks(_)

@@ -16,6 +16,8 @@ use proto::v1::change::What;
 use tokio::sync::Notify;
 use types::InodeId;
 
+use super::journals::JournalRegistry;
+
 /// Inodes with changes, and names and children in them, that wait to be taken by one watcher.
 const PENDING: usize = 4096;
 
@@ -63,6 +65,7 @@ pub(crate) struct Watching {
     state: Mutex<State>,
     /// Delegations to return.
     pub(crate) recalled: LeaderRequests,
+    pub(crate) journals: JournalRegistry,
     /// Watches that keep a directory from being delegated to another client.
     pub(crate) wanted: LeaderRequests,
 }
@@ -245,7 +248,8 @@ impl Watching {
     }
 
     /// What the leader tells.
-    pub(crate) fn told(&self, changes: v1::Changes) {
+    pub(crate) fn told(&self, mut changes: v1::Changes) {
+        changes.recalled.retain(|inode| !self.journals.recall(InodeId::new(*inode)));
         self.recalled.add(changes.recalled);
         self.wanted.add(changes.wanted);
         let mut state = self.state();

@@ -15,6 +15,7 @@ mod directories;
 mod durability;
 mod error;
 mod inventory;
+mod journal;
 mod read;
 mod recovery;
 mod scrub;

@@ -66,7 +66,7 @@ impl Volume {
     }
 }
 
-fn read_sync_marks(file: &File) -> Result<SyncMarks, StoreError> {
+pub(super) fn read_sync_marks(file: &File) -> Result<SyncMarks, StoreError> {
     let mut bytes = [0; SyncMarks::SIZE];
     match file.read_exact_at(&mut bytes, SyncMarks::OFFSET) {
         Ok(()) => Ok(SyncMarks::decode(&bytes).unwrap_or_default()),

@@ -20,6 +20,7 @@ use types::{BlockId, BlockOffset, ByteSize, GenStamp};
 
 use super::StoreError;
 use super::error::during;
+use super::recovery::read_sync_marks;
 use super::volume::Volume;
 use super::write::Begin;
 use crate::replica::{Layout, writing_path};
@@ -32,6 +33,8 @@ pub(crate) struct Offered {
     pub(crate) length: ByteSize,
     /// Whether that is all that was ever taken. After a restart nobody knows.
     pub(crate) intact: bool,
+    /// The replica was synced, and verifies at least up to its older sync mark.
+    pub(crate) reaches_sync_mark: bool,
 }
 
 impl Volume {
@@ -59,7 +62,9 @@ impl Volume {
                 }
             };
             let length = verified(&file, layout, block, extent)?;
-            Ok(Offered { length: ByteSize::new(length), intact: intact && length == extent.length })
+            let marks = read_sync_marks(&file)?;
+            let reaches_sync_mark = marks.latest.length > 0 && length >= marks.previous.length;
+            Ok(Offered { length: ByteSize::new(length), intact: intact && length == extent.length, reaches_sync_mark })
         })
     }
 

@@ -290,7 +290,14 @@ async fn copy_and_delete(namenode: &Namenode) {
     let bad_sources = vec![bad.storage.as_bytes().to_vec()];
     assert_eq!(
         result,
-        v1::TaskResult { task: Some(task.clone()), error: None, bad_sources, offered: None, gathered: None }
+        v1::TaskResult {
+            task: Some(task.clone()),
+            error: None,
+            bad_sources,
+            offered: None,
+            gathered: None,
+            records: None
+        }
     );
     assert!(read(new, block(1), 1, 0, content.len() as u64).await.expect("reads") == content);
     // Again is harmless.

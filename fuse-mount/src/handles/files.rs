@@ -239,6 +239,9 @@ impl Files {
                 handles.remove();
             }
         }
+        if by_inode.get(&inode).is_some_and(|known| known.handles == 1) {
+            closed.file.close_journal();
+        }
         drop(closed);
         if let Some(known) = by_inode.get_mut(&inode) {
             known.handles -= 1;

@@ -214,16 +214,16 @@ impl Files {
         } else if self.admission.may_buffer(&open.bounds, data.len() as u64, open.file.replication().into()).await {
             Ok(())
         } else {
-            self.store(handle).await
+            self.checked(handle, open.file.flush().await).await
         }
     }
 
     /// A descriptor of the handle is closed: everything is written, and then what its process had locked is free.
     pub(crate) async fn flush(&self, handle: FileHandle, owner: LockOwner) -> Result<(), Failure> {
         let open = self.handle(handle)?;
-        let stored = self.store(handle).await;
+        let stored = self.checked(handle, open.file.make_durable().await).await;
         if self.locks.has(open.file.inode, owner.0) {
-            open.file.wait_until_stored().await;
+            open.file.wait_until_durable().await;
         }
         self.locks.closed(open.file.inode, owner.0).await;
         stored
@@ -231,9 +231,10 @@ impl Files {
 
     /// Makes the file durable, with all changes that were made before.
     pub(crate) async fn sync(&self, handle: FileHandle) -> Result<(), Failure> {
-        let stored = self.store(handle).await;
+        let file = &self.handle(handle)?.file;
+        let stored = self.checked(handle, file.sync().await).await;
         // First: its failure is the cause of the other.
-        self.barrier(self.handle(handle)?.file.inode).await.and(stored)
+        self.barrier(file.inode).await.and(stored)
     }
 
     /// Commits all deferred changes. Fails if anything was lost that no barrier has reported.
@@ -242,12 +243,10 @@ impl Files {
         committed.and(self.write_back.losses().barrier().map_err(Failure::from))
     }
 
-    /// Makes what was written visible to all clients.
-    async fn store(&self, handle: FileHandle) -> Result<(), Failure> {
-        let file = &self.handle(handle)?.file;
-        file.flush().await?;
-        // Data that was written under a lost lock is not stored.
-        self.locks.check(file.inode, handle.0).await.map(drop)
+    /// Returns the result of storing data. It is a failure if the handle has lost a lock, because data written under that is discarded.
+    async fn checked(&self, handle: FileHandle, stored: Result<(), write_back::Error>) -> Result<(), Failure> {
+        stored?;
+        self.locks.check(self.handle(handle)?.file.inode, handle.0).await.map(drop)
     }
 
     /// fcntl(2) and flock(2). Dirty data is stored before a lock is released, so that the next holder reads it.
@@ -260,7 +259,7 @@ impl Files {
     ) -> Result<(), Failure> {
         if request.kind == libc::F_UNLCK && self.locks.has(inode, request.owner) {
             // A failure is reported by write, fsync and close.
-            self.handle(handle)?.file.wait_until_stored().await;
+            self.handle(handle)?.file.wait_until_durable().await;
         }
         let actor = self.actor_of(handle);
         let is_unlock = request.kind == libc::F_UNLCK;
@@ -282,7 +281,7 @@ impl Files {
         let Ok(open) = self.handle(handle) else { return };
         let inode = open.file.inode;
         if owner.is_some_and(|owner| self.locks.has(inode, owner.0)) {
-            open.file.wait_until_stored().await;
+            open.file.wait_until_durable().await;
         }
         let dirty = open.file.dirty_since().map(|_| open.file.clone());
         drop(open);

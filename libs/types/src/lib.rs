@@ -15,6 +15,7 @@ pub mod duration;
 mod error;
 mod ids;
 pub mod inventory;
+pub mod journal;
 mod level;
 pub mod lifecycle;
 mod number;

@@ -9,6 +9,7 @@
 //! 3. What is held is counted exactly: each byte of a run or batch once.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
@@ -43,6 +44,15 @@ impl Batch {
 
     pub(crate) fn end(&self) -> u64 {
         self.runs.last().map_or(0, |(offset, data)| offset + data.len() as u64)
+    }
+
+    /// Returns the parts of the runs within a range.
+    pub(crate) fn slices(&self, range: Range<u64>) -> impl Iterator<Item = (u64, Bytes)> {
+        let first = self.runs.partition_point(|(start, run)| end_of(*start, run) <= range.start);
+        self.runs[first..].iter().take_while(move |(start, _)| *start < range.end).map(move |(start, run)| {
+            let (from, to) = (range.start.max(*start), range.end.min(end_of(*start, run)));
+            (from, run.slice(index(from - start)..index(to - start)))
+        })
     }
 }
 
@@ -137,6 +147,22 @@ impl Dirty {
         pieces
     }
 
+    /// Returns the offset and the bytes of a range that was written since the last batch.
+    pub(crate) fn newest(&self, Range { start, end }: Range<u64>) -> (u64, Bytes) {
+        let first = self.runs.range(..=start).next_back().map_or(start, |(first, _)| *first);
+        let mut data = BytesMut::with_capacity(index(end - start));
+        for (at, run) in self.runs.range(first..end) {
+            data.extend_from_slice(&run[index(start.max(*at) - at)..index(end.min(end_of(*at, run)) - at)]);
+        }
+        assert_eq!(data.len() as u64, end - start, "the runs cover the range");
+        (start, data.freeze())
+    }
+
+    /// Returns whether a run may have at least this length.
+    pub(crate) fn may_have_run_of(&self, length: usize) -> bool {
+        self.longest_run >= length
+    }
+
     /// Whether every byte of the range is held, so that the cluster need not be asked.
     pub(crate) fn covers(&self, offset: u64, length: u64) -> bool {
         let (mut at, end) = (offset, offset + length);
@@ -159,7 +185,7 @@ impl Dirty {
 
     /// Freezes runs: all of them, or those of at least `shortest` bytes. Nothing if there are none.
     pub(crate) fn freeze(&mut self, shortest: usize) -> Option<Batch> {
-        if self.longest_run < shortest {
+        if !self.may_have_run_of(shortest) {
             return None;
         }
         self.longest_run = shortest.saturating_sub(1);

@@ -9,11 +9,13 @@ mod cache;
 mod dirty;
 mod error;
 mod file;
+mod ledger;
 mod losses;
 mod memory;
 mod outage;
 mod state;
 mod store;
+mod sync_rate;
 mod uploader;
 mod write_back;
 

@@ -3,19 +3,43 @@
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use client::{Attributes, FileReader};
+use client::{Attributes, FileJournal, FileReader};
 use types::{ByteSize, SessionId, Timestamp};
 
-use crate::actor::Actor;
+use crate::actor::{Actor, WriteOrigin};
 use crate::append_buffer::AppendBuffer;
 use crate::cache::Ticket;
 use crate::dirty::{Batch, Dirty};
 use crate::error::Cause;
+use crate::ledger::{BatchWrites, JournalLedger};
+use crate::sync_rate::SyncRate;
+
+/// The maximum length of a run. A full run is stored at once, so this is also the block size of a large file.
+const MAX_RUN: usize = 16 << 20;
+/// Setuid and setgid.
+const PRIVILEGES: u32 = 0o6000;
 
 /// A batch, and the session of the lock under which it was written.
 pub(crate) struct FrozenBatch {
     pub(crate) batch: Batch,
     pub(crate) session: Option<SessionId>,
+    /// Present if the file had a write journal.
+    pub(crate) checkpoint: Option<JournalCheckpoint>,
+}
+
+/// The records of a write journal that a batch supersedes.
+pub(crate) struct JournalCheckpoint {
+    pub(crate) journal: Arc<FileJournal>,
+    /// The length of the journal when the batch was frozen.
+    pub(crate) position: u64,
+    pub(crate) writes: BatchWrites,
+}
+
+/// The write journal that takes the syncs of a file.
+#[derive(Debug)]
+pub(crate) struct OpenJournal {
+    pub(crate) journal: Arc<FileJournal>,
+    pub(crate) ledger: JournalLedger,
 }
 
 /// The locations of the committed bytes, and when they were requested.
@@ -36,7 +60,7 @@ pub(crate) struct FileState {
     pub(crate) attributes_ticket: Option<Ticket>,
     /// When the newest dirty byte was written.
     pub(crate) written_at: Option<SystemTime>,
-    /// When the oldest dirty byte was written.
+    /// When the oldest dirty byte was written. With a journal, the time of the last batch if that is later.
     pub(crate) dirty_since: Option<Instant>,
     /// The next commit clears setuid and setgid.
     pub(crate) clear_suid: bool,
@@ -48,6 +72,8 @@ pub(crate) struct FileState {
     /// The first permanent failure to store data.
     pub(crate) failed: Option<Cause>,
     pub(crate) frozen_batches: u64,
+    pub(crate) journal: Option<OpenJournal>,
+    pub(crate) sync_rate: SyncRate,
     /// The users who last opened the file for reading and for writing.
     pub(crate) reader: Actor,
     pub(crate) writer: Actor,
@@ -68,6 +94,8 @@ impl FileState {
             block_map_version: 0,
             failed: None,
             frozen_batches: 0,
+            journal: None,
+            sync_rate: SyncRate::default(),
             reader: Actor::default(),
             writer: Actor::default(),
         }
@@ -77,7 +105,36 @@ impl FileState {
         !self.dirty.is_empty() || !self.appends.is_empty()
     }
 
-    pub(crate) fn record_write(&mut self) {
+    pub(crate) fn has_privileges(&self) -> bool {
+        self.attributes.mode & PRIVILEGES != 0
+    }
+
+    /// Buffers a write at an offset, or else at the known end. Returns the growth of the dirty data, and the batches that are due.
+    pub(crate) fn write(
+        &mut self,
+        offset: Option<u64>,
+        data: &[u8],
+        origin: WriteOrigin,
+    ) -> (u64, [Option<FrozenBatch>; 2]) {
+        let of_other_session = if self.session == origin.session { None } else { self.freeze(0) };
+        self.session = origin.session;
+        let (before, start) = (self.dirty.bytes(), offset.unwrap_or_else(|| self.end_of_runs()));
+        self.dirty.write(start, data, MAX_RUN);
+        if let Some(open) = &mut self.journal {
+            open.ledger.record_write(start..start + data.len() as u64, offset.is_none());
+        }
+        self.record_write(data.len());
+        self.clear_suid |= origin.clear_suid;
+        (self.dirty.bytes() - before, [of_other_session, self.freeze(MAX_RUN)])
+    }
+
+    /// Returns the length of the file without the data in the append buffer.
+    fn end_of_runs(&self) -> u64 {
+        self.attributes.length.get().max(self.dirty.end())
+    }
+
+    pub(crate) fn record_write(&mut self, bytes: usize) {
+        self.sync_rate.record_write(bytes);
         self.written_at = Some(SystemTime::now());
         self.dirty_since.get_or_insert_with(Instant::now);
     }
@@ -108,7 +165,7 @@ impl FileState {
     /// Returns the attributes with the effect of dirty data.
     pub(crate) fn effective_attributes(&self) -> Attributes {
         let mut attributes = self.attributes.clone();
-        attributes.length = ByteSize::new(attributes.length.get().max(self.dirty.end()) + self.appends.bytes());
+        attributes.length = ByteSize::new(self.end_of_runs() + self.appends.bytes());
         if let Some(written_at) = self.written_at.filter(|_| self.is_dirty()) {
             attributes.mtime = attributes.mtime.max(Timestamp::from(written_at));
             attributes.ctime = attributes.ctime.max(attributes.mtime);
@@ -116,10 +173,20 @@ impl FileState {
         attributes
     }
 
-    /// Freezes the runs of at least `min_length` bytes into a batch.
+    /// Freezes the runs of at least `min_length` bytes into a batch. With a journal, such a run takes all others along.
     pub(crate) fn freeze(&mut self, min_length: usize) -> Option<FrozenBatch> {
-        let batch = self.dirty.freeze(min_length)?;
+        let takes_all = self.journal.is_some() && self.dirty.may_have_run_of(min_length);
+        let batch = self.dirty.freeze(if takes_all { 0 } else { min_length })?;
         self.frozen_batches = batch.id + 1;
-        Some(FrozenBatch { batch, session: self.session })
+        let checkpoint = self.journal.as_mut().map(|OpenJournal { journal, ledger }| JournalCheckpoint {
+            journal: journal.clone(),
+            position: journal.length(),
+            writes: ledger.freeze(batch.id),
+        });
+        if checkpoint.is_some() {
+            // A file with a journal is never clean. Its next batch is due one interval after this one.
+            self.dirty_since = Some(Instant::now());
+        }
+        Some(FrozenBatch { batch, session: self.session, checkpoint })
     }
 }

@@ -7,6 +7,7 @@ use types::{Code, InodeId};
 
 use crate::dirty::Batch;
 use crate::error::Error;
+use crate::state::JournalCheckpoint;
 
 /// Edits of one commit; the namenode takes as many.
 const EDITS: usize = 1024;
@@ -41,9 +42,14 @@ pub(crate) enum PreparedBatch {
 }
 
 /// Uploads the blocks of a batch, unless it may be stored inline.
-pub(crate) async fn prepare(client: &Client, target: CommitTarget, batch: &Batch) -> Result<PreparedBatch, Error> {
+pub(crate) async fn prepare(
+    client: &Client,
+    target: CommitTarget,
+    batch: &Batch,
+    may_be_inline: bool,
+) -> Result<PreparedBatch, Error> {
     let inline_max = client.defaults().inline_max.get();
-    if batch.end() <= inline_max && target.length <= inline_max && batch.runs.len() <= EDITS {
+    if may_be_inline && batch.end() <= inline_max && target.length <= inline_max && batch.runs.len() <= EDITS {
         return Ok(PreparedBatch::Inline(batch.runs.clone()));
     }
     store(client, target, &batch.runs).await.map(PreparedBatch::Blocks)
@@ -104,6 +110,7 @@ pub(crate) async fn commit(
     client: &Client,
     target: CommitTarget,
     prepared: PreparedBatch,
+    checkpoint: Option<&JournalCheckpoint>,
     options: ContentOptions,
 ) -> Result<Attributes, Error> {
     let commits = match prepared {
@@ -120,9 +127,16 @@ pub(crate) async fn commit(
             }
         }
     };
-    let mut attributes = None;
-    for (blocks, edits) in commits {
-        attributes = Some(client.commit(target.inode, blocks, &edits, false, options).await?.attributes);
+    let (mut attributes, count) = (None, commits.len());
+    for (number, (blocks, edits)) in (1..).zip(commits) {
+        attributes = Some(match checkpoint {
+            Some(JournalCheckpoint { journal, position, .. }) => {
+                // Only the whole batch supersedes the records.
+                let position = if number == count { *position } else { 0 };
+                journal.commit(client, (blocks, &edits), position, options).await?
+            }
+            None => client.commit(target.inode, blocks, &edits, false, options).await?.attributes,
+        });
     }
     Ok(attributes.expect("a batch is never empty"))
 }

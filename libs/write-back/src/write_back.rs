@@ -17,6 +17,8 @@ use crate::uploader::Uploader;
 
 /// The age at which dirty data is stored without a flush.
 const MAX_DIRTY_AGE: Duration = Duration::from_secs(1);
+/// The longest wait for write journals to close. The leader recovers those that are left.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The write-back engine of one interface. Its files share a memory limit and the upload slots.
 #[derive(Debug)]
@@ -69,6 +71,7 @@ impl WriteBack {
     /// Returns the number of files that have lost written data or still have unstored data, plus the number of such deferred changes.
     pub async fn drain(&self) -> usize {
         self.flush().await;
+        self.close_journals().await;
         let unstored = self.0.dirty_files();
         for file in &unstored {
             warn!(inode = %file.inode, "written data is not stored");
@@ -78,6 +81,13 @@ impl WriteBack {
             warn!(%error, "deferred changes are not committed");
         }
         self.0.losses.total() + unstored.len() + client.uncommitted_changes()
+    }
+
+    /// Closes all write journals, so that other clients need not wait for their recovery.
+    async fn close_journals(&self) {
+        let files: Vec<Arc<BufferedFile>> = self.0.journals().values().cloned().collect();
+        files.iter().for_each(|file| file.close_journal());
+        drop(tokio::time::timeout(CLOSE_TIMEOUT, join_all(files.iter().map(|file| file.journal_closed()))).await);
     }
 }
 

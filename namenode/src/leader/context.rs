@@ -80,7 +80,12 @@ impl Context {
 
     /// Whether a task is to change nothing: in safe mode, and while it is paused.
     pub(super) fn is_held(&self, task: Option<BackgroundTask>) -> bool {
-        self.safe_mode || task.is_some_and(|task| self.paused.contains(&task))
+        self.safe_mode || task.is_some_and(|task| self.is_paused(task))
+    }
+
+    /// Returns whether an operator has paused a task.
+    pub(super) fn is_paused(&self, task: BackgroundTask) -> bool {
+        self.paused.contains(&task)
     }
 
     /// Whether replicas may be deleted or given up: not in safe mode, and not at the beginning of a term (invariant 3).

@@ -12,7 +12,7 @@ use types::{BlockId, ByteSize, GenStamp, NodeId, StorageId};
 
 use super::inventories::InventoryBucket;
 use crate::queue::{self, Receiver, Sender};
-use crate::wire::{Offered, Replica, TaskOutcome};
+use crate::wire::{JournalTail, Offered, Replica, TaskOutcome};
 
 /// Events that wait; more are lost, and found again by the tasks.
 const EVENTS: usize = 1 << 16;
@@ -111,7 +111,7 @@ pub(in crate::leader) struct StepResult {
 #[derive(Debug)]
 pub(crate) enum StepOutcome {
     Offered(Offered),
-    Ended(ByteSize),
+    Ended(ByteSize, Option<JournalTail>),
 }
 
 /// A copy that was made in place of another replica.

@@ -48,10 +48,14 @@ impl Recalls {
 
     /// Whether a delegation would be in the way of other clients. Those who watch the directory are asked to stop.
     pub(crate) fn is_contended(&self, directory: InodeId, session: SessionId, now: Instant) -> bool {
-        let is_paused = self.recalls().iter().any(|(recalled, Recall { last, .. })| {
-            recalled.directory == directory || recalled.session == session && now < *last + SESSION_PAUSE
-        });
-        is_paused || self.watches.request_unwatch(directory, session)
+        self.is_paused(directory, session, now) || self.watches.request_unwatch(directory, session)
+    }
+
+    /// Returns whether a recent recall keeps the session from getting a delegation or a write journal of this inode.
+    pub(crate) fn is_paused(&self, inode: InodeId, session: SessionId, now: Instant) -> bool {
+        self.recalls().iter().any(|(recalled, Recall { last, .. })| {
+            recalled.directory == inode || recalled.session == session && now < *last + SESSION_PAUSE
+        })
     }
 
     /// Returns the recalls that are not known to be followed, with their age. Forgets old ones that are.

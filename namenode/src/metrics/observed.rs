@@ -5,6 +5,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use proto::v1;
 
+use super::journals::JournalGauges;
 use super::snapshots::SnapshotGauges;
 use super::{Kind, State};
 
@@ -13,6 +14,7 @@ pub(crate) struct ObservedGauges {
     member: MemberGauges,
     contents: ContentGauges,
     leader: LeaderGauges,
+    pub(crate) journals: JournalGauges,
     pub(crate) snapshots: SnapshotGauges,
 }
 
@@ -57,6 +59,7 @@ struct LeaderGauges {
 
 impl ObservedGauges {
     pub(super) fn register(&self, to: &mut Registry) {
+        self.journals.register(to);
         self.snapshots.register(to);
         to.register("term", "The Raft term", self.member.term.clone());
         to.register("leads", "1 if this member is the leader and serves requests", self.member.leads.clone());

@@ -95,6 +95,7 @@ fn find_stuck(service: &Service) -> Result<Vec<v1::StuckFile>, ViewError> {
                 silent_ms: millis(service.clients.sessions.silence(session)),
                 recovering: false,
                 nodes: Vec::new(),
+                journal: false,
             };
             stuck.push((inode, file));
         }

@@ -284,6 +284,7 @@ impl NodeClient {
             bad_sources: vec![],
             offered: None,
             gathered: None,
+            records: None,
         };
         let mut served = Vec::new();
         let mut results = Vec::new();

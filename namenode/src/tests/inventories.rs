@@ -108,7 +108,14 @@ impl Disk {
             }
         }
         self.tasks.push(kind);
-        v1::TaskResult { task: Some(task.clone()), error, bad_sources: vec![], offered: None, gathered: None }
+        v1::TaskResult {
+            task: Some(task.clone()),
+            error,
+            bad_sources: vec![],
+            offered: None,
+            gathered: None,
+            records: None,
+        }
     }
 }
 

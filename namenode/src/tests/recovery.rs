@@ -63,12 +63,14 @@ fn append(path: &str) -> v1::op::Kind {
 fn answer(task: &v1::Task, offers: Option<u64>) -> v1::TaskResult {
     let error = proto::error(Code::NoSuchBlock, "nothing is here");
     let (offered, error) = match (&task.kind, offers) {
-        (Some(Task::Offer(_)), Some(length)) => (Some(v1::Offered { length, intact: true }), None),
+        (Some(Task::Offer(_)), Some(length)) => {
+            (Some(v1::Offered { length, intact: true, reaches_sync_mark: false }), None)
+        }
         (Some(Task::Offer(_)), None) => (None, Some(error)),
         (Some(Task::End(_) | Task::Delete(_)), _) => (None, None),
         other => panic!("{other:?}"),
     };
-    v1::TaskResult { task: Some(task.clone()), error, bad_sources: Vec::new(), offered, gathered: None }
+    v1::TaskResult { task: Some(task.clone()), error, bad_sources: Vec::new(), offered, gathered: None, records: None }
 }
 
 /// The next tasks of a node that are steps of a recovery.

@@ -39,7 +39,7 @@ pub(super) fn release(release: v1::ReleaseBlocks) -> Result<Command, WireError> 
     }))
 }
 
-pub(super) fn write(write: v1::WriteExtents, settings: &Settings) -> Result<Command, Refused> {
+pub(super) fn write(write: v1::WriteExtents, settings: &Settings) -> Result<WriteExtents, Refused> {
     check(write.blocks.len(), "WriteExtents.blocks")?;
     check(write.edits.len(), "WriteExtents.edits")?;
     if write.inline.as_ref().is_some_and(|inline| inline.len() as u64 > namespace::MAX_INLINE.get()) {
@@ -52,7 +52,7 @@ pub(super) fn write(write: v1::WriteExtents, settings: &Settings) -> Result<Comm
         return Err(Refused { code: Code::TooLarge, message });
     }
     let block = |wire| block_done(wire, "WriteExtents.blocks");
-    Ok(Command::WriteExtents(WriteExtents {
+    Ok(WriteExtents {
         place: place(write.place, "WriteExtents.place")?,
         blocks: write.blocks.into_iter().map(block).collect::<Result<_, _>>()?,
         edits: write.edits.into_iter().map(edit).collect::<Result<_, _>>()?,
@@ -60,7 +60,7 @@ pub(super) fn write(write: v1::WriteExtents, settings: &Settings) -> Result<Comm
         min_replicas: settings.files.min_replicas,
         terms: terms(write.terms, settings),
         inline: write.inline,
-    }))
+    })
 }
 
 fn edit(wire: v1::Edit) -> Result<Edit, WireError> {

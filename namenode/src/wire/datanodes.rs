@@ -6,6 +6,7 @@ use namespace::row::{NodeRow, Service};
 use proto::{WireError, v1};
 use types::{BlockId, ByteSize, Code, GenStamp, NodeId, StorageId, Timestamp};
 
+use super::journals::{self, JournalTail};
 use super::{MAX_LABEL, MAX_STORAGES, generation, storages, wrong};
 use crate::datanodes::{Heartbeat, StorageReport};
 
@@ -158,6 +159,8 @@ pub(crate) enum TaskOutcome {
     Ended {
         replica: Replica,
         length: ByteSize,
+        /// Present for a write journal.
+        tail: Option<JournalTail>,
         error: Option<String>,
     },
     /// The node has begun a pass of its scrubber.
@@ -171,6 +174,7 @@ pub(crate) enum TaskOutcome {
 pub(crate) struct Offered {
     pub(crate) length: ByteSize,
     pub(crate) intact: bool,
+    pub(crate) reaches_sync_mark: bool,
 }
 
 pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireError> {
@@ -208,13 +212,16 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
             replica: replica(&offer.storage, offer.block, offer.generation, "OfferReplica")?,
             offered: match (error, wire.offered) {
                 (Some(error), _) => Err(error),
-                (None, Some(v1::Offered { length, intact })) => Ok(Offered { length: ByteSize::new(length), intact }),
+                (None, Some(v1::Offered { length, intact, reaches_sync_mark })) => {
+                    Ok(Offered { length: ByteSize::new(length), intact, reaches_sync_mark })
+                }
                 (None, None) => return Err(wrong("TaskResult.offered", "is missing")),
             },
         }),
         Kind::End(end) => Ok(TaskOutcome::Ended {
             replica: replica(&end.storage, end.block, end.generation, "EndReplica")?,
             length: ByteSize::new(end.length),
+            tail: wire.records.map(journals::tail).transpose()?,
             error,
         }),
         Kind::Scrub(scrub) => Ok(TaskOutcome::Scrubs { pass: scrub.pass }),

@@ -1,5 +1,6 @@
 //! What must hold of the rows themselves, whatever commands made them. For tests and simulations.
 
+mod journals;
 mod protection;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -199,7 +200,7 @@ fn read(state: &MemoryView) -> Rows {
             b'J' => drop(get::<crate::model::job::JobRow>(key, value)),
             b'N' => drop(get::<NodeRow>(key, value)),
             b'Y' => check_token_keys(&get(key, value)),
-            b'C' | b'Z' | b'=' | b'#' | b'O' | b'+' | b'y' | b'%' => {}
+            b'C' | b'Z' | b'=' | b'#' | b'O' | b'+' | b'y' | b'%' | b'L' | b'G' => {}
             tag => panic!("a row of no known kind: {tag}"),
         }
     }
@@ -226,7 +227,7 @@ pub fn check(state: &MemoryView) {
     check_lists(&rows);
     check_files(&rows);
     check_parts(&rows);
-    check_blocks(&rows);
+    check_blocks(&rows, &journals::check(state));
     check_handles(&rows);
     check_locks(&rows);
     check_trash(&rows);
@@ -541,7 +542,7 @@ fn check_identities(rows: &Rows) {
 }
 
 /// Invariants 4, 6, 7 and 11.
-fn check_blocks(rows: &Rows) {
+fn check_blocks(rows: &Rows, journals: &BTreeSet<BlockId>) {
     let files = rows.entries.values().chain(rows.unnamed.values()).map(|row| row.inode);
     let inodes: BTreeSet<InodeId> = files.chain(rows.parts.keys().copied()).collect();
     let mut live: BTreeMap<BlockId, u64> = BTreeMap::new();
@@ -556,6 +557,8 @@ fn check_blocks(rows: &Rows) {
         if row.state == BlockState::Pending {
             assert_eq!((live.get(block), row.live.get()), (None, 0), "{block} is of no file yet");
             assert_eq!(rows.pending.iter().filter(|(_, other)| other == block).count(), 1, "owners of {block}");
+        } else if journals.contains(block) {
+            assert_eq!(live.get(block), None, "the journal {block} is in an extent");
         } else {
             let held = live.get(block).copied().or(row.preserved.map(|_| 0));
             assert_eq!(held, Some(row.live.get()), "live bytes of {block}");

@@ -12,9 +12,9 @@ use crate::model::key;
 use crate::model::upload::AbortedUploadRow;
 use crate::model::{
     AccessKeyRow, BlockRow, BucketRow, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow,
-    HolderRow, HoldersRow, InodeRow, JobRow, LeaseRow, LifecycleRow, LinkRow, LocksRow, NodeRow, PartRow, PolicyRow,
-    PreservedRow, RemovalRow, ResultRow, SessionRow, SnapshotRow, SnapshotSettings, SystemRow, TokenKeysRow, TrashRow,
-    UploadRow, UserRow, VersionRow, ViewError, XattrRow,
+    HolderRow, HoldersRow, InodeRow, JobRow, JournalRow, LeaseRow, LifecycleRow, LinkRow, LocksRow, NodeRow, PartRow,
+    PolicyRow, PreservedRow, RemovalRow, ResultRow, SessionRow, SnapshotRow, SnapshotSettings, SystemRow, TokenKeysRow,
+    TrashRow, UploadRow, UserRow, VersionRow, ViewError, XattrRow,
 };
 
 /// Reads a row and returns its value as this version writes it.
@@ -46,6 +46,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             key::block_of(key)?;
             rewrite::<BlockRow>
         }
+        Some(b'L') => rewrite::<JournalRow>,
         Some(b'l') => rewrite::<LeaseRow>,
         Some(b's') => rewrite::<SessionRow>,
         Some(b'q') => rewrite::<ResultRow>,
@@ -123,7 +124,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
         Some(tag) => {
             match tag {
                 b'a' => drop(key::pending_block(key)?),
-                b'o' | b'E' | b'F' | b'K' => drop(key::inode_of_session(key)?),
+                b'o' | b'E' | b'F' | b'G' | b'K' => drop(key::inode_of_session(key)?),
                 b'r' => drop(key::removal_of(key)?),
                 b'p' => drop(key::back_link_of(key)?),
                 b'T' => drop(key::trash_of_due(key)?),

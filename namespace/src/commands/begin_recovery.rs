@@ -2,12 +2,13 @@ use minicbor::{Decode, Encode};
 use types::BlockId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::model::{AuditedOperation, LeaseRow, Outcome, Reply, Rows, View, key};
+use crate::rules::journals;
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::OpenFile;
 
 /// Begins a new attempt to end the block that a lost writer left open. Its generation is higher than any before, which
-/// fences the writer and all earlier attempts. Issued by the leader.
+/// fences the writer and all earlier attempts. The journal of a removed file is dropped instead. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct BeginRecovery {
     #[n(0)]
@@ -20,7 +21,16 @@ impl Operation for BeginRecovery {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let (_, mut row) = OpenFile::of_recovery(txn, self.block)?;
+        let journal = journals::journal_of(&txn.rows, self.block.inode())?;
+        let mut row =
+            match journal.filter(|journal| (journal.block, journal.session) == (self.block, LeaseRow::RECOVERY)) {
+                Some(journal) if journals::target(&txn.rows, &journal)?.is_none() => {
+                    journals::discard(txn, &journal)?;
+                    return Ok(Reply::Done);
+                }
+                Some(_) => txn.rows.need(&key::block(self.block))?,
+                None => OpenFile::of_recovery(txn, self.block)?.1,
+            };
         let generation = row.newest_generation().next();
         row.recovery = Some(generation);
         txn.put_block(self.block, &row);

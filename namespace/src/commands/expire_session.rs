@@ -7,7 +7,7 @@ use crate::model::limits::{MAX_STEP, RESULT_SLOTS, REVOKED_LEASES, REVOKED_SESSI
 use crate::model::{AuditedOperation, LeaseRow, Outcome, Reply, Rows, SessionRow, View, ViewError, key, rows};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::OpenFile;
-use crate::rules::{delegations, handles, locks, pending};
+use crate::rules::{delegations, handles, journals, locks, pending};
 
 /// Ends what is left of a silent session: releases at most `limit` leases, owners of locks, open files and blocks
 /// allocated in advance. The session can do nothing from the first step on, and is removed with the last. Issued by the
@@ -29,6 +29,7 @@ impl Operation for ExpireSession {
         let Self { session, limit } = *self;
         let Some(row) = txn.rows.session(session)? else { return Ok(Reply::Step { more: false }) };
         delegations::revoke(txn, session)?;
+        journals::hand_over_all(txn, session)?;
         let limit = limit.clamp(1, MAX_STEP) as usize;
         let open_files = txn.rows.page(&key::open_files(session), limit + 1)?;
         for (key, _) in open_files.iter().take(limit) {

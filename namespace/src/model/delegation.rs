@@ -58,7 +58,7 @@ pub struct InodeRange {
     pub end: InodeId,
 }
 
-/// A delegated directory and its holder.
+/// A delegated directory, or a file with a write journal, and its holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Delegation {
     #[n(0)]

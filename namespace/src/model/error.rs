@@ -1,6 +1,7 @@
 //! The refusals of commands and queries.
 
 mod code;
+mod journal;
 mod snapshot;
 mod version;
 
@@ -16,6 +17,7 @@ use crate::model::inode::Kind;
 use crate::model::lock::{HeldLock, LockRange};
 use crate::model::principal::Right;
 use crate::model::usage::QuotaKind;
+pub use journal::JournalError;
 pub use snapshot::SnapshotError;
 pub use version::VersionError;
 
@@ -930,7 +932,9 @@ pub enum Error {
         limit: u32,
     },
     /// Never stored: the same operation is applied once the delegations are returned.
-    #[error("another client has uncommitted changes here; retry in a moment")]
+    #[error(
+        "another client has uncommitted changes here; retry in a moment, and run `ashlar admin doctor` if this lasts"
+    )]
     #[n(270)]
     Delegated {
         #[n(0)]
@@ -973,6 +977,13 @@ pub enum Error {
         #[n(0)]
         #[from]
         VersionError,
+    ),
+    #[error(transparent)]
+    #[n(310)]
+    Journal(
+        #[n(0)]
+        #[from]
+        JournalError,
     ),
 }
 

@@ -25,6 +25,8 @@
 //! | `D` directory | [`DelegationRow`](crate::model::DelegationRow) |
 //! | `E` ancestor directory | nothing: a delegated directory below another |
 //! | `H` session | [`HolderRow`](crate::model::HolderRow): its delegations and reserved inode numbers |
+//! | `L` inode | [`JournalRow`](crate::model::JournalRow) |
+//! | `G` session inode | nothing: a file whose journal the session holds |
 //! | `B` name | [`BucketRow`](crate::model::BucketRow) |
 //! | `A` access key | [`AccessKeyRow`](crate::model::AccessKeyRow) |
 //! | `V` name | [`UserRow`](crate::model::UserRow) |
@@ -56,6 +58,7 @@
 //! | `y` directory key 0 !version | [`VersionRow`](crate::model::VersionRow); without a version, the id of the null version |
 //! | `%` name | [`LifecycleRow`](crate::model::LifecycleRow): the rules of a bucket |
 
+mod journals;
 mod snapshots;
 mod versions;
 
@@ -66,6 +69,7 @@ use crate::model::identity::PublicKey;
 use crate::model::lock::{LockFamily, LockOwner};
 use crate::model::path::EntryRef;
 use crate::model::view::ViewError;
+pub(crate) use journals::*;
 pub(crate) use snapshots::*;
 pub(crate) use versions::*;
 

@@ -97,3 +97,5 @@ pub(crate) const MAX_SCHEDULES: usize = 8;
 pub(crate) const MIN_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
 /// Versions and uploads that one command expires.
 pub(crate) const MAX_EXPIRED: usize = 256;
+/// Write journals of all sessions. A snapshot examines each of them.
+pub(crate) const MAX_JOURNALS: u64 = 4096;

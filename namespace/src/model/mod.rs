@@ -19,6 +19,7 @@ pub mod identity;
 pub mod incident;
 pub(crate) mod inode;
 pub(crate) mod job;
+pub(crate) mod journal;
 pub(crate) mod key;
 pub(crate) mod limits;
 pub(crate) mod lock;
@@ -60,12 +61,13 @@ pub(crate) use delegation::{Delegation, DelegationRow, Grant, HolderRow, InodeRa
 pub(crate) use directory::{DirectoryProtection, DirectoryRow, LinkRow};
 pub(crate) use directory_policy::{DirectoryPolicy, DirectorySetting, EffectivePolicy, InheritedPolicy, IntendedPath};
 pub(crate) use effect::{Applied, Effect};
-pub(crate) use error::{Error, SnapshotError, VersionError};
+pub(crate) use error::{Error, JournalError, SnapshotError, VersionError};
 pub(crate) use garbage::{GarbageRow, RemovalRow};
 pub(crate) use inode::{
     Attributes, Body, Data, EntryRow, FileBody, InodeRow, Kind, SpecialBody, SymlinkBody, Xattr, XattrRow,
 };
 pub(crate) use job::{JobOrder, JobPlan, JobRow, JobState, Numbered};
+pub(crate) use journal::{JournalRecord, JournalRow};
 pub(crate) use lock::{HeldLock, HeldRange, LockFamily, LockKind, LockOwner, LockRange, LockRequest, LocksRow};
 #[cfg(any(test, feature = "invariants"))]
 pub(crate) use memory::MemoryView;

@@ -1,6 +1,6 @@
 //! How operations end inside this crate: with a result, a refusal, or a state that does not read.
 
-use crate::model::error::{Error, SnapshotError, VersionError};
+use crate::model::error::{Error, JournalError, SnapshotError, VersionError};
 use crate::model::view::ViewError;
 
 /// The result of what may be refused.
@@ -35,6 +35,12 @@ impl From<SnapshotError> for QueryError {
 
 impl From<VersionError> for QueryError {
     fn from(error: VersionError) -> Self {
+        Error::from(error).into()
+    }
+}
+
+impl From<JournalError> for QueryError {
+    fn from(error: JournalError) -> Self {
         Error::from(error).into()
     }
 }

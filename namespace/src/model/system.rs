@@ -44,4 +44,7 @@ pub(crate) struct SystemRow {
     /// The number of directories with versioning; absent rather than zero. Needs level 3.
     #[n(13)]
     pub(crate) versioned_buckets: Option<u64>,
+    /// The number of write journals; absent rather than zero. Needs level 3.
+    #[n(14)]
+    pub(crate) journals: Option<u64>,
 }

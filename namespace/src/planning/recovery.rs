@@ -15,6 +15,8 @@ pub struct Offer {
     /// The datanode has run since it took the bytes, and all of them verify. One that was restarted may have lost its
     /// last ones.
     pub intact: bool,
+    /// It reaches its older sync mark, so it has every acknowledged sync unless the last one has decayed.
+    pub reaches_sync_mark: bool,
 }
 
 /// What the attempt knows of the block.
@@ -61,6 +63,13 @@ pub fn ending(offers: &[Offer], bounds: Bounds) -> Option<Ending> {
     Some(Ending { length, survivors })
 }
 
+/// Returns the ending of a write journal. Every replica has synced every acknowledged record, so one that is undamaged is enough.
+/// Without such an offer there is no ending, unless the loss is accepted.
+pub fn journal_ending(offers: &[Offer], bounds: Bounds, accepts_loss: bool) -> Option<Ending> {
+    let is_complete = |offer: &Offer| (offer.intact || offer.reaches_sync_mark) && offer.length <= bounds.block_size;
+    ending(offers, bounds).filter(|_| accepts_loss || offers.iter().any(is_complete))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -68,7 +77,12 @@ mod tests {
     use super::*;
 
     fn offer(storage: u8, length: u64, intact: bool) -> Offer {
-        Offer { storage: StorageId::from_bytes([storage; 16]), length: ByteSize::new(length), intact }
+        Offer {
+            storage: StorageId::from_bytes([storage; 16]),
+            length: ByteSize::new(length),
+            intact,
+            reaches_sync_mark: false,
+        }
     }
 
     fn bounds(visible: u64) -> Bounds {
@@ -105,6 +119,19 @@ mod tests {
     fn where_a_quota_is_full_only_what_was_visible_stays() {
         let bounds = Bounds { only_visible: true, ..bounds(5) };
         assert_eq!(chosen(&[offer(1, 7, true), offer(2, 5, false)], bounds), Some((5, vec![1, 2])));
+    }
+
+    #[test]
+    fn journal_waits_for_a_replica_with_all_syncs() {
+        let length = |offers: &[Offer], accepts_loss| {
+            journal_ending(offers, bounds(0), accepts_loss).map(|ending| ending.length.get())
+        };
+        let (damaged, restarted) = (offer(1, 4, false), Offer { reaches_sync_mark: true, ..offer(2, 8, false) });
+        assert_eq!([length(&[], false), length(&[damaged], false)], [None, None]);
+        assert_eq!(length(&[damaged, offer(2, 101, true)], false), None, "an impossible offer does not count");
+        assert_eq!(length(&[damaged, restarted], false), Some(8));
+        assert_eq!(length(&[damaged, offer(3, 7, true)], false), Some(7));
+        assert_eq!([length(&[], true), length(&[damaged], true)], [Some(0), Some(4)]);
     }
 
     proptest! {

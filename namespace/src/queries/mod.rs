@@ -28,7 +28,7 @@ pub use keys::{
 };
 pub use sessions::{
     SessionSummary, UnclosedFile, client_of, holder, known_result, lock_holder, open_files, owner_of, recovering,
-    session_summary, sessions, writer,
+    recovering_journals, session_summary, sessions, writer,
 };
 pub use snapshots::{
     SnapshotDirectory, SnapshotSpace, due_snapshots, path_in_snapshot, snapshot_directories, snapshot_directory,

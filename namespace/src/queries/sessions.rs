@@ -4,14 +4,14 @@ use types::{BlockId, ByteSize, InodeId, SessionId, Timestamp};
 
 use crate::model::identity::SessionOwner;
 use crate::model::{
-    BlockRow, Data, Error, HeldLock, LeaseRow, LockOwner, LockRequest, Origin, QueryError, Reply, Rows, View,
-    ViewError, Where, key,
+    BlockRow, Data, Error, HeldLock, JournalRow, LeaseRow, LockOwner, LockRequest, Origin, QueryError, Reply, Rows,
+    View, ViewError, Where, key,
 };
 use crate::queries::files;
 use crate::rules::access::Caller;
 use crate::rules::home::InodeLocation;
 use crate::rules::locks::LockTable;
-use crate::rules::results;
+use crate::rules::{journals, results};
 
 /// The first lock of another that keeps an owner of a session from locking what it wishes; none if nothing does.
 pub fn lock_holder(
@@ -87,6 +87,8 @@ pub struct UnclosedFile {
     pub block_size: ByteSize,
     /// So many bytes at the beginning of the block are kept elsewhere too, and outlive it.
     pub kept_inline: ByteSize,
+    /// Present if the block is a write journal.
+    pub journal: Option<JournalRow>,
 }
 
 /// At most `limit` files that wait to be recovered, in the order of their inodes, that follow `after`.
@@ -115,9 +117,20 @@ pub fn recovering(view: &impl View, after: Option<InodeId>, limit: usize) -> Res
             row: view.need(&key::block(block))?,
             block_size: file.block_size,
             kept_inline,
+            journal: None,
         });
     }
     Ok(found)
+}
+
+/// Returns at most `limit` files whose write journals wait for recovery.
+pub fn recovering_journals(view: &impl View, limit: usize) -> Result<Vec<UnclosedFile>, ViewError> {
+    let unclosed = |journal: JournalRow| {
+        let (block, kept_inline) = (journal.block, ByteSize::new(journal.checkpoint));
+        let row = view.need(&key::block(block))?;
+        Ok(UnclosedFile { block, row, block_size: types::journal::MAX_LENGTH, kept_inline, journal: Some(journal) })
+    };
+    journals::of_session(view, LeaseRow::RECOVERY, limit)?.into_iter().map(unclosed).collect()
 }
 
 /// At most `limit` files that a session writes, in the order of their inodes, that follow `after`.

@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use types::ByteSize;
+use types::{ByteSize, InodeId};
 
 use crate::model::limits::{MAX_EXTENTS, MAX_FILE, MAX_INLINE};
 use crate::model::{
@@ -64,6 +64,13 @@ impl Content {
         txn.caller.check(&content.row, Right::Read, || path::show(place))?;
         let lease = content.lease(txn)?;
         content.check_no_open_block(lease)
+    }
+
+    /// Returns a file wherever it is, without a check of rights or leases.
+    pub(crate) fn by_number(view: &impl View, inode: InodeId) -> Outcome<Option<Self>> {
+        let Some((home, row)) = InodeLocation::of(view, inode)? else { return Ok(None) };
+        let counted = UsageChange::file(row.need_file()?);
+        Ok(Some(Self { row, home, counted }))
     }
 
     fn find<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<Self> {

@@ -5,7 +5,8 @@
 //!    by a path it reads entries, and by an inode number the rows of all directories above.
 //! 2. A command conflicts with all delegations below a directory that it moves or removes, or whose rights, quota or policy it changes.
 //!    From level 3 on, the same holds if it nearly fills the quota, changes its versioning or takes a snapshot of it.
-//! 3. A session does not conflict with itself.
+//! 3. An operation conflicts with the write journal of a file whose row it reads.
+//! 4. A session does not conflict with itself, except that a snapshot waits for all journals below its directory.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -15,45 +16,58 @@ use types::{ClusterLevel, InodeId, SessionId};
 use crate::model::{
     Body, Delegation, DirectoryRow, EntryRow, InodeRow, Page, Row, Rows, View, ViewError, Write, codec, key,
 };
-use crate::rules::delegations;
+use crate::rules::{delegations, journals};
 
 /// The level from which a command that nearly fills a quota waits for the delegations below it.
 const RECALLS_AT_TIGHT_QUOTA: ClusterLevel = ClusterLevel::new(3);
 
-/// A view that records which directories one operation reads.
+/// A view that records which directories and files one operation reads.
 #[derive(Debug)]
 pub struct DelegationGuard<'a, V> {
     view: &'a V,
     /// None: nothing can conflict.
     read: Option<RefCell<BTreeSet<InodeId>>>,
+    /// The inodes whose rows were read. `None` while there are no journals.
+    files: Option<RefCell<BTreeSet<InodeId>>>,
 }
 
 impl<'a, V: View> DelegationGuard<'a, V> {
     pub fn new(view: &'a V) -> Result<Self, ViewError> {
-        let has_delegations = view.system()?.is_some_and(|system| system.delegations.is_some());
-        Ok(Self { view, read: has_delegations.then(RefCell::default) })
+        let (delegations, journals) =
+            view.system()?.map_or((None, None), |system| (system.delegations, system.journals));
+        Ok(Self { view, read: delegations.map(|_| RefCell::default()), files: journals.map(|_| RefCell::default()) })
     }
 
     /// For an operation that waits for no delegation.
     pub(crate) const fn disabled(view: &'a V) -> Self {
-        Self { view, read: None }
+        Self { view, read: None, files: None }
     }
 
     /// Returns the delegations that must end before the result of the operation counts.
     pub fn conflicts(self, session: Option<SessionId>, writes: &[Write]) -> Result<Vec<Delegation>, ViewError> {
-        let Some(read) = self.read else { return Ok(Vec::new()) };
-        let (mut directories, mut found) = (read.into_inner(), BTreeSet::new());
-        for write in writes {
-            if let Some(directory) = changed_tree(self.view, write)? {
-                directories.insert(directory);
-                found.extend(delegations::below(self.view, directory)?);
+        let mut found = self
+            .read
+            .map_or_else(|| Ok(BTreeSet::new()), |read| directory_conflicts(self.view, read.into_inner(), writes))?;
+        if let Some(files) = &self.files {
+            found.extend(journals::of_files(self.view, &files.borrow())?);
+        }
+        found.retain(|delegation| Some(delegation.session) != session);
+        for Write { key, value } in writes.iter().filter(|_| self.files.is_some()) {
+            if key.first() == Some(&b'=') && value.is_some() {
+                found.extend(journals::below(self.view, key::owner_of(key)?)?);
             }
         }
-        for directory in directories {
-            found
-                .extend(delegations::holder_of(self.view, directory)?.map(|session| Delegation { directory, session }));
-        }
-        Ok(found.into_iter().filter(|delegation| Some(delegation.session) != session).collect())
+        Ok(found.into_iter().collect())
+    }
+
+    /// Records the inode of a row. A damaged row fails the operation that decodes it.
+    fn record_file(&self, key: &[u8], value: &[u8]) {
+        let Some(files) = &self.files else { return };
+        files.borrow_mut().extend(match key.first() {
+            Some(b'n') => codec::decode(key, value).ok().as_ref().map(EntryRow::inode),
+            Some(b'h') => key::owner_of(key).ok(),
+            _ => None,
+        });
     }
 
     fn record(&self, key: &[u8]) {
@@ -61,6 +75,25 @@ impl<'a, V: View> DelegationGuard<'a, V> {
             read.borrow_mut().extend(key::owner_of(key).ok());
         }
     }
+}
+
+/// Returns the delegations that conflict with reading `directories`, or with the writes (invariants 1 and 2).
+fn directory_conflicts(
+    view: &impl View,
+    mut directories: BTreeSet<InodeId>,
+    writes: &[Write],
+) -> Result<BTreeSet<Delegation>, ViewError> {
+    let mut found = BTreeSet::new();
+    for write in writes {
+        if let Some(directory) = changed_tree(view, write)? {
+            directories.insert(directory);
+            found.extend(delegations::below(view, directory)?);
+        }
+    }
+    for directory in directories {
+        found.extend(delegations::holder_of(view, directory)?.map(|session| Delegation { directory, session }));
+    }
+    Ok(found)
 }
 
 /// Returns the directory for whose whole tree a write matters (invariant 2).
@@ -92,12 +125,16 @@ fn changed_tree(before: &impl View, Write { key, value }: &Write) -> Result<Opti
 impl<V: View> View for DelegationGuard<'_, V> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         self.record(key);
-        self.view.get(key)
+        let value = self.view.get(key)?;
+        value.iter().for_each(|value| self.record_file(key, value));
+        Ok(value)
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Page, ViewError> {
         self.record(from);
-        self.view.scan(from, to, limit)
+        let page = self.view.scan(from, to, limit)?;
+        page.iter().for_each(|(key, value)| self.record_file(key, value));
+        Ok(page)
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {

@@ -32,6 +32,11 @@ impl Splice {
         Self { inode, extents, held, due, left: limit }
     }
 
+    /// Lifts the limit on the extents that are taken out, for a change that must not fail.
+    pub(crate) const fn without_limit(self) -> Self {
+        Self { left: usize::MAX - 1, ..self }
+    }
+
     /// Makes `from..to` a hole, as far as the limit lets it. Gives where it got to.
     pub(crate) fn clear<V: View>(
         &mut self,

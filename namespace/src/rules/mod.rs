@@ -19,6 +19,7 @@ pub(crate) mod home;
 pub(crate) mod identities;
 pub(crate) mod incidents;
 pub(crate) mod jobs;
+pub(crate) mod journals;
 pub mod key_listing;
 pub(crate) mod locks;
 pub(crate) mod names;

@@ -66,6 +66,7 @@ impl<'a, V: View> Transaction<'a, V> {
             delegations: None,
             snapshots: None,
             versioned_buckets: None,
+            journals: None,
         });
         let now = system.time.max(time);
         Ok(Self::at(view, system, now, session, principal))

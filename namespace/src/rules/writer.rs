@@ -6,8 +6,8 @@ use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, SessionId};
 
 use crate::model::limits::{MAX_FILE, MAX_REPLICATION};
 use crate::model::{
-    BlockDone, BlockLocation, BlockRow, BlockState, Data, DeletedReplica, Effect, Error, ExtentRow, Holder, InodeRow,
-    LeaseRow, NewBlock, Outcome, Rows, ShortBlock, View, ViewError, Where, key, path, rows,
+    BlockDone, BlockLocation, BlockRow, BlockState, Data, DeletedReplica, Effect, Error, ExtentRow, FileBody, Holder,
+    InodeRow, LeaseRow, NewBlock, Outcome, Rows, ShortBlock, View, ViewError, Where, key, path, rows,
 };
 use crate::rules::accounting::{self, UsageChange};
 use crate::rules::home::InodeLocation;
@@ -110,23 +110,9 @@ impl OpenFile {
             }
         };
         let block = BlockId::new(inode, number);
-        let row = BlockRow {
-            generation: txn.first_generation(),
-            length: ByteSize::ZERO,
-            state: BlockState::Writing,
-            wanted: file.replication,
-            replicas: targets.to_vec(),
-            bad: Vec::new(),
-            leaving: Vec::new(),
-            live: ByteSize::ZERO,
-            recovery: None,
-            spread: file.spread,
-            preserved: None,
-        };
-        txn.put_block(block, &row);
+        let row = add_block(txn, block, file, targets);
         let extent = ExtentRow { block, length: ByteSize::ZERO, block_offset: BlockOffset::ZERO };
         txn.put(key::extent(inode, start), &extent);
-        txn.system.blocks += 1;
         self.lease.block = Some(number);
         Ok(NewBlock { block, generation: row.generation, targets: row.replicas })
     }
@@ -389,6 +375,31 @@ impl OpenFile {
         }
         Ok(())
     }
+}
+
+/// Stores the row of an empty block that is about to be written for a file.
+pub(crate) fn add_block<V: View>(
+    txn: &mut Transaction<'_, V>,
+    block: BlockId,
+    file: &FileBody,
+    targets: &[BlockLocation],
+) -> BlockRow {
+    let row = BlockRow {
+        generation: txn.first_generation(),
+        length: ByteSize::ZERO,
+        state: BlockState::Writing,
+        wanted: file.replication,
+        replicas: targets.to_vec(),
+        bad: Vec::new(),
+        leaving: Vec::new(),
+        live: ByteSize::ZERO,
+        recovery: None,
+        spread: file.spread,
+        preserved: None,
+    };
+    txn.put_block(block, &row);
+    txn.system.blocks += 1;
+    row
 }
 
 /// Refuses a pipeline that names no node, too many, or one twice.

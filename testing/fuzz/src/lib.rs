@@ -33,6 +33,7 @@ pub const TARGETS: &[Target] = &[
     target("frame", transfer::frame),
     target("frame-body", transfer::frame_body),
     target("id", types::id),
+    target("journal", types::journal),
     target("key-pair", tls::key_pair),
     target("log-entry", namespace::log_entry),
     target("manifest", consensus::manifest),

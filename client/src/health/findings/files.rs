@@ -1,6 +1,7 @@
-//! Files that nobody can write.
+//! Files that no client can write.
 
 use super::{Assessment, Cause, HealthFinding, seconds};
+use crate::admin::examine::StuckFile;
 use types::shell_word;
 
 impl Assessment {
@@ -13,6 +14,10 @@ impl Assessment {
             };
             let since = seconds(file.since);
             let nodes: Vec<String> = file.nodes.iter().map(|node| node.get().to_string()).collect();
+            if file.has_journal() {
+                found.push(stuck_journal(file, &path, &nodes));
+                continue;
+            }
             let (what, way_out) = if file.recovering {
                 let what = format!(
                     "{path} has been in recovery for {since}: the last data of its lost writer is on datanodes {} only, which do not respond",
@@ -34,4 +39,21 @@ impl Assessment {
             found.push(finding);
         }
     }
+}
+
+fn stuck_journal(file: &StuckFile, path: &str, dead_nodes: &[String]) -> HealthFinding {
+    let dead =
+        if dead_nodes.is_empty() { String::new() } else { format!("; datanodes {} are dead", dead_nodes.join(", ")) };
+    let what = format!(
+        "{path} has been in recovery for {}: no responding datanode has a complete replica of its write journal{dead}",
+        seconds(file.since)
+    );
+    let mut way_out = "bring the missing datanodes back".to_owned();
+    if !file.path.is_empty() {
+        let command = format!("ashlar fs recover --accept-loss {}", shell_word(path));
+        way_out += &format!("; if they are lost permanently, `{command}` gives up the last synced writes");
+    }
+    let mut finding = HealthFinding::degraded(Cause::StuckFile, what, way_out);
+    finding.explains.push("clients that use the file or list its directory wait".to_owned());
+    finding
 }

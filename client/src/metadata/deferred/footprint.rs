@@ -86,6 +86,12 @@ impl Footprint {
             (Op::CreateSnapshot(_), _) => vec![Touch::Everything],
             (_, target) if scope == Scope::Read => return Self::Reads(target),
             (Op::SetLock(_) | Op::ReleaseLocks(_), _) => Vec::new(),
+            (
+                Op::OpenJournal(v1::OpenJournal { inode, .. })
+                | Op::CheckpointJournal(v1::CheckpointJournal { block: Some(v1::BlockId { inode, .. }), .. })
+                | Op::CloseJournal(v1::CloseJournal { block: Some(v1::BlockId { inode, .. }), .. }),
+                _,
+            ) => vec![Touch::Object(Target::Inode(InodeId::new(*inode)))],
             (Op::CloseHandles(op), _) => {
                 op.closed.iter().map(|file| Touch::Handles(InodeId::new(file.inode))).collect()
             }

@@ -6,7 +6,7 @@ const RECOVERY: GenStamp = GenStamp::new(5);
 
 impl Bench {
     fn offer(&self) -> Result<(u64, bool), StoreError> {
-        let Offered { length, intact } = self.volume.offer(block(), RECOVERY)?;
+        let Offered { length, intact, .. } = self.volume.offer(block(), RECOVERY)?;
         Ok((length.get(), intact))
     }
 

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use client::{Attributes, ContentOptions, FileReader};
 use futures::FutureExt as _;
 use tracing::warn;
+use types::journal::MAX_RECORD;
 use types::{Code, SessionId, Timestamp};
 
 use super::BufferedFile;
@@ -39,11 +40,15 @@ impl BufferedFile {
         }
         let needs_committer = {
             let mut state = self.lock();
+            // No other client can move the end of a file with a journal. A long call stays in one piece in the append buffer.
+            if state.journal.is_some() && state.appends.is_empty() && data.len() <= MAX_RECORD as usize {
+                return self.buffer(state, None, data, origin);
+            }
             if let Some(cause) = state.failed {
                 self.context.memory.release(data.len() as u64);
                 return Err(cause.into());
             }
-            state.record_write();
+            state.record_write(data.len());
             state.appends.push(data, origin)
         };
         self.register_dirty();
@@ -100,7 +105,7 @@ impl BufferedFile {
     }
 
     /// Appends to a file that had at least `length` bytes before.
-    async fn append_once(
+    pub(super) async fn append_once(
         &self,
         session: Option<SessionId>,
         data: &Bytes,

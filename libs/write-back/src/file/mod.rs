@@ -3,7 +3,7 @@
 //! Invariants:
 //! 1. Written data can be read back at once through any handle: dirty data overlays the stored content.
 //! 2. Batches are committed in the order in which they were frozen, however long each upload takes.
-//! 3. After [`BufferedFile::flush`], all earlier writes are durable and visible to every client.
+//! 3. After [`BufferedFile::flush`] or [`BufferedFile::sync`], all earlier writes are durable and visible to every client.
 //! 4. A file whose data was refused stays failed until its last handle is closed, so no caller gets a false success.
 //! 5. Data that cannot be stored at the moment is kept and retried. Callers that wait for it get an error after a timeout.
 //! 6. Data that was written under a lock is stored only while the session that holds the lock is alive.
@@ -11,6 +11,7 @@
 
 mod append;
 mod extents;
+mod journal;
 mod read;
 
 use std::collections::HashMap;
@@ -21,21 +22,18 @@ use client::{Attributes, Client, ContentOptions};
 use futures::FutureExt as _;
 use tokio::sync::{Notify, watch};
 use tracing::warn;
+use types::journal::MAX_PER_SESSION;
 use types::{Code, InodeId, SessionId, Timestamp};
 
 use crate::actor::{Actor, WriteOrigin};
 use crate::cache::{AttributeCache, Ticket};
+use crate::dirty::Batch;
 use crate::error::{Cause, Error};
 use crate::losses::Losses;
 use crate::memory::MemoryBudget;
-use crate::state::{FileState, FrozenBatch};
+use crate::state::{FileState, FrozenBatch, JournalCheckpoint};
 use crate::store::{self, CommitTarget};
 use crate::uploader::{UploadSource, Uploader};
-
-/// The maximum length of a run. A full run is stored at once, so this is also the block size of a large file.
-const MAX_RUN: usize = 16 << 20;
-/// Setuid and setgid.
-const PRIVILEGES: u32 = 0o6000;
 
 /// The resources that all files of an engine share.
 #[derive(Debug)]
@@ -47,6 +45,8 @@ pub(crate) struct FileContext {
     pub(crate) losses: Arc<Losses>,
     /// Keeps dirty files alive after their last handle is closed.
     dirty: Mutex<HashMap<InodeId, Arc<BufferedFile>>>,
+    /// The files whose write journal is being opened, used or closed.
+    journals: Mutex<HashMap<InodeId, Arc<BufferedFile>>>,
 }
 
 impl FileContext {
@@ -56,7 +56,15 @@ impl FileContext {
         memory: MemoryBudget,
         uploader: Uploader,
     ) -> Self {
-        Self { client, cache, memory, uploader, losses: Arc::default(), dirty: Mutex::default() }
+        Self {
+            client,
+            cache,
+            memory,
+            uploader,
+            losses: Arc::default(),
+            dirty: Mutex::default(),
+            journals: Mutex::default(),
+        }
     }
 
     pub(crate) fn dirty(&self) -> MutexGuard<'_, HashMap<InodeId, Arc<BufferedFile>>> {
@@ -65,6 +73,16 @@ impl FileContext {
 
     pub(crate) fn dirty_files(&self) -> Vec<Arc<BufferedFile>> {
         self.dirty().values().cloned().collect()
+    }
+
+    pub(crate) fn journals(&self) -> MutexGuard<'_, HashMap<InodeId, Arc<BufferedFile>>> {
+        self.journals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether the caller is to open a journal: the file has none, and the limit is not reached.
+    fn add_journal(&self, file: &Arc<BufferedFile>) -> bool {
+        let mut journals = self.journals();
+        journals.len() < MAX_PER_SESSION && journals.insert(file.inode, file.clone()).is_none()
     }
 
     /// Reserves memory for a write.
@@ -97,6 +115,10 @@ struct StoreProgress {
     next_batch: u64,
     /// The error that waiting callers get while nothing can be stored (invariant 5).
     stalled: Option<Cause>,
+    /// A task opens, holds or closes a write journal.
+    has_journal: bool,
+    /// That task is requested to close it.
+    closes_journal: bool,
 }
 
 impl UploadSource for BufferedFile {
@@ -178,7 +200,7 @@ impl BufferedFile {
 
     /// Returns whether the last known mode has setuid or setgid.
     pub fn has_privileges(&self) -> bool {
-        self.lock().attributes.mode & PRIVILEGES != 0
+        self.lock().has_privileges()
     }
 
     /// Returns when the oldest dirty byte was written.
@@ -195,22 +217,24 @@ impl BufferedFile {
     pub async fn write(self: &Arc<Self>, offset: u64, data: &[u8], origin: WriteOrigin) -> Result<(), Error> {
         self.flush_appends().await?;
         self.context.reserve(data.len()).await?;
-        let batches = {
-            let mut state = self.lock();
-            if let Some(cause) = state.failed {
-                self.context.memory.release(data.len() as u64);
-                return Err(cause.into());
-            }
-            let of_other_session = if state.session == origin.session { None } else { state.freeze(0) };
-            state.session = origin.session;
-            let before = state.dirty.bytes();
-            state.dirty.write(offset, data, MAX_RUN);
-            let grown = state.dirty.bytes() - before;
-            self.context.memory.release(data.len() as u64 - grown);
-            state.record_write();
-            state.clear_suid |= origin.clear_suid;
-            [of_other_session, state.freeze(MAX_RUN)]
-        };
+        self.buffer(self.lock(), Some(offset), data, origin)
+    }
+
+    /// Adds a write to the dirty runs, for which the caller has reserved memory. Without an offset, it is placed at the known end.
+    fn buffer(
+        self: &Arc<Self>,
+        mut state: MutexGuard<'_, FileState>,
+        offset: Option<u64>,
+        data: &[u8],
+        origin: WriteOrigin,
+    ) -> Result<(), Error> {
+        if let Some(cause) = state.failed {
+            self.context.memory.release(data.len() as u64);
+            return Err(cause.into());
+        }
+        let (grown, batches) = state.write(offset, data, origin);
+        drop(state);
+        self.context.memory.release(data.len() as u64 - grown);
         self.register_dirty();
         batches.into_iter().flatten().for_each(|frozen| self.store(frozen));
         Ok(())
@@ -222,6 +246,13 @@ impl BufferedFile {
         let end = self.start_storing();
         self.wait_unless_stalled(|progress| progress.next_batch >= end).await?;
         self.check()
+    }
+
+    /// Waits without a timeout until all earlier writes and appends are durable or discarded.
+    pub async fn wait_until_durable(self: &Arc<Self>) {
+        if self.make_durable().await.is_err() {
+            self.wait_until_stored().await;
+        }
     }
 
     /// Waits without a timeout until all earlier writes and appends are stored or discarded.
@@ -293,8 +324,11 @@ impl BufferedFile {
                 let clear_suid = std::mem::take(&mut state.clear_suid);
                 ContentOptions { mtime: state.written_at.map(Timestamp::from), clear_suid, durability: None }
             };
-            let attempt = || file.store_once(&frozen, options).boxed();
-            let committed = file.context.uploader.retry(&*file, frozen.session, attempt).await;
+            let attempt = || file.store_once(&frozen.batch, frozen.session, None, options).boxed();
+            let committed = match &frozen.checkpoint {
+                Some(checkpoint) => file.store_journaled(&frozen, checkpoint, options).await,
+                None => file.context.uploader.retry(&*file, frozen.session, attempt).await,
+            };
             file.finish_batch(&frozen, committed);
         });
     }
@@ -303,16 +337,22 @@ impl BufferedFile {
         CommitTarget::of(&self.lock().attributes)
     }
 
-    async fn store_once(&self, frozen: &FrozenBatch, options: ContentOptions) -> Result<Attributes, Error> {
-        let client = self.context.uploader.client(frozen.session);
+    async fn store_once(
+        &self,
+        batch: &Batch,
+        session: Option<SessionId>,
+        checkpoint: Option<&JournalCheckpoint>,
+        options: ContentOptions,
+    ) -> Result<Attributes, Error> {
+        let client = self.context.uploader.client(session);
         let target = self.commit_target();
         let prepared = {
             let _slot = self.context.uploader.slot().await;
-            store::prepare(&client, target, &frozen.batch).await
+            store::prepare(&client, target, batch, checkpoint.is_none()).await
         };
-        self.wait_for(|progress| progress.next_batch == frozen.batch.id).await;
+        self.wait_for(|progress| progress.next_batch == batch.id).await;
         self.check()?;
-        store::commit(&self.writer(&client), target, prepared?, options).await
+        store::commit(&self.writer(&client), target, prepared?, checkpoint, options).await
     }
 
     /// Records a failure to store data. Callers get the first one (invariant 4); a lost lock does not fail the file for other writers.
@@ -326,7 +366,7 @@ impl BufferedFile {
     }
 
     /// Releases a batch that was committed or permanently refused.
-    fn finish_batch(&self, FrozenBatch { batch, session }: &FrozenBatch, committed: Result<Attributes, Error>) {
+    fn finish_batch(&self, FrozenBatch { batch, session, .. }: &FrozenBatch, committed: Result<Attributes, Error>) {
         let freed = {
             let mut state = self.lock();
             match committed {

@@ -1,12 +1,13 @@
-//! Revokes delegations that are not returned after a recall, and recalls all of them in safe mode and when the policy for new files changes.
+//! Revokes delegations and write journals that are not returned after a recall, and recalls all of them in safe mode. Delegations are also
+//! recalled when the policy for new files changes.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use namespace::command::RevokeDelegations;
+use namespace::command::{CloseJournal, RevokeDelegations};
 use namespace::policy::{self, Policy};
 use namespace::view::ViewError;
-use namespace::{delegation, query};
+use namespace::{delegation, journal, query};
 use tracing::warn;
 use types::deferred::SILENCE;
 use types::{ByteSize, InodeId, Timestamp};
@@ -17,7 +18,7 @@ use crate::leader::events::Events;
 
 /// The time that a holder has which is not silent.
 const LONGEST: Duration = Duration::from_secs(30);
-/// Sessions in one proposal.
+/// Sessions or journals in one proposal.
 const AT_ONCE: usize = 64;
 
 #[derive(Default)]
@@ -54,18 +55,32 @@ impl Task for Delegations {
         let (recalls, now) = (&ctx.status.recalls, Instant::now());
         if ctx.safe_mode {
             recalls.recall(&delegation::below(&ctx.store.state().snapshot(), InodeId::ROOT)?, now);
+            recalls.recall(&journal::all(&ctx.store.state().snapshot())?, now);
         }
         if let Some(time) = self.outdated_until(ctx)? {
             recalls.recall(&delegation::granted_until(&ctx.store.state().snapshot(), time)?, now);
         }
-        let mut overdue = BTreeSet::new();
+        let (mut overdue, mut journals) = (BTreeSet::new(), Vec::new());
         for (recalled, age) in recalls.open(now) {
-            if delegation::holder_of(&*ctx.store, recalled.directory)? != Some(recalled.session) {
+            let journal = journal::journal_of(&*ctx.store, recalled.directory)?;
+            let holder = match journal {
+                Some(journal) => journal.writer(),
+                None => delegation::holder_of(&*ctx.store, recalled.directory)?,
+            };
+            if holder != Some(recalled.session) {
                 recalls.ended(recalled);
             } else if age >= LONGEST || age.min(ctx.sessions.silence(recalled.session)) >= SILENCE {
-                overdue.insert(recalled.session);
+                match journal {
+                    Some(journal) => journals.push(journal.block),
+                    None => drop(overdue.insert(recalled.session)),
+                }
             }
         }
+        let recover = |block| {
+            warn!(%block, "a client does not close a write journal; recovering it");
+            CloseJournal { block, replay: true }.into()
+        };
+        ctx.propose(journals.into_iter().take(AT_ONCE).map(recover).collect());
         let revoke = |session| {
             warn!(%session, "a client does not return a delegation; revoking it discards its uncommitted changes");
             RevokeDelegations { session }.into()

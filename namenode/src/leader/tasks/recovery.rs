@@ -6,12 +6,14 @@
 //! 1. An attempt begins with the knowledge of its own term only: after a change of leaders another begins anew.
 //! 2. A datanode that does not answer is waited for, but not for ever. Only where readers were shown bytes that nobody who
 //!    answers has, or where nothing is left and somebody may still have it, the file waits until that changes.
+//! 3. A write journal waits for a replica with all syncs. It is also recovered in safe mode, because its file cannot be read before.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use namespace::Error;
-use namespace::command::{BeginRecovery, BlockDone, Command, CommitRecovery, Reply};
+use namespace::command::{BeginRecovery, BlockDone, Command, CommitRecovery, ReplayJournal, Reply};
+use namespace::journal::JournalRow;
 use namespace::query::{self, UnclosedFile};
 use namespace::recovery::{self, Bounds, Ending, Offer};
 use namespace::repair::Liveness;
@@ -25,7 +27,7 @@ use types::{BlockId, ByteSize, GenStamp, StorageId};
 use super::{BackgroundTask, LOOK, Next, Task, Timer};
 use crate::leader::context::Context;
 use crate::leader::events::{Events, StepOutcome, StepResult};
-use crate::wire::{Offered, Replica};
+use crate::wire::{JournalTail, Offered, Replica};
 
 /// A recovery that takes so many times its patience is told of.
 const OVERDUE: u32 = 2;
@@ -48,6 +50,9 @@ struct Attempt {
     generation: GenStamp,
     bounds: Bounds,
     kept_inline: ByteSize,
+    journal: Option<JournalRow>,
+    /// The records of a journal, from the first replica that has ended.
+    tail: JournalTail,
     replicas: Vec<BlockLocation>,
     since: Instant,
     /// Storages that have not answered in this step.
@@ -80,12 +85,17 @@ impl Task for Recovery {
     }
 
     fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
-        if ctx.is_held(self.kind()) {
+        if ctx.is_paused(BackgroundTask::Recovery) {
             // Their results are not taken in, so other attempts begin afterwards.
             for block in std::mem::take(&mut self.attempts).into_keys() {
                 ctx.status.orders.withdraw(block);
             }
             return Ok(Next::Wait);
+        }
+        if ctx.safe_mode {
+            for (block, _) in self.attempts.extract_if(.., |_, attempt| attempt.journal.is_none()) {
+                ctx.status.orders.withdraw(block);
+            }
         }
         if self.look.is_due(LOOK) {
             self.look(ctx)?;
@@ -103,7 +113,10 @@ impl Recovery {
 
     /// Begins the recovery of blocks that wait for it, and forgets those that do not.
     fn look(&mut self, ctx: &Context) -> Result<(), ViewError> {
-        let waiting = query::recovering(&ctx.store.state().snapshot(), None, AT_ONCE)?;
+        let mut waiting = query::recovering_journals(&ctx.store.state().snapshot(), AT_ONCE)?;
+        if !ctx.safe_mode {
+            waiting.extend(query::recovering(&ctx.store.state().snapshot(), None, AT_ONCE)?);
+        }
         let blocks: BTreeSet<BlockId> = waiting.iter().map(|file| file.block).collect();
         for (block, _) in self.attempts.extract_if(.., |block, _| !blocks.contains(block)) {
             ctx.status.orders.withdraw(block);
@@ -146,6 +159,7 @@ impl Recovery {
                 inode: inode.get(),
                 silent_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
                 recovering: true,
+                journal: file.journal.is_some(),
                 nodes: file.row.replicas.iter().filter(is_dead).map(|location| location.node.get()).collect(),
                 ..Default::default()
             };
@@ -155,7 +169,7 @@ impl Recovery {
     }
 
     fn begin_attempt(&mut self, ctx: &Context, file: UnclosedFile, generation: GenStamp) {
-        let UnclosedFile { block, row, block_size, kept_inline } = file;
+        let UnclosedFile { block, row, block_size, kept_inline, journal } = file;
         info!(%block, %generation, visible = %row.length, "block recovery started");
         let only_visible = self.only_visible.contains(&block);
         for location in &row.replicas {
@@ -170,6 +184,8 @@ impl Recovery {
             generation,
             bounds: Bounds { visible: row.length, block_size, only_visible },
             kept_inline,
+            journal,
+            tail: JournalTail::default(),
             silent: row.replicas.iter().map(|location| location.storage).collect(),
             replicas: row.replicas,
             since: Instant::now(),
@@ -200,10 +216,8 @@ impl Recovery {
             ctx.status.orders.withdraw(block);
             self.attempts.remove(&block);
         }
-        let commands = commits
-            .iter()
-            .map(|recovered| Command::CommitRecovery(CommitRecovery { recovered: recovered.clone() }))
-            .collect();
+        let commands =
+            commits.iter().map(|recovered| self.attempts[&recovered.block].command(ctx, recovered)).collect();
         for (BlockDone { block, length, replicas, .. }, outcome) in commits.iter().zip(ctx.propose(commands)) {
             match outcome {
                 Ok(_) => {
@@ -234,7 +248,7 @@ impl Attempt {
         let generation = self.generation;
         let commit = |length, replicas| Advance::Commit(BlockDone { block, generation, length, replicas });
         match &self.step {
-            Step::Offering(offers) => match recovery::ending(offers, self.bounds) {
+            Step::Offering(offers) => match self.ending(offers) {
                 // Somebody who is only silent may have what the others lack.
                 Some(Ending { survivors, .. }) if survivors.is_empty() && is_anybody_alive(ctx, &self.silent) => {
                     Advance::Wait
@@ -249,7 +263,7 @@ impl Attempt {
                 None => {
                     warn!(
                         %block, visible = %self.bounds.visible, ?offers,
-                        "no responding datanode has all bytes visible to readers; recovery is waiting for the others"
+                        "no responding datanode has all bytes that were visible or synced; recovery is waiting for the others"
                     );
                     self.fail();
                     Advance::Wait
@@ -265,6 +279,24 @@ impl Attempt {
         }
     }
 
+    fn ending(&self, offers: &[Offer]) -> Option<Ending> {
+        match self.journal {
+            Some(journal) => recovery::journal_ending(offers, self.bounds, journal.accepts_loss),
+            None => recovery::ending(offers, self.bounds),
+        }
+    }
+
+    /// Returns the command that commits the result of the attempt.
+    fn command(&self, ctx: &Context, recovered: &BlockDone) -> Command {
+        let recovered = recovered.clone();
+        if self.journal.is_none() {
+            return CommitRecovery { recovered }.into();
+        }
+        let JournalTail { records, mtime } = self.tail.clone();
+        let grace_nanos = u64::try_from(ctx.effective.now().removal.delete_grace.as_nanos()).unwrap_or(u64::MAX);
+        ReplayJournal { recovered, records, mtime, grace_nanos }.into()
+    }
+
     fn order_end(&mut self, ctx: &Context, block: BlockId, ending: Ending) {
         ctx.status.orders.withdraw(block);
         let survives = |location: &&BlockLocation| ending.survivors.contains(&location.storage);
@@ -274,6 +306,7 @@ impl Attempt {
                 block: Some(block.into()),
                 generation: self.generation.get(),
                 length: ending.length.get(),
+                journal_checkpoint: self.journal.map(|journal| journal.checkpoint),
             };
             ctx.status.orders.order(block, *location, Order::End(end));
         }
@@ -289,17 +322,22 @@ impl Attempt {
             return false;
         }
         match (outcome, &mut self.step) {
-            (Ok(StepOutcome::Offered(Offered { length, intact })), Step::Offering(offers)) => {
+            (Ok(StepOutcome::Offered(Offered { length, intact, reaches_sync_mark })), Step::Offering(offers)) => {
                 debug!(%block, %storage, %length, intact, "replica offered for recovery");
-                offers.push(Offer { storage, length, intact });
+                offers.push(Offer { storage, length, intact, reaches_sync_mark });
             }
-            (Ok(StepOutcome::Ended(length)), Step::Ending(ending, ended)) if length == ending.length => {
-                ended.push(storage)
+            (Ok(StepOutcome::Ended(length, tail)), Step::Ending(ending, ended))
+                if length == ending.length && tail.is_some() == self.journal.is_some() =>
+            {
+                if ended.is_empty() {
+                    self.tail = tail.unwrap_or_default();
+                }
+                ended.push(storage);
             }
             (Err(error), Step::Offering(_) | Step::Ending(..)) => {
                 info!(%block, %storage, error, "replica unusable for recovery");
             }
-            (Ok(StepOutcome::Offered(_) | StepOutcome::Ended(_)), _) | (Err(_), Step::Failed) => return false,
+            (Ok(StepOutcome::Offered(_) | StepOutcome::Ended(..)), _) | (Err(_), Step::Failed) => return false,
         }
         self.silent.remove(&storage)
     }
@@ -333,6 +371,8 @@ mod tests {
             generation: GenStamp::new(5),
             bounds: Bounds { visible: ByteSize::ZERO, block_size: ByteSize::mib(1), only_visible: false },
             kept_inline: ByteSize::ZERO,
+            journal: None,
+            tail: JournalTail::default(),
             replicas: Vec::new(),
             since: Instant::now(),
             silent: BTreeSet::from([storage(1), storage(2)]),
@@ -346,21 +386,25 @@ mod tests {
         let block = BlockId::new(InodeId::new(2), 0);
         let replica =
             |number, generation| Replica { storage: storage(number), block, generation: GenStamp::new(generation) };
-        let offered = || Ok(StepOutcome::Offered(Offered { length: ByteSize::new(7), intact: true }));
+        let offered =
+            || Ok(StepOutcome::Offered(Offered { length: ByteSize::new(7), intact: true, reaches_sync_mark: false }));
         assert!(!attempt.take(&replica(1, 4), offered()), "of an attempt before");
         assert!(!attempt.take(&replica(3, 5), offered()), "of a stranger");
-        assert!(!attempt.take(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7)))), "of another step");
+        assert!(!attempt.take(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))), "of another step");
         assert!(attempt.take(&replica(1, 5), offered()));
         assert!(!attempt.take(&replica(1, 5), offered()), "twice");
         assert!(attempt.take(&replica(2, 5), Err("gone".to_owned())));
         let Step::Offering(offers) = &attempt.step else { panic!("{:?}", attempt.step) };
-        assert_eq!(offers, &[Offer { storage: storage(1), length: ByteSize::new(7), intact: true }]);
+        assert_eq!(
+            offers,
+            &[Offer { storage: storage(1), length: ByteSize::new(7), intact: true, reaches_sync_mark: false }]
+        );
         assert!(attempt.silent.is_empty());
 
         attempt.silent = BTreeSet::from([storage(1)]);
         attempt.step = Step::Ending(Ending { length: ByteSize::new(7), survivors: vec![storage(1)] }, Vec::new());
-        assert!(!attempt.take(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(8)))));
-        assert!(attempt.take(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7)))));
+        assert!(!attempt.take(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(8), None))));
+        assert!(attempt.take(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))));
         assert!(matches!(&attempt.step, Step::Ending(_, ended) if ended == &[storage(1)]));
     }
 }

@@ -83,8 +83,8 @@ impl Reported {
             TaskOutcome::Offered { replica, offered } => {
                 events.recovery.push(StepResult { replica, outcome: offered.map(StepOutcome::Offered) });
             }
-            TaskOutcome::Ended { replica, length, error } => {
-                let outcome = error.map_or(Ok(StepOutcome::Ended(length)), Err);
+            TaskOutcome::Ended { replica, length, tail, error } => {
+                let outcome = error.map_or(Ok(StepOutcome::Ended(length, tail)), Err);
                 events.recovery.push(StepResult { replica, outcome });
             }
             TaskOutcome::Gathered { replica: Replica { storage, block, .. }, made, bad } => {

@@ -2,8 +2,9 @@
 
 use std::time::Instant;
 
-use namespace::Error;
+use namespace::command::Origin;
 use namespace::delegation::Delegation;
+use namespace::{Error, query};
 use proto::v1;
 use types::{ClusterLevel, Code, InodeId, SessionId};
 
@@ -17,6 +18,17 @@ impl Client {
             return Ok(());
         }
         let message = format!("other clients use {directory}; commit each change separately");
+        Err(Refused { code: Code::LeaseHeld, message })
+    }
+
+    /// Refuses a write journal for a file that another client has just needed. A retry gets the stored result.
+    pub(super) fn check_not_recalled(&self, file: InodeId, origin: Origin) -> Result<(), Refused> {
+        if !self.service.leader.recalls.is_paused(file, origin.session, Instant::now())
+            || matches!(query::known_result(&*self.service.state.store, origin), Ok(Some(_)))
+        {
+            return Ok(());
+        }
+        let message = format!("other clients use {file}; commit each write separately");
         Err(Refused { code: Code::LeaseHeld, message })
     }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use namespace::command::{
-    AddBlock, AllocateBlocks, Append, CloseSession, Command, Create, Delegate, Holder, NextGeneration, OpenSession,
-    Origin, Principal, RecoverLease, Request, Where,
+    AddBlock, AllocateBlocks, Append, CloseSession, Command, Create, Delegate, Holder, NextGeneration, OpenJournal,
+    OpenSession, Origin, Principal, RecoverLease, Request, Where,
 };
 use namespace::directory_policy::{self, DirectoryPolicy};
 use namespace::lock::{LockKind, LockOwner, LockRequest};
@@ -225,8 +225,10 @@ impl Client {
                     removal.is_directory = None;
                 }
                 let origin = Origin { session, sequence: Sequence::new(sequence) };
-                if let Command::Delegate(Delegate { directory, .. }) = command {
-                    self.check_uncontended(directory, session)?;
+                match command {
+                    Command::Delegate(Delegate { directory, .. }) => self.check_uncontended(directory, session)?,
+                    Command::OpenJournal(OpenJournal { inode, .. }) => self.check_not_recalled(inode, origin)?,
+                    _ => {}
                 }
                 // A retry of a command that was applied before gets its result.
                 if sorted.safe
@@ -339,7 +341,8 @@ impl Client {
             Command::AllocateBlocks(AllocateBlocks { wanted, targets }) => {
                 (*wanted, block_size, targets.as_mut_slice())
             }
-            Command::AddBlock(AddBlock { inode, targets, .. }) => {
+            Command::AddBlock(AddBlock { inode, targets, .. })
+            | Command::OpenJournal(OpenJournal { inode, targets }) => {
                 let place = Where { base: *inode, path: Vec::new() };
                 match query::stat(&*self.service.state.store, Caller::SYSTEM, &place) {
                     Ok(row) => {
@@ -371,11 +374,15 @@ impl Client {
     }
 }
 
-/// Readers need locks and handles. Deferred changes are acknowledged already.
+/// Readers need locks and handles. Deferred changes and the records of journals are acknowledged already.
 const fn is_allowed_in_safe_mode(command: &Command) -> bool {
     match command {
         Command::OpenHandle(open) => open.create.is_none() && !open.rights.write,
-        Command::CloseHandles(_) | Command::SetLock(_) | Command::ReleaseLocks(_) | Command::CommitDeferred(_) => true,
+        Command::CloseHandles(_)
+        | Command::SetLock(_)
+        | Command::ReleaseLocks(_)
+        | Command::CommitDeferred(_)
+        | Command::CloseJournal(_) => true,
         _ => false,
     }
 }

@@ -107,6 +107,7 @@ impl Error {
             Self::PreconditionFailed { .. } => Code::PreconditionFailed,
             Self::QuotaExceeded { .. } => Code::QuotaExceeded,
             Self::ReplicaInTheWay { .. } | Self::Delegated { .. } => Code::Busy,
+            Self::Journal(error) => error.code(),
             Self::NotDelegable { .. } => Code::NotSupported,
             Self::DelegationLost { .. } => Code::LeaseLost,
             Self::OutsideDelegation { .. } => Code::InvalidArgument,

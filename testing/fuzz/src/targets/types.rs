@@ -2,6 +2,7 @@ use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
 use types::acl::Acl;
+use types::journal::{self, PREAMBLE, RecordHeader};
 use types::token::datanode::DatanodeKeys;
 use types::token::{Key, Keys, Right, Secret, Subject, Token};
 use types::{BlockId, ByteSize, ClusterId, GenStamp, InodeId, JobId, NodeId, Path, Timestamp, duration, text};
@@ -34,6 +35,19 @@ pub(crate) fn block_token(input: &[u8]) -> bool {
     let is_well_formed = token.only_for(|_| false) != token;
     assert_eq!(accepted_by_one, is_well_formed && cut.as_bytes().starts_with(good.as_bytes()));
     accepted || accepted_by_one
+}
+
+/// The records of a journal encode to the bytes from which they were read.
+pub(crate) fn journal(input: &[u8]) -> bool {
+    let read = |position: u64| input[position as usize..].first_chunk().copied().ok_or(position);
+    let records = journal::records(PREAMBLE.len() as u64, input.len() as u64, read).expect("it reads within the input");
+    let mut position = PREAMBLE.len();
+    for record in &records {
+        assert!(input[position..].starts_with(&record.encode()));
+        position += RecordHeader::SIZE + record.length as usize;
+        assert!(position <= input.len());
+    }
+    !records.is_empty()
 }
 
 pub(crate) fn byte_size(input: &[u8]) -> bool {

@@ -1,0 +1,309 @@
+//! The write journal of a file: a block whose pipeline stays open, so that a small write becomes durable without a namenode.
+//!
+//! 1. A record is acknowledged when every hop has synced it. The journal ends with its first lost hop.
+//! 2. The leader replays the records behind the checkpoint unless the journal is closed with [`FileJournal::close`].
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use proto::v1::reply::Result as Answer;
+use tokio::sync::{mpsc, watch};
+use tokio_util::task::AbortOnDropHandle;
+use tracing::{debug, info};
+use transfer::{Failed, Level};
+use types::journal::{MAX_LENGTH, PREAMBLE, RecordHeader, is_valid_range};
+use types::{BlockId, Code, InodeId, NodeId, SessionId, Timestamp};
+
+use super::StoredBlock;
+use super::pipeline::{FileFacts, Pipeline, PipelineError};
+use crate::client::Client;
+use crate::files::content::{Edit, write_extents};
+use crate::metadata::journals::JournalRegistration;
+use crate::metadata::{Metadata, Scope};
+use crate::model::attributes::Attributes;
+use crate::model::error::{Error, Fault};
+use crate::model::options::ContentOptions;
+use crate::model::place::Place;
+use crate::model::wire;
+
+/// The pipelines that are tried for a new journal.
+const MAX_SETUPS: usize = 3;
+/// The longest wait for the replicas of a closing journal. They are deleted in any case.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The write journal of a file, as returned by [`Client::open_journal`].
+///
+/// Its holder appends small writes with [`Self::append`], and keeps them until it has also committed them with [`Self::commit`]. Other
+/// clients wait for the end of the journal before they read or change the file, so the holder must react to [`Self::interrupted`] by
+/// committing everything and calling [`Self::close`]. Otherwise the leader takes the journal away and replays it.
+#[derive(Debug)]
+pub struct FileJournal {
+    client: Client,
+    block: BlockId,
+    session: SessionId,
+    capacity: u64,
+    sender: Mutex<RecordSender>,
+    /// The length that every hop has synced. The channel closes with the pipeline.
+    durable: watch::Receiver<u64>,
+    registration: JournalRegistration,
+    _task: AbortOnDropHandle<()>,
+}
+
+#[derive(Debug)]
+struct RecordSender {
+    /// Bounded by the capacity of the journal. `None` once it has ended.
+    queue: Option<mpsc::UnboundedSender<Bytes>>,
+    length: u64,
+}
+
+impl Client {
+    /// Opens a write journal for a file that is stored in blocks.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotSupported`] if the cluster is below level 3, the file is inline or has setuid or setgid, a quota is nearly full, or
+    ///   there are too many journals.
+    /// - [`Code::LeaseHeld`] if another client writes the file or has just used it.
+    /// - [`Code::Denied`] if the user lacks write permission.
+    pub async fn open_journal(&self, inode: InodeId) -> Result<FileJournal, Error> {
+        open(self, inode).await.map_err(|fault| Error::new("open a journal for", inode, fault))
+    }
+
+    /// Ends the recovery of the write journal of a file although no complete replica responds, and waits until the file can be read.
+    /// Synced writes of about one second may be lost. Only the owner of the file may call it.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Code::InvalidArgument`] if the file has no journal in recovery.
+    pub async fn accept_journal_loss(&self, at: impl Into<Place>) -> Result<(), Error> {
+        let at = &at.into();
+        let accepted = async {
+            let accept = v1::AcceptJournalLoss { place: Some(wire::place(at)) };
+            self.0.metadata.call(Op::AcceptJournalLoss(accept), Scope::Update).await?;
+            self.0.metadata.stat(wire::place(at)).await.map(drop)
+        };
+        accepted.await.map_err(|fault| Error::new("recover", at, fault))
+    }
+}
+
+async fn open(client: &Client, inode: InodeId) -> Result<FileJournal, Fault> {
+    let mut exclude: Vec<NodeId> = Vec::new();
+    loop {
+        match open_on(client, inode, &exclude).await {
+            Ok(journal) => return Ok(journal),
+            Err(PipelineError::Setup { node: Some(node), .. }) if exclude.len() + 1 < MAX_SETUPS => exclude.push(node),
+            Err(PipelineError::Setup { failed, .. }) => {
+                return Err(Fault::Refused { code: Code::Io, message: failed.to_string() });
+            }
+            Err(PipelineError::Fault(fault)) => return Err(fault),
+        }
+    }
+}
+
+async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<FileJournal, PipelineError> {
+    let metadata = &client.0.metadata;
+    let registration = metadata.watching().journals.register(inode);
+    let exclude = exclude.iter().map(|node| node.get()).collect();
+    let open = v1::OpenJournal { inode: inode.get(), exclude, client_host: client.0.config.host.clone() };
+    let (file, new, session) = match metadata.call(Op::OpenJournal(open), Scope::Update).await? {
+        (Answer::Created(v1::Created { attributes: Some(file), block: Some(new) }), session) => {
+            (wire::attributes(file)?, wire::new_block(new)?, session)
+        }
+        (other, _) => return Err(Metadata::unexpected(&other).into()),
+    };
+    let (block, capacity, start) = (new.block, file.block_size.min(MAX_LENGTH), PREAMBLE.len() as u64);
+    let facts = FileFacts {
+        inode,
+        session,
+        level: Level::Close,
+        block_size: capacity,
+        replicas: file.replication.into(),
+        min_replicas: client.defaults().min_replicas.min(file.replication).max(1).into(),
+        once: true,
+        slow_hop: None,
+    };
+    let started = async {
+        // A slow datanode would end one journal after the other.
+        let suspect = new.targets.iter().find(|hop| client.0.datanodes.is_suspect(hop.address));
+        if let Some(hop) = suspect.filter(|_| new.targets.len() > facts.min_replicas) {
+            let failed = Failed::new(hop.storage, Code::Io, "it has failed recently");
+            return Err(PipelineError::Setup { node: Some(hop.node), failed });
+        }
+        let mut pipeline = Pipeline::start(client.clone(), facts, new)?;
+        pipeline.ready().await?;
+        pipeline.write(Bytes::from_static(&PREAMBLE))?;
+        pipeline.flush(true).await?;
+        checkpoint(metadata, (block, session), start, None).await?;
+        Ok::<_, PipelineError>(pipeline)
+    };
+    let pipeline = match started.await {
+        Ok(pipeline) => pipeline,
+        Err(error) => {
+            return Err(close(metadata, (block, session), false).await.err().map_or(error, PipelineError::Fault));
+        }
+    };
+    debug!(%block, "write journal opened");
+    let ((queue, records), (report, durable)) = (mpsc::unbounded_channel(), watch::channel(start));
+    let task = tokio::spawn(async move {
+        if let Err(error) = send_records(pipeline, records, &report).await {
+            info!(%block, ?error, "a write journal lost its pipeline");
+        }
+    });
+    Ok(FileJournal {
+        client: client.clone(),
+        block,
+        session,
+        capacity: capacity.get(),
+        sender: Mutex::new(RecordSender { queue: Some(queue), length: start }),
+        durable,
+        registration,
+        _task: AbortOnDropHandle::new(task),
+    })
+}
+
+/// Syncs the queued records until the queue is closed. Records that arrive during a sync share the next one.
+async fn send_records(
+    mut pipeline: Pipeline,
+    mut records: mpsc::UnboundedReceiver<Bytes>,
+    durable: &watch::Sender<u64>,
+) -> Result<(), PipelineError> {
+    loop {
+        tokio::select! {
+            biased;
+            next = records.recv() => {
+                let Some(first) = next else { return pipeline.finish().await.map(drop) };
+                pipeline.write(first)?;
+                while pipeline.has_room() && let Ok(next) = records.try_recv() {
+                    pipeline.write(next)?;
+                }
+                pipeline.flush(true).await?;
+                durable.send_replace(pipeline.length().get());
+            }
+            turned = pipeline.turn() => turned?,
+        }
+    }
+}
+
+impl FileJournal {
+    fn sender(&self) -> MutexGuard<'_, RecordSender> {
+        self.sender.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the session that holds the journal.
+    pub fn session(&self) -> SessionId {
+        self.session
+    }
+
+    /// Returns the length of the journal, including the records that are not durable yet.
+    pub fn length(&self) -> u64 {
+        self.sender().length
+    }
+
+    /// Returns the length up to which the journal is durable.
+    pub fn durable_length(&self) -> u64 {
+        *self.durable.borrow()
+    }
+
+    /// Queues one record for each write, given as its offset in the file and its bytes. Returns the new length of the journal.
+    ///
+    /// Returns `None` and queues nothing if the journal is full or has ended, or a write is empty or longer than
+    /// [`MAX_RECORD`](types::journal::MAX_RECORD). The caller must keep at most [`MAX_UNCOMMITTED`](types::journal::MAX_UNCOMMITTED) records
+    /// behind the checkpoint.
+    pub fn append(&self, writes: &[(u64, Bytes)], mtime: Timestamp) -> Option<u64> {
+        let mut records = BytesMut::with_capacity(writes.iter().map(|(_, data)| RecordHeader::SIZE + data.len()).sum());
+        for (offset, data) in writes {
+            let length = u32::try_from(data.len()).ok().filter(|length| is_valid_range(*offset, *length))?;
+            records.extend_from_slice(&RecordHeader { offset: *offset, length, mtime }.encode());
+            records.extend_from_slice(data);
+        }
+        let mut sender = self.sender();
+        let length = Some(sender.length + records.len() as u64).filter(|length| *length <= self.capacity)?;
+        sender.queue.as_ref()?.send(records.freeze()).ok()?;
+        sender.length = length;
+        Some(length)
+    }
+
+    /// Waits until the journal is durable up to `length`. Returns `false` if it has ended before that.
+    pub async fn wait_until_durable(&self, length: u64) -> bool {
+        self.durable.clone().wait_for(|durable| *durable >= length).await.is_ok()
+    }
+
+    /// Resolves when the holder should close the journal: another client needs the file, or the pipeline or the session is lost.
+    pub async fn interrupted(&self) {
+        tokio::select! {
+            () = self.registration.recalled() => {}
+            _ = self.wait_until_durable(u64::MAX) => {}
+            () = self.client.0.metadata.session_ended(self.session) => {}
+        }
+    }
+
+    /// Commits edits like [`Client::commit`], with the rights of `writer`, and marks the records before `checkpoint` as committed.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Code::LeaseLost`] or [`Code::SessionExpired`] if the leader has taken the journal away. Its durable records are then
+    /// part of the file and must not be written again.
+    pub async fn commit(
+        &self,
+        writer: &Client,
+        (blocks, edits): (Vec<StoredBlock>, &[Edit]),
+        checkpoint: u64,
+        options: ContentOptions,
+    ) -> Result<Attributes, Error> {
+        let inode = self.block.inode();
+        let committed = async {
+            if blocks.iter().any(|block| block.taken.session != self.session) {
+                return Err(Fault::SessionLost);
+            }
+            let write = write_extents(&inode.into(), &blocks, edits, options)?;
+            let attributes =
+                self::checkpoint(&writer.0.metadata, (self.block, self.session), checkpoint, Some(write)).await?;
+            blocks.into_iter().for_each(|block| block.taken.used());
+            Ok(attributes)
+        };
+        committed.await.map_err(|fault| Error::new("write", inode, fault))
+    }
+
+    /// Ends the journal and discards its records. The caller must have committed all of them. It does nothing after [`Self::hand_over`].
+    pub async fn close(&self) -> Result<(), Error> {
+        self.end(false).await
+    }
+
+    /// Ends the journal and leaves its records to the leader, which replays them.
+    pub async fn hand_over(&self) -> Result<(), Error> {
+        self.end(true).await
+    }
+
+    async fn end(&self, replay: bool) -> Result<(), Error> {
+        self.sender().queue = None;
+        // A datanode that is left with an unfinished replica reports a lost writer.
+        drop(tokio::time::timeout(FINISH_TIMEOUT, self.wait_until_durable(u64::MAX)).await);
+        let closed = close(&self.client.0.metadata, (self.block, self.session), replay).await;
+        closed.map_err(|fault| Error::new("close the journal of", self.block.inode(), fault))
+    }
+}
+
+async fn checkpoint(
+    metadata: &Metadata,
+    (block, session): (BlockId, SessionId),
+    checkpoint: u64,
+    write: Option<v1::WriteExtents>,
+) -> Result<Attributes, Fault> {
+    let op = Op::CheckpointJournal(v1::CheckpointJournal { block: Some(block.into()), checkpoint, write });
+    match metadata.call(op, Scope::Lease(session)).await?.0 {
+        Answer::Written(v1::Written { attributes: Some(attributes), .. }) => wire::attributes(attributes),
+        other => Err(Metadata::unexpected(&other)),
+    }
+}
+
+/// The end of a session hands its journals to recovery, so that is not an error.
+async fn close(metadata: &Metadata, (block, session): (BlockId, SessionId), replay: bool) -> Result<(), Fault> {
+    let op = Op::CloseJournal(v1::CloseJournal { block: Some(block.into()), replay });
+    match metadata.call(op, Scope::Lease(session)).await {
+        Err(fault) if fault.code() != Code::SessionExpired => Err(fault),
+        _ => Ok(()),
+    }
+}

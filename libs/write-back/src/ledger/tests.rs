@@ -1,0 +1,164 @@
+use std::collections::VecDeque;
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::dirty::Dirty;
+
+const FILE: usize = 24;
+
+type Records = Vec<(u64, Bytes)>;
+
+#[derive(Debug, Clone)]
+enum Step {
+    Write(usize, usize),
+    Sync,
+    /// The oldest record that is under way becomes durable.
+    Acknowledge,
+    Freeze,
+    Commit,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        3 => (0..FILE - 6, 1_usize..6).prop_map(|(offset, length)| Step::Write(offset, length)),
+        2 => Just(Step::Sync),
+        2 => Just(Step::Acknowledge),
+        1 => Just(Step::Freeze),
+        1 => Just(Step::Commit),
+    ]
+}
+
+fn apply(file: &mut [u8; FILE], runs: &[(u64, Bytes)]) {
+    crate::dirty::overlay(runs, 0, file);
+}
+
+/// A file whose bytes are the numbers of the writes that stored them. Positions in its journal count syncs.
+struct Model {
+    dirty: Dirty,
+    ledger: JournalLedger,
+    batches: VecDeque<(Batch, BatchWrites, usize)>,
+    committed_batches: u64,
+    written: [u8; FILE],
+    stored: [u8; FILE],
+    /// The content that a sync has acknowledged.
+    promised: [u8; FILE],
+    /// The records of each sync, with the content at that time.
+    journal: Vec<(Records, [u8; FILE])>,
+    durable: usize,
+    checkpoint: usize,
+}
+
+impl Model {
+    fn new() -> Self {
+        Self {
+            dirty: Dirty::default(),
+            ledger: JournalLedger::new(0),
+            batches: VecDeque::new(),
+            committed_batches: 0,
+            written: [0; FILE],
+            stored: [0; FILE],
+            promised: [0; FILE],
+            journal: Vec::new(),
+            durable: 0,
+            checkpoint: 0,
+        }
+    }
+
+    fn run(&mut self, step: &Step, number: u8) {
+        match *step {
+            Step::Write(offset, length) => {
+                self.written[offset..offset + length].fill(number);
+                self.dirty.write(offset as u64, &vec![number; length], 8);
+                self.ledger.record_write(offset as u64..(offset + length) as u64, false);
+            }
+            Step::Sync => {
+                if let SyncPlan::Append(ranges) = self.ledger.plan_sync(self.committed_batches) {
+                    self.journal
+                        .push((ranges.into_iter().map(|range| self.dirty.newest(range)).collect(), self.written));
+                    self.ledger.record_append(self.journal.len() as u64);
+                }
+            }
+            Step::Acknowledge => {
+                if let Some((_, content)) = self.journal.get(self.durable) {
+                    (self.promised, self.durable) = (*content, self.durable + 1);
+                }
+            }
+            Step::Freeze => {
+                if let Some(batch) = self.dirty.freeze(0) {
+                    let writes = self.ledger.freeze(batch.id);
+                    self.batches.push_back((batch, writes, self.journal.len()));
+                }
+            }
+            Step::Commit => {
+                if let Some((batch, _, checkpoint)) = self.batches.pop_front() {
+                    apply(&mut self.stored, &batch.runs);
+                    self.dirty.release(batch.id);
+                    (self.checkpoint, self.committed_batches) = (checkpoint, batch.id + 1);
+                }
+            }
+        }
+    }
+
+    fn has_synced_bytes(&self, file: &[u8; FILE]) -> bool {
+        file.iter().zip(&self.promised).all(|(found, synced)| found >= synced)
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(2000))]
+
+    #[test]
+    fn recovery_keeps_every_synced_byte(steps in prop::collection::vec(step(), 0..40), surviving in 0_usize..4) {
+        let mut model = Model::new();
+        for (number, step) in (1..).zip(&steps) {
+            model.run(step, number);
+        }
+        let mut file = model.stored;
+        let replayed = model.journal.iter().take(model.durable + surviving).skip(model.checkpoint);
+        replayed.for_each(|(records, _)| apply(&mut file, records));
+        prop_assert!(model.has_synced_bytes(&file), "after the replay: {file:?}");
+
+        // The writer returns, and may crash after any batch.
+        model.run(&Step::Freeze, 0);
+        for (batch, writes, _) in &model.batches {
+            apply(&mut file, &writes.remainder(batch, model.durable as u64).runs);
+            prop_assert!(model.has_synced_bytes(&file), "after batch {}: {file:?}", batch.id);
+        }
+        prop_assert_eq!(file, model.written);
+    }
+}
+
+#[test]
+fn remainder_omits_durable_records_and_separates_appends() {
+    let (mut dirty, mut ledger) = (Dirty::default(), JournalLedger::new(0));
+    for (offset, data, is_append, synced) in
+        [(10, "aa", true, Some(1)), (12, "bb", true, Some(2)), (11, "c", false, None), (14, "dd", true, None)]
+    {
+        dirty.write(offset, data.as_bytes(), 4);
+        ledger.record_write(offset..offset + data.len() as u64, is_append);
+        synced.map(|length| ledger.record_append(length));
+    }
+    let batch = dirty.freeze(0).expect("it is dirty");
+    let remainder = ledger.freeze(batch.id).remainder(&batch, 1);
+    assert_eq!(remainder.runs, [(11, Bytes::from("c"))]);
+    assert_eq!(remainder.appends, [(Some(12), Bytes::from("bb")), (None, Bytes::from("dd"))]);
+}
+
+#[test]
+fn uncommitted_records_are_limited() {
+    let (mut ledger, mut batches) = (JournalLedger::new(0), 0);
+    for length in 1..=MAX_UNCOMMITTED as u64 {
+        ledger.record_write(0..1, false);
+        assert!(matches!(ledger.plan_sync(0), SyncPlan::Append(ranges) if ranges.len() == 1));
+        if ledger.record_append(length) {
+            ledger.freeze(batches);
+            batches += 1;
+        }
+    }
+    ledger.record_write(0..1, false);
+    assert_eq!((batches, ledger.plan_sync(0)), (2, SyncPlan::WaitFor(1)));
+    assert!(matches!(ledger.plan_sync(1), SyncPlan::Append(_)));
+    ledger.record_write(1..u64::from(MAX_RECORD) + 1, false);
+    assert_eq!(ledger.plan_sync(1), SyncPlan::Commit);
+}

@@ -1,0 +1,111 @@
+use std::time::Duration;
+
+use minicbor::{Decode, Encode};
+use types::journal::{MAX_LENGTH, MAX_UNCOMMITTED, RecordHeader, is_valid_range};
+use types::{BlockOffset, ByteSize, Timestamp};
+
+use crate::commands::operation::Operation;
+use crate::model::{
+    AuditedOperation, BlockDone, BlockRow, BlockState, ContentTerms, Error, ExtentRow, JournalError, JournalRecord,
+    LeaseRow, Outcome, Reply, Rows, View, key,
+};
+use crate::rules::content::Content;
+use crate::rules::transaction::Transaction;
+use crate::rules::{extents, journals};
+
+/// Ends the recovery of a write journal: the records behind its checkpoint become extents of the file. They were acknowledged, so no
+/// quota or permission refuses them. Issued by the leader.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct ReplayJournal {
+    /// Its replicas are complete under the generation of the attempt. Without records, the block is dropped.
+    #[n(0)]
+    pub recovered: BlockDone,
+    /// In the order of the journal.
+    #[n(1)]
+    pub records: Vec<JournalRecord>,
+    /// The time of the last record.
+    #[n(2)]
+    pub mtime: Timestamp,
+    /// The time for which the replicas of overwritten blocks stay on disk.
+    #[n(3)]
+    pub grace_nanos: u64,
+}
+
+impl Operation for ReplayJournal {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::internal("ReplayJournal").on(self.recovered.block.inode())
+    }
+
+    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+        let BlockDone { block, generation: given, .. } = self.recovered;
+        let journal = journals::held_by(&txn.rows, block, LeaseRow::RECOVERY)?;
+        let row: BlockRow = txn.rows.need(&key::block(block))?;
+        if row.recovery != Some(given) {
+            return Err(Error::StaleGeneration { block, given, current: row.newest_generation() }.into());
+        }
+        match journals::target(&txn.rows, &journal)?.filter(|_| !self.records.is_empty()) {
+            None => journals::discard(txn, &journal)?,
+            Some(content) => {
+                let extents = self.extents(journal.checkpoint)?;
+                self.commit_block(txn, row)?;
+                self.insert(txn, content, &extents)?;
+                journals::remove(txn, &journal);
+            }
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl ReplayJournal {
+    /// Returns the extent of each record, with its offset in the file.
+    fn extents(&self, checkpoint: u64) -> Outcome<Vec<(u64, ExtentRow)>> {
+        let BlockDone { block, length: available, .. } = self.recovered;
+        let mut end = checkpoint;
+        let extent = |record: &JournalRecord| {
+            let (start, length) = (end + RecordHeader::SIZE as u64, u64::from(record.length));
+            end = start + length;
+            let extent = ExtentRow { block, length: ByteSize::new(length), block_offset: BlockOffset::new(start) };
+            (is_valid_range(record.offset, record.length) && end <= available.get()).then_some((record.offset, extent))
+        };
+        let extents: Option<Vec<_>> = self.records.iter().map(extent).collect();
+        let is_bounded = self.records.len() <= MAX_UNCOMMITTED && available <= MAX_LENGTH;
+        Ok(extents.filter(|_| is_bounded).ok_or(JournalError::BadRecords { inode: block.inode() })?)
+    }
+
+    fn commit_block<V: View>(&self, txn: &mut Transaction<'_, V>, row: BlockRow) -> Outcome<()> {
+        let BlockDone { block, generation, length, ref replicas } = self.recovered;
+        let (replicas, left_out) = Transaction::<V>::split(&row, block, replicas)?;
+        if replicas.is_empty() {
+            return Err(Error::NotEnoughReplicas { block, finished: 0, needed: 1 }.into());
+        }
+        let mut row = BlockRow { state: BlockState::Committed, generation, length, replicas, recovery: None, ..row };
+        txn.give_up(block, &mut row, generation, left_out);
+        txn.put_block(block, &row);
+        Ok(())
+    }
+
+    fn insert<V: View>(
+        &self,
+        txn: &mut Transaction<'_, V>,
+        mut content: Content,
+        extents: &[(u64, ExtentRow)],
+    ) -> Outcome<()> {
+        let (wanted, mut length) = (content.file()?.wanted(), content.file()?.length.get());
+        let mut splice = content.splice_after(txn, Duration::from_nanos(self.grace_nanos))?.without_limit();
+        for (offset, extent) in extents {
+            // First: a record may replace all earlier ones, which would drop the block.
+            extents::hold(txn, extent.block, extent.length, wanted)?;
+            splice.clear(txn, *offset, offset + extent.length.get())?;
+            splice.insert(txn, *offset, *extent);
+            length = length.max(offset + extent.length.get());
+        }
+        content.store_extents(&splice, length)?;
+        let terms = ContentTerms {
+            mtime: Some(self.mtime),
+            clear_suid: true,
+            grace_nanos: self.grace_nanos,
+            inline_max: ByteSize::ZERO,
+        };
+        content.save(txn, &terms, (0, None)).map(drop)
+    }
+}
