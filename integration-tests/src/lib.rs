@@ -11,6 +11,7 @@ pub mod containers;
 mod content;
 mod disks;
 pub mod http;
+mod journal;
 #[cfg(test)]
 mod layers;
 pub mod linearizability;
@@ -30,6 +31,7 @@ mod wire;
 pub use cluster::{Cluster, Options, binary, host_address};
 pub use content::{Pattern, check_content};
 pub use disks::SmallDisks;
+pub use journal::{SyncedFile, journal_counts};
 pub use loop_disk::{LoopDisk, no_disks_here};
 pub use machine::{Machine, Terminal, no_machine_here};
 pub use mount::{Mounted, no_mounts_here};

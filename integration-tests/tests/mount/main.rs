@@ -3,6 +3,7 @@
 mod coherence;
 mod delegations;
 mod differential;
+mod journal;
 mod life;
 mod locks;
 mod mappings;

@@ -55,6 +55,7 @@ episodes! {
     writers::suspend_mount,
     writers::abandon_upload,
     writers::map_file,
+    writers::suspend_journal,
 }
 
 fn number(variable: &str) -> Result<Option<u64>> {

@@ -5,7 +5,7 @@ use std::io::Read as _;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Pattern, manual};
+use integration_tests::{Pattern, SyncedFile, manual};
 
 use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
 use crate::world::World;
@@ -117,6 +117,25 @@ pub(crate) async fn suspend_mount(world: &mut World) -> Result<()> {
     }
     drop(barrier);
     world.remove(&tree)
+}
+
+/// A mount sleeps while its synced writes are in a journal.
+pub(crate) async fn suspend_journal(world: &mut World) -> Result<()> {
+    let (path, mount) = (world.new_path(), world.rng.roll(2) as usize);
+    let mut file = SyncedFile::create(&world.on_mount(mount, &path))?;
+    file.write_into_journal(&world.cluster).await?;
+    // A new process would close its copies of the descriptors, which waits for the sleeping mount.
+    let client = world.cluster.client().await?;
+    world.mounts[mount].pause()?;
+    let found = client.stat(client::Path::parse(path.as_bytes())?).await;
+    world.mounts[mount].resume()?;
+    ensure!(found?.length.get() == file.content.len() as u64, "check 5: fsync of a file succeeded");
+    client.close().await?;
+    file.write_synced(10)?;
+    world.stored.insert(path.clone(), file.content.clone());
+    drop(file);
+    settled("check 5: synced writes are stored", async || world.try_read_all()).await?;
+    world.remove(&path)
 }
 
 /// The parts of an upload fill the cluster.

@@ -7,6 +7,7 @@
 mod checks;
 mod disks;
 mod history;
+mod journal;
 mod trouble;
 mod worker;
 mod world;
@@ -21,6 +22,7 @@ use integration_tests::thrasher::{DATANODES, SeededRng, plan};
 use integration_tests::{Cluster, Options};
 
 use history::History;
+use journal::JournalWriter;
 use worker::Worker;
 use world::World;
 
@@ -84,8 +86,11 @@ async fn thrash(cluster: &mut Cluster, world: &Arc<World>, seed: u64, duration: 
     let standby = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }.fast_repair();
     let standby = Cluster::start(standby.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     let superuser = Config { namenodes, user: User { uid: 0, gid: 0, groups: Vec::new() }, ..Config::default() };
+    let journal = Client::connect(superuser.clone()).await?;
+    let journal = JournalWriter::new(journal, Arc::clone(world), dice.child(u64::MAX - 1)).await?;
     let history = History::new(Client::connect(superuser).await?, &standby.client().await?, Arc::clone(world)).await?;
     let history = tokio::spawn(history.run());
+    let journal = tokio::spawn(journal.run());
     let troubled = trouble::make(cluster, world, plan(seed, duration), dice.child(u64::MAX)).await;
     world.end();
     for worker in workers {
@@ -93,7 +98,9 @@ async fn thrash(cluster: &mut Cluster, world: &Arc<World>, seed: u64, duration: 
     }
     troubled?;
     let history = tokio::time::timeout(END, history).await.context("a snapshot or a mirror round hangs")??;
+    let journal = tokio::time::timeout(END, journal).await.context("the recovery of a journal hangs")???;
     cluster.until_healthy().await?;
+    journal.finish().await?;
     history.finish().await?;
     standby.finish(&[]).await?;
     let wrong = world.violations();

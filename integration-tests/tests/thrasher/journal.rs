@@ -1,0 +1,78 @@
+//! Writes a file through write journals, leaves each to recovery, and compares the file with the records that were acknowledged.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use client::{Client, CreateOptions, FileJournal};
+use integration_tests::Pattern;
+use integration_tests::thrasher::SeededRng;
+use types::Timestamp;
+
+use crate::worker::{path, read_whole};
+use crate::world::World;
+
+const NAME: &str = "/journaled";
+const LENGTH: u64 = 256 << 10;
+const MAX_RECORD: u64 = 6000;
+/// Leaves most of the processor time to the workers.
+const PACE: Duration = Duration::from_secs(2);
+
+pub(crate) struct JournalWriter {
+    client: Client,
+    world: Arc<World>,
+    rng: SeededRng,
+    content: Vec<u8>,
+}
+
+impl JournalWriter {
+    pub(crate) async fn new(client: Client, world: Arc<World>, rng: SeededRng) -> Result<Self> {
+        let content = Pattern(0).bytes(0, LENGTH as usize);
+        client.put(&path(NAME), content.clone(), CreateOptions::default()).await?;
+        Ok(Self { client, world, rng, content: content.to_vec() })
+    }
+
+    pub(crate) async fn run(mut self) -> Result<Self> {
+        let mut ticks = tokio::time::interval(PACE);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        while !self.world.is_over() {
+            let opened = async { self.client.open_journal(self.client.stat(&path(NAME)).await?.inode).await }.await;
+            self.world.count("journal", &opened);
+            if let Ok(journal) = opened {
+                self.write_and_recover(&journal).await?;
+            }
+            ticks.tick().await;
+        }
+        Ok(self)
+    }
+
+    /// Removes the file, which the ledger does not know.
+    pub(crate) async fn finish(self) -> Result<()> {
+        self.client.delete(&path(NAME), false).await?;
+        Ok(self.client.close().await?)
+    }
+
+    async fn write_and_recover(&mut self, journal: &FileJournal) -> Result<()> {
+        // The content if the last record survives although it was not acknowledged.
+        let mut in_doubt = self.content.clone();
+        for _ in 0..self.rng.between(1, 200) {
+            let offset = self.rng.roll(LENGTH - MAX_RECORD);
+            let data = Pattern(self.rng.roll(u64::MAX)).bytes(0, self.rng.between(1, MAX_RECORD) as usize);
+            let range = offset as usize..offset as usize + data.len();
+            let Some(end) = journal.append(&[(offset, data.clone())], Timestamp::EPOCH) else { break };
+            in_doubt[range.clone()].copy_from_slice(&data);
+            if !journal.wait_until_durable(end).await {
+                break;
+            }
+            self.content[range].copy_from_slice(&data);
+        }
+        // Like a patient worker, it must get both answers.
+        journal.hand_over().await?;
+        let found = read_whole(&self.client, NAME).await?.context("the file exists")?;
+        if found != self.content && found != in_doubt {
+            self.world.violation("the recovery of a journal lost an acknowledged record");
+        }
+        self.content = found.to_vec();
+        Ok(())
+    }
+}
