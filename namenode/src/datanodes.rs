@@ -408,10 +408,15 @@ impl Datanodes {
     /// the last moves to it, so bytes that it does not include yet are subtracted from the free space.
     pub(crate) fn balance_facts(&self, listed: &BTreeMap<StorageId, u64>) -> Facts {
         let (mut facts, known) = (self.repair_facts(), self.known());
-        for report in known.heard.values().flat_map(|heard| &heard.storages) {
-            if let (Some(member), Some(listed)) = (facts.members.get_mut(&report.storage), listed.get(&report.storage))
-            {
-                member.candidate.free = ByteSize::new(report.free.saturating_sub(listed.saturating_sub(report.used)));
+        let reports = || known.heard.values().flat_map(|heard| &heard.storages);
+        let unreported = reports()
+            .filter_map(|report| Some((report.storage, listed.get(&report.storage)?.saturating_sub(report.used))));
+        let unreported: BTreeMap<StorageId, u64> = unreported.collect();
+        for report in reports() {
+            let taken: u64 =
+                facts.volumes_on_disk_of(report.storage).filter_map(|storage| unreported.get(&storage)).sum();
+            if let Some(member) = facts.members.get_mut(&report.storage) {
+                member.candidate.free = ByteSize::new(report.free.saturating_sub(taken));
             }
         }
         facts
@@ -426,7 +431,14 @@ impl Datanodes {
         let now = wall_clock();
         let standings = known.rows.values().map(|row| (row.id, row.service().standing(now)));
         let standings = standings.filter(|(_, standing)| *standing != Availability::InService).collect();
+        let volumes = known.heard.values().flat_map(|heard| {
+            heard
+                .storages
+                .iter()
+                .filter_map(|report| heard.volume(report.storage).map(|volume| (report.storage, volume.disk)))
+        });
         Facts {
+            disks: volumes.filter(|(_, disk)| *disk != 0).collect(),
             members: members.collect(),
             standings,
             draining_volumes: known.draining_volumes.clone(),

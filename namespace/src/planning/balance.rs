@@ -8,7 +8,7 @@
 //! 3. No move takes a volume below its share, or another one above. So each makes the volumes more even by twice its
 //!    length: planning comes to an end, and no byte moves twice.
 //! 4. Only what is well moves: repair comes first.
-//! 5. No move leaves less than a tenth of a disk free, whatever else is on it.
+//! 5. No move leaves less than a tenth of a disk free, whatever else is on it. Volumes on one disk share the rest equally.
 
 pub mod foreground;
 
@@ -122,12 +122,13 @@ impl Plan {
         let volume = |(storage, member): (&StorageId, &Member)| {
             let capacity = member.candidate.capacity.get();
             let share = all_used * u128::from(capacity) / all.max(1);
+            let room = member.candidate.free.get().saturating_sub(capacity / 100 * HEADROOM_PERCENT);
             let volume = Volume {
                 location: member.candidate.location,
                 capacity,
                 used: of(storage),
                 used_before: of(storage),
-                room: member.candidate.free.get().saturating_sub(capacity / 100 * HEADROOM_PERCENT),
+                room: room / facts.volumes_on_disk_of(*storage).count() as u64,
                 share: u64::try_from(share).unwrap_or(u64::MAX),
             };
             (*storage, volume)

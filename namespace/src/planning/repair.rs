@@ -63,6 +63,8 @@ pub struct Facts {
     /// Of nodes that are not in service.
     pub standings: BTreeMap<NodeId, Availability>,
     pub draining_volumes: BTreeSet<StorageId>,
+    /// The file system of each volume, where that is known.
+    pub disks: BTreeMap<StorageId, u64>,
     /// Of blocks that say nothing else.
     pub policy: SpreadRule,
 }
@@ -181,6 +183,13 @@ fn hosts<'a>(members: impl Iterator<Item = &'a Member>) -> usize {
 }
 
 impl Facts {
+    /// Returns the volumes on the file system of a volume, including that one.
+    pub fn volumes_on_disk_of(&self, storage: StorageId) -> impl Iterator<Item = StorageId> {
+        let disk = self.disks.get(&storage);
+        let others = self.disks.iter().filter(move |(other, of)| **other != storage && Some(*of) == disk);
+        others.map(|(other, _)| *other).chain([storage])
+    }
+
     /// The storage of a replica, if it answers.
     fn live(&self, location: &BlockLocation) -> Option<&Member> {
         self.members.get(&location.storage).filter(|member| member.liveness != Liveness::Dead)
