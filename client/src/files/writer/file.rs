@@ -132,6 +132,8 @@ pub(super) struct FileTask {
     in_need: bool,
     /// Whether a block was written.
     begun: bool,
+    /// The reason why the present block could not be ended. A pipeline is finished only once.
+    end_fault: Option<Fault>,
 }
 
 impl FileTask {
@@ -155,6 +157,7 @@ impl FileTask {
             extended: 0,
             in_need: false,
             begun: false,
+            end_fault: None,
         }
     }
 
@@ -319,7 +322,10 @@ impl FileTask {
     /// Ends the present block, if there is one.
     async fn end_block(&mut self) -> Result<(), Fault> {
         let Some(pipeline) = &mut self.pipeline else { return Ok(()) };
-        let done = pipeline.finish().await.map_err(fault)?;
+        if let Some(failed) = &self.end_fault {
+            return Err(failed.clone());
+        }
+        let done = pipeline.finish().await.map_err(|error| self.end_fault.insert(fault(error)).clone())?;
         let lost = pipeline.lost_nodes().to_vec();
         self.facts.slow_hop = pipeline.slow_hop();
         for (node, code) in lost {
