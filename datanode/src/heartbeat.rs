@@ -24,6 +24,7 @@ use crate::tasks::Tasks;
 use crate::volume_monitor::VolumeMonitor;
 
 const CONTAINERS_SINCE: ClusterLevel = ClusterLevel::new(2);
+const ZEROS_AHEAD_SINCE: ClusterLevel = ClusterLevel::new(3);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 const NEIGHBOR_CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -243,6 +244,9 @@ impl Reporter {
         self.node.metrics.cluster_level.set(i64::from(ClusterLevel::reported(reply.level).get()));
         if self.node.settings.containers && ClusterLevel::reported(reply.level) >= CONTAINERS_SINCE {
             self.node.volumes.values().for_each(|volume| volume.allow_containers());
+        }
+        if ClusterLevel::reported(reply.level) >= ZEROS_AHEAD_SINCE {
+            self.node.volumes.values().for_each(|volume| volume.allow_zeros_ahead());
         }
         self.node.tokens.hear(id, &reply);
         self.check_neighbor(&reply.neighbor);

@@ -49,9 +49,9 @@ impl Volume {
             .map_err(|error| self.write_failed("writing the header", error))
     }
 
-    /// Writes the marks for the sync that follows. Syncs of whole chunks do not dirty the header.
+    /// Writes the marks for the sync that follows, if they are needed.
     pub(super) fn write_sync_marks(&self, file: &File, marks: SyncMarks) -> Result<(), StoreError> {
-        if marks.short_chunks().next().is_none() {
+        if !marks.are_needed() {
             return Ok(());
         }
         file.write_all_at(&marks.encode(), SyncMarks::OFFSET)

@@ -26,6 +26,7 @@ mod volume;
 mod write;
 mod write_check;
 mod writing;
+mod zeros_ahead;
 
 pub(crate) use error::StoreError;
 pub(crate) use inventory::{Counted, Usage};

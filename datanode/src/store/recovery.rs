@@ -4,20 +4,26 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 
+use transfer::frame::MAX_DATA;
 use transfer::{Extent, Level};
-use types::checksum::{CHUNK, word};
-use types::{BlockId, GenStamp};
+use types::checksum::{self, CHUNK, chunks_in, word};
+use types::{BlockId, ByteSize, GenStamp};
 
 use super::StoreError;
 use super::error::during;
 use super::volume::Volume;
 use crate::replica::{Header, Layout, SyncMarks, writing_path};
 use crate::store::read::read_word;
-use crate::store::writing::{Acked, Writing};
+use crate::store::writing::{Acked, Writing, ZerosAhead};
 
 impl Volume {
-    /// Looks into a file of `writing/` that this process has not written.
-    pub(super) fn recover(&self, block: BlockId, named: GenStamp) -> Result<Writing, StoreError> {
+    /// Looks into a file of `writing/` that this process has not written. `complete` is its length if it comes from `final/`.
+    pub(super) fn recover(
+        &self,
+        block: BlockId,
+        named: GenStamp,
+        complete: Option<ByteSize>,
+    ) -> Result<Writing, StoreError> {
         let path = writing_path(&self.root, block, named);
         let file = File::options().read(true).write(true).open(&path).map_err(during("opening a replica"))?;
         let header = self.read_header(&file, block)?;
@@ -32,8 +38,12 @@ impl Volume {
         }
         let layout = Layout::new(header.max_length);
         let size = file.metadata().map_err(during("reading the file size"))?.len();
-        let length = layout.length(size).min(header.max_length.get());
-        let extent = usable(&file, layout, block, length, read_sync_marks(&file)?)?;
+        let length = layout.length(size).min(complete.unwrap_or(header.max_length).get());
+        let marks = read_sync_marks(&file)?;
+        let extent = match (marks.digest, complete) {
+            (Some(_), None) => marked(&file, layout, block, length, marks)?,
+            (Some(_), Some(_)) | (None, _) => usable(&file, layout, block, length, marks)?,
+        };
         Ok(Writing {
             generation: header.generation,
             max_length: header.max_length,
@@ -47,6 +57,7 @@ impl Volume {
             behind: extent.length,
             named: false,
             intact: false,
+            zeros: if marks.digest.is_some() { ZerosAhead::on(None) } else { ZerosAhead::OFF },
         })
     }
 
@@ -73,6 +84,32 @@ pub(super) fn read_sync_marks(file: &File) -> Result<SyncMarks, StoreError> {
         Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(SyncMarks::default()),
         Err(error) => Err(during("reading the sync marks")(error)),
     }
+}
+
+/// Returns the extent of a file whose `length` bytes may end in zeros that are not data. It is that of one of the marks.
+fn marked(file: &File, layout: Layout, block: BlockId, length: u64, marks: SyncMarks) -> Result<Extent, StoreError> {
+    let SyncMarks { previous, latest, digest } = marks;
+    if length < previous.length {
+        // Only damage shortens a file below a completed sync.
+        return usable(file, layout, block, length, marks);
+    }
+    let from = previous.length - previous.length % CHUNK as u64;
+    // The checksums alone cannot decide: that of a short chunk may also match it with zeros behind it.
+    let has_latest = (previous.length..=length).contains(&latest.length)
+        && verified(file, layout, block, from, latest)? == latest.length
+        && Some(digest_of(file, layout, previous.length, latest.length)?) == digest;
+    Ok(if has_latest { latest } else { previous })
+}
+
+/// Returns the CRC-32 of the data between two offsets.
+fn digest_of(file: &File, layout: Layout, from: u64, to: u64) -> Result<u32, StoreError> {
+    let (mut digest, mut data) = (crc32fast::Hasher::new(), Vec::new());
+    for offset in (from..to).step_by(MAX_DATA) {
+        data.resize((to - offset).min(MAX_DATA as u64) as usize, 0);
+        file.read_exact_at(&mut data, layout.data(offset)).map_err(during("reading a replica"))?;
+        digest.update(&data);
+    }
+    Ok(digest.finalize())
 }
 
 /// Returns the extent of a file with `length` bytes of data that survived a crash.
@@ -102,4 +139,37 @@ fn longest_valid_prefix(block: BlockId, start: u64, chunk: &[u8], stored: u32, m
     prefixes
         .find(|prefix| prefix.partial == Some(stored) || marks.short_chunks().any(|mark| mark == *prefix))
         .unwrap_or(Extent { length: start, partial: None })
+}
+
+/// Returns the length up to which `extent` matches its checksums. The check begins at `from`, which is a chunk boundary.
+///
+/// It reads through the page cache, as a reader would.
+pub(super) fn verified(
+    file: &File,
+    layout: Layout,
+    block: BlockId,
+    from: u64,
+    extent: Extent,
+) -> Result<u64, StoreError> {
+    let (mut data, mut words) = (vec![0; MAX_DATA], Vec::new());
+    let mut offset = from;
+    while offset < extent.length {
+        let size = (extent.length - offset).min(MAX_DATA as u64);
+        let data = &mut data[..size as usize];
+        file.read_exact_at(data, layout.data(offset)).map_err(during("reading a replica"))?;
+        words.resize(4 * chunks_in(size) as usize, 0);
+        file.read_exact_at(&mut words, layout.word(offset)).map_err(during("reading checksums"))?;
+        if let Some(word) = extent.partial.filter(|_| offset + size == extent.length) {
+            let last = words.len() - 4;
+            words[last..].copy_from_slice(&word.to_le_bytes());
+        }
+        for (at, (chunk, word)) in data.chunks(CHUNK).zip(words.chunks(4)).enumerate() {
+            let start = offset + (at * CHUNK) as u64;
+            if checksum::verify(block, start / CHUNK as u64, chunk, word).is_err() {
+                return Ok(start);
+            }
+        }
+        offset += size;
+    }
+    Ok(extent.length)
 }

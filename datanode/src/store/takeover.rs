@@ -11,19 +11,16 @@
 //! goes on with the same bytes, and what it has not got here when the second step comes is missed there.
 
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 
-use transfer::frame::MAX_DATA;
-use transfer::{Extent, Level, Resume};
-use types::checksum::{self, CHUNK, chunks_in};
+use transfer::{Level, Resume};
 use types::{BlockId, BlockOffset, ByteSize, GenStamp};
 
 use super::StoreError;
 use super::error::during;
-use super::recovery::read_sync_marks;
+use super::recovery::{read_sync_marks, verified};
 use super::volume::Volume;
 use super::write::Begin;
-use crate::replica::{Layout, writing_path};
+use crate::replica::writing_path;
 use crate::store::writing::Writing;
 
 /// What a replica holds that may be relied on.
@@ -61,7 +58,7 @@ impl Volume {
                     (replica.file, layout, replica.extent, true)
                 }
             };
-            let length = verified(&file, layout, block, extent)?;
+            let length = verified(&file, layout, block, 0, extent)?;
             let marks = read_sync_marks(&file)?;
             let reaches_sync_mark = marks.latest.length > 0 && length >= marks.previous.length;
             Ok(Offered { length: ByteSize::new(length), intact: intact && length == extent.length, reaches_sync_mark })
@@ -121,7 +118,7 @@ impl Volume {
     ) -> Result<File, StoreError> {
         let path = writing_path(&self.root, block, found.generation);
         let file = File::open(path).map_err(during("opening a replica"))?;
-        let available = verified(&file, found.layout, block, found.written)?;
+        let available = verified(&file, found.layout, block, 0, found.written)?;
         if available < length.get() {
             return Err(StoreError::Short { available, wanted: length.get() });
         }
@@ -146,30 +143,4 @@ impl Volume {
                 .map_err(during("opening a replica")),
         }
     }
-}
-
-/// How many bytes from the beginning match their checksums, up to what is there. They are read from wherever the kernel
-/// has them: what a reader would be given is what counts.
-fn verified(file: &File, layout: Layout, block: BlockId, extent: Extent) -> Result<u64, StoreError> {
-    let (mut data, mut words) = (vec![0; MAX_DATA], Vec::new());
-    let mut offset = 0;
-    while offset < extent.length {
-        let size = (extent.length - offset).min(MAX_DATA as u64);
-        let data = &mut data[..size as usize];
-        file.read_exact_at(data, layout.data(offset)).map_err(during("reading a replica"))?;
-        words.resize(4 * chunks_in(size) as usize, 0);
-        file.read_exact_at(&mut words, layout.word(offset)).map_err(during("reading checksums"))?;
-        if let Some(word) = extent.partial.filter(|_| offset + size == extent.length) {
-            let last = words.len() - 4;
-            words[last..].copy_from_slice(&word.to_le_bytes());
-        }
-        for (at, (chunk, word)) in data.chunks(CHUNK).zip(words.chunks(4)).enumerate() {
-            let start = offset + (at * CHUNK) as u64;
-            if checksum::verify(block, start / CHUNK as u64, chunk, word).is_err() {
-                return Ok(start);
-            }
-        }
-        offset += size;
-    }
-    Ok(extent.length)
 }

@@ -18,6 +18,7 @@ mod directories;
 mod inventory;
 mod scrub;
 mod torn_syncs;
+mod zeros_ahead;
 
 const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 const MAX: ByteSize = ByteSize::mib(1);
@@ -33,10 +34,19 @@ fn open(path: &std::path::Path, reserve: ByteSize) -> Volume {
 
 impl Bench {
     fn new() -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
+        Self::in_directory(tempfile::tempdir().expect("a directory"))
+    }
+
+    fn in_directory(directory: tempfile::TempDir) -> Self {
         crate::format(directory.path(), CLUSTER).expect("formats");
         let volume = open(directory.path(), ByteSize::ZERO);
         Self { directory, volume }
+    }
+
+    fn with_zeros_ahead() -> Self {
+        let bench = Self::new();
+        bench.volume.allow_zeros_ahead();
+        bench
     }
 
     /// As after a crash: what is in memory is gone.

@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use rustix::fs::StatVfsMountFlags;
@@ -48,6 +48,8 @@ pub(crate) struct Volume {
     deleted: Mutex<Deleted>,
     writers: AtomicU32,
     pub(super) write_check: WriteCheck,
+    /// Whether the cluster level allows zeros ahead of replicas.
+    pub(super) zeros_allowed: AtomicBool,
     /// Equal for volumes on one file system; 0 if it is not known.
     pub(crate) disk_id: u64,
 }
@@ -142,6 +144,7 @@ impl Volume {
             deleted: Mutex::default(),
             writers: AtomicU32::new(0),
             write_check: WriteCheck::new(),
+            zeros_allowed: AtomicBool::new(false),
             disk_id: disk_id(root).unwrap_or(0),
         })
     }
@@ -329,7 +332,7 @@ impl Volume {
             let mut writing = match std::mem::take(&mut slot.writing) {
                 SlotState::Empty => None,
                 SlotState::Writing(writing) => Some(writing),
-                SlotState::Unread(generation) => match self.recover(block, generation) {
+                SlotState::Unread(generation) => match self.recover(block, generation, None) {
                     Ok(writing) => Some(writing),
                     Err(error) => {
                         warn!(%block, %generation, storage = %self.storage, %error, "unfinished replica is unusable");

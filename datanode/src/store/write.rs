@@ -16,7 +16,7 @@ use super::volume::Volume;
 use crate::replica::container::MAX_REPLICA;
 use crate::replica::{Header, Layout, State, SyncMarks, final_path, writing_path};
 use crate::store::read::read_word;
-use crate::store::writing::{Acked, Writing};
+use crate::store::writing::{Acked, Writing, ZerosAhead};
 use crate::write_behind;
 
 /// How much is written before the kernel is asked to begin with it: closing then waits for the tail only.
@@ -81,6 +81,7 @@ impl Volume {
             behind: 0,
             named: false,
             intact: true,
+            zeros: ZerosAhead::OFF,
         })
     }
 
@@ -152,7 +153,7 @@ impl Volume {
         self.containers.remove(block, generation).map_err(failed)?;
         change.deleted(block, generation, stored.as_ref(), size);
         drop(change);
-        let reopened = self.recover(block, generation)?;
+        let reopened = self.recover(block, generation, stored.map(|stored| stored.length))?;
         let intact = stored.is_some_and(|stored| stored.length.get() == reopened.written.length);
         *writing = Some(Writing { intact, ..reopened });
         Ok(())
@@ -170,9 +171,15 @@ impl Volume {
         let extent = Extent { length: offset, partial };
         // The bytes that stay must be durable before their mark replaces the older ones.
         self.sync_before_cut(&file)?;
+        let digest = found.zeros.is_on().then(|| crc32fast::hash(&[]));
+        let marks = SyncMarks { previous: extent, latest: extent, digest };
+        if marks.are_needed() {
+            // The older marks may lie in later chunks, and would not explain the checksum of a shorter one.
+            self.write_sync_marks(&file, marks)?;
+            self.sync_before_cut(&file)?;
+        }
         if let Some(word) = partial {
             file.write_all_at(&word.to_le_bytes(), found.layout.word(offset)).map_err(failed)?;
-            self.write_sync_marks(&file, SyncMarks { previous: extent, latest: extent })?;
             // A power cut between the two must not leave a shorter chunk under the word of the longer one: that could not be
             // told from damage. The other way round, the word says how much of the chunk counts.
             self.sync_before_cut(&file)?;
@@ -191,6 +198,9 @@ impl Volume {
         found.acked = Acked::new(extent);
         found.behind = found.behind.min(offset);
         found.named = false;
+        if found.zeros.is_on() {
+            found.zeros = ZerosAhead::on(Some(offset));
+        }
         Ok(())
     }
 
@@ -214,27 +224,35 @@ impl Volume {
             };
             self.check_fence(block, generation)?;
             let file = writing.file.take().ok_or(StoreError::NoSuchReplica { reason: "its writer was stopped" })?;
-            let mut before = writing.written;
-            for packet in packets {
-                if let Err(error) = self.store(&file, writing, packet) {
-                    self.give_room_back(&file, block, writing, before, &error);
-                    return Err(error);
-                }
-                if packet.flags.has(Flags::FINISH) {
-                    return self.finish(&file, block, slot);
-                }
-                if packet.flags.has(Flags::SYNC) {
-                    self.write_sync_marks(&file, SyncMarks { previous: writing.synced, latest: writing.written })?;
-                    self.sync_writing(&file, writing.named)?;
-                    writing.named = true;
-                    writing.synced = writing.written;
-                    // A full disk must not cut the replica below its marks.
-                    before = writing.written;
-                }
+            // The packets are acknowledged together, so one sync serves all of them.
+            let last_sync = packets.iter().rposition(|packet| packet.flags.has(Flags::SYNC));
+            let (synced, unsynced) = packets.split_at(last_sync.map_or(0, |at| at + 1));
+            if !synced.is_empty() {
+                self.store_all(&file, block, writing, synced)?;
+                self.sync_written(&file, writing)?;
+            }
+            if !unsynced.is_empty() {
+                self.store_all(&file, block, writing, unsynced)?;
+                self.mark_unsynced(&file, writing)?;
+            }
+            if packets.last().is_some_and(|packet| packet.flags.has(Flags::FINISH)) {
+                return self.finish(&file, block, slot);
             }
             writing.file = Some(file);
             Ok(())
         })
+    }
+
+    fn store_all(
+        &self,
+        file: &File,
+        block: BlockId,
+        writing: &mut Writing,
+        packets: &[Packet],
+    ) -> Result<(), StoreError> {
+        let before = writing.written;
+        let stored = packets.iter().try_for_each(|packet| self.store(file, writing, packet));
+        stored.inspect_err(|error| self.give_room_back(file, block, writing, before, error))
     }
 
     fn store(&self, file: &File, writing: &mut Writing, packet: &Packet) -> Result<(), StoreError> {
@@ -250,6 +268,9 @@ impl Volume {
             let last = packet.words.last_chunk().expect("a packet with data has words");
             u32::from_le_bytes(*last)
         });
+        if let ZerosAhead::On { unsynced, .. } = &mut writing.zeros {
+            unsynced.update(&packet.data[(writing.written.length - offset) as usize..]);
+        }
         writing.written = Extent { length: packet.end(), partial };
         if level != Level::Memory && packet.end() - writing.behind.min(packet.end()) >= WRITE_BEHIND {
             write_behind::start(file, layout.data(writing.behind), packet.end() - writing.behind);
@@ -263,6 +284,7 @@ impl Volume {
         let (generation, level) = (writing.generation, writing.level);
         let state = State::Final { length: ByteSize::new(writing.written.length) };
         let header = self.header(block, generation, writing.max_length, state);
+        self.remove_zeros(file, writing)?;
         let change = self.inventory.change(block);
         self.finish_file(file, &header, level)?;
         let size = file.metadata().map_or(0, |metadata| metadata.blocks() * 512);

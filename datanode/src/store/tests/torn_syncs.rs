@@ -3,22 +3,39 @@
 use std::ops::Range;
 
 use super::*;
+use crate::replica::SyncMarks;
+use crate::store::zeros_ahead::SYNCS_BEFORE_DIGEST;
 
-/// The bytes of the first sync: one chunk and a short one.
+/// The synced bytes: one chunk and a short one.
 const SYNCED: usize = CHUNK + 100;
 /// Later lengths: within the short chunk, at its end, and in the next one.
 const EXTENDED: [usize; 3] = [CHUNK + 200, 2 * CHUNK, 2 * CHUNK + 300];
 
 /// Returns the packet that extends a replica from `from` to `to` bytes. It repeats the short chunk.
-fn extension(from: usize, to: usize, flags: Flags) -> Packet {
+pub(super) fn extension(from: usize, to: usize, flags: Flags) -> Packet {
     let start = from - from % CHUNK;
     packet(start as u64, &content(to)[start..], flags)
 }
 
-fn synced_replica() -> Bench {
-    let bench = Bench::new();
+/// The numbers of syncs after which the next one has plain marks, the first digest, the first zeros, and zeros already.
+const HISTORIES: [u32; 4] = [1, SYNCS_BEFORE_DIGEST, SYNCS_BEFORE_DIGEST + 1, SYNCS_BEFORE_DIGEST + 2];
+
+/// Writes `length` bytes in so many syncs that the replica gets zeros ahead where they are allowed.
+pub(super) fn sync_in_steps(volume: &Volume, length: usize) {
+    sync_times(volume, length, SYNCS_BEFORE_DIGEST + 2);
+}
+
+fn sync_times(volume: &Volume, length: usize, syncs: u32) {
+    let end = |sync: u32| length * sync as usize / syncs as usize;
+    for sync in 0..syncs {
+        volume.append(block(), GenStamp::FIRST, &[extension(end(sync), end(sync + 1), Flags::SYNC)]).expect("syncs");
+    }
+}
+
+fn synced_replica(length: usize, syncs: u32) -> Bench {
+    let bench = Bench::with_zeros_ahead();
     bench.begin(1, None).expect("begins");
-    bench.append(1, extension(0, SYNCED, Flags::SYNC)).expect("syncs");
+    sync_times(&bench.volume, length, syncs);
     bench
 }
 
@@ -28,7 +45,9 @@ fn crash_states(old: &[u8], new: &[u8]) -> Vec<Vec<u8>> {
     let (table, data) = (layout.word(0) as usize, layout.data(CHUNK as u64) as usize);
     let units: [Range<usize>; 5] =
         [0..512, 512..1024, table..table + 512, data..data + CHUNK, data + CHUNK..data + 2 * CHUNK];
-    let padded = |file: &[u8]| [file, &vec![0; data + 2 * CHUNK - file.len()]].concat();
+    // More zeros change nothing, and would only slow the test down.
+    let (old, new) = (&old[..old.len().min(data + 4 * CHUNK)], &new[..new.len().min(data + 4 * CHUNK)]);
+    let padded = |file: &[u8]| [file, &vec![0; data + 4 * CHUNK - file.len()]].concat();
     let (before, after) = (padded(old), padded(new));
     let mut states = Vec::new();
     for written in 0..1_u32 << units.len() {
@@ -44,8 +63,10 @@ fn crash_states(old: &[u8], new: &[u8]) -> Vec<Vec<u8>> {
 }
 
 /// Checks that each crash state can be recovered to the synced length, and to the length that it offers.
-fn assert_keeps_synced_bytes(old: &[u8], new: &[u8]) {
-    let mut bench = Bench::new();
+fn assert_keeps_synced_bytes(old: &[u8], new: &[u8], synced: usize) {
+    // The states are made by hand, so real syncs would only cost time.
+    let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a directory");
+    let mut bench = Bench::in_directory(directory);
     let mut generation = 1;
     for state in crash_states(old, new) {
         for ends_at_offer in [false, true] {
@@ -57,43 +78,71 @@ fn assert_keeps_synced_bytes(old: &[u8], new: &[u8]) {
             generation += 2;
             let recovery = GenStamp::new(generation);
             let offered = bench.volume.offer(block(), recovery).expect("offers").length.get() as usize;
-            assert!(offered >= SYNCED, "{offered} of {SYNCED} synced bytes are left");
-            let length = if ends_at_offer { offered } else { SYNCED };
+            assert!(offered >= synced, "{offered} of {synced} synced bytes are left");
+            if has_digest(&state) {
+                let named = Header::decode(state.first_chunk().expect("a header")).expect("a header").generation;
+                assert_eq!(bench.readable(named.get()).expect("opens").0, content(offered), "zeros are not data");
+            }
+            let length = if ends_at_offer { offered } else { synced };
             bench.volume.end(block(), recovery, ByteSize::new(length as u64)).expect("ends");
             assert_eq!(bench.readable(generation).expect("opens"), (content(length), true));
         }
     }
 }
 
-#[test]
-fn synced_bytes_survive_a_power_cut_during_the_next_write() {
-    for flags in [Flags::NONE, Flags::SYNC, Flags::FINISH] {
+fn has_digest(file: &[u8]) -> bool {
+    let marks = file[SyncMarks::OFFSET as usize..].first_chunk().and_then(SyncMarks::decode);
+    marks.is_some_and(|marks| marks.digest.is_some())
+}
+
+fn assert_next_write_keeps_synced_bytes(flags: Flags) {
+    for (syncs, synced) in HISTORIES.into_iter().flat_map(|syncs| [(syncs, CHUNK), (syncs, SYNCED)]) {
         for length in EXTENDED {
-            let bench = synced_replica();
+            let bench = synced_replica(synced, syncs);
             let old = fs::read(bench.writing(1)).expect("reads");
-            bench.append(1, extension(SYNCED, length, flags)).expect("stores");
+            bench.append(1, extension(synced, length, flags)).expect("stores");
             let path = if flags == Flags::FINISH { bench.complete(1) } else { bench.writing(1) };
-            assert_keeps_synced_bytes(&old, &fs::read(path).expect("reads"));
+            assert_keeps_synced_bytes(&old, &fs::read(path).expect("reads"), synced);
         }
     }
 }
 
 #[test]
+fn synced_bytes_survive_a_power_cut_during_the_next_write() {
+    assert_next_write_keeps_synced_bytes(Flags::NONE);
+}
+
+#[test]
+fn synced_bytes_survive_a_power_cut_during_the_next_sync() {
+    assert_next_write_keeps_synced_bytes(Flags::SYNC);
+}
+
+#[test]
+fn synced_bytes_survive_a_power_cut_during_the_finish() {
+    assert_next_write_keeps_synced_bytes(Flags::FINISH);
+}
+
+#[test]
 fn synced_bytes_survive_a_power_cut_after_pipeline_recovery() {
-    let bench = synced_replica();
-    // Two syncs that the client never saw acknowledged displace the mark of the first.
-    bench.append(1, extension(SYNCED, SYNCED + 10, Flags::SYNC)).expect("syncs");
-    bench.append(1, extension(SYNCED + 10, SYNCED + 20, Flags::SYNC)).expect("syncs");
-    bench.begin(2, Some((1, SYNCED as u64))).expect("resumes");
-    let old = fs::read(bench.writing(2)).expect("reads");
-    bench.append(2, extension(SYNCED, 2 * CHUNK + 300, Flags::SYNC)).expect("syncs");
-    assert_keeps_synced_bytes(&old, &fs::read(bench.writing(2)).expect("reads"));
+    for syncs in HISTORIES {
+        let bench = synced_replica(SYNCED, syncs);
+        // Two syncs that the client never saw acknowledged displace the mark of the first.
+        bench.append(1, extension(SYNCED, SYNCED + 10, Flags::SYNC)).expect("syncs");
+        bench.append(1, extension(SYNCED + 10, SYNCED + 20, Flags::SYNC)).expect("syncs");
+        bench.begin(2, Some((1, SYNCED as u64))).expect("resumes");
+        let old = fs::read(bench.writing(2)).expect("reads");
+        bench.append(2, extension(SYNCED, 2 * CHUNK + 300, Flags::SYNC)).expect("syncs");
+        assert_keeps_synced_bytes(&old, &fs::read(bench.writing(2)).expect("reads"), SYNCED);
+    }
 }
 
 #[test]
 fn sync_mark_does_not_hide_damage() {
-    let bench = synced_replica();
-    flip(&bench.writing(1), Layout::new(MAX).data(SYNCED as u64 - 1));
-    let offered = bench.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
-    assert_eq!(offered.length.get(), CHUNK as u64);
+    for syncs in HISTORIES {
+        let bench = synced_replica(SYNCED, syncs);
+        bench.append(1, packet(SYNCED as u64, b"", Flags::SYNC)).expect("syncs");
+        flip(&bench.writing(1), Layout::new(MAX).data(SYNCED as u64 - 1));
+        let offered = bench.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
+        assert_eq!(offered.length.get(), CHUNK as u64);
+    }
 }
