@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use tls::{AcceptError, ConnectError, Connector, DataStream, PublicKey};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -95,7 +95,7 @@ impl Connection {
             }
         };
         let reader = FrameReader {
-            stream: reader,
+            stream: BufReader::with_capacity(READ_AHEAD, reader),
             buffers: buffers.clone(),
             head: [0; HEADER],
             have: 0,
@@ -135,7 +135,9 @@ impl Connection {
 
     /// The same after a record that did not decrypt: what was said last is the alert of TLS, and the stream gives no more.
     pub(crate) async fn drain_socket(self) {
-        let (Either::Left(reader), Either::Left(writer)) = (self.reader.stream, self.writer.stream) else { return };
+        let (Either::Left(reader), Either::Left(writer)) = (self.reader.stream.into_inner(), self.writer.stream) else {
+            return;
+        };
         let mut stream = reader.unsplit(writer);
         let _ = timeout(DRAIN_DEADLINE, tokio::io::copy(stream.get_mut().0, &mut tokio::io::sink())).await;
     }
@@ -144,7 +146,7 @@ impl Connection {
 /// The receiving direction. [`FrameReader::next`] may be dropped at any time without losing bytes.
 #[derive(Debug)]
 pub(crate) struct FrameReader {
-    stream: Either<ReadHalf<Encrypted>, OwnedReadHalf>,
+    stream: BufReader<Either<ReadHalf<Encrypted>, OwnedReadHalf>>,
     buffers: Buffers,
     head: [u8; HEADER],
     have: usize,
@@ -153,6 +155,8 @@ pub(crate) struct FrameReader {
     begun: Option<Instant>,
 }
 
+/// The bytes that are read with a header, so that a short frame takes one system call. Longer reads bypass the buffer.
+const READ_AHEAD: usize = 16 << 10;
 /// Bytes that are reserved for a control frame before they arrive.
 const USUAL_CONTROL: usize = 2048;
 
