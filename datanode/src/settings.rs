@@ -45,7 +45,7 @@ pub struct Settings {
     pub reserve: ByteSize,
     /// Whether new small replicas share files.
     pub containers: bool,
-    /// No more connections are served at a time; others wait.
+    /// No more connections are served at a time. At the limit an idle one is closed, or else new ones wait.
     pub max_connections: usize,
     /// A connection without a request for so long is closed.
     #[serde(with = "types::duration")]

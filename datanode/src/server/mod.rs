@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tls::{Accepted, Acceptor};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -49,9 +49,13 @@ pub(crate) async fn serve(
     stop: CancellationToken,
 ) {
     let room = Arc::new(Semaphore::new(node.settings.max_connections));
+    let crowded = Arc::new(Notify::new());
     let mut connections = JoinSet::new();
     loop {
         let accepted = async {
+            if room.available_permits() == 0 {
+                crowded.notify_one();
+            }
             let room = Arc::clone(&room).acquire_owned().await.expect("never closed");
             (listener.accept().await, room)
         };
@@ -60,10 +64,10 @@ pub(crate) async fn serve(
             Some(_) = connections.join_next() => {}
             (accepted, room) = accepted => match accepted {
                 Ok((stream, peer)) => {
-                    let (node, acceptor) = (Arc::clone(&node), acceptor.clone());
+                    let (node, acceptor, crowded) = (Arc::clone(&node), acceptor.clone(), Arc::clone(&crowded));
                     connections.spawn(async move {
                         node.metrics.connections.inc();
-                        if let Err(error) = connection(&node, stream, peer, acceptor).await {
+                        if let Err(error) = connection(&node, stream, peer, acceptor, &crowded).await {
                             debug!(%peer, %error, "connection closed");
                         }
                         node.metrics.connections.dec();
@@ -85,6 +89,7 @@ async fn connection(
     stream: TcpStream,
     peer: SocketAddr,
     acceptor: Option<Acceptor>,
+    crowded: &Notify,
 ) -> Result<(), ConnectionError> {
     let accepted = match acceptor {
         Some(acceptor) => acceptor.accept(stream, peer).await?,
@@ -96,7 +101,7 @@ async fn connection(
         let failed = Failed::new(NO_STORAGE, Code::Denied, "connections from other machines must be encrypted");
         return connection.writer.send(&Control::Failed(failed)).await;
     }
-    match operations(node, &mut connection).await {
+    match operations(node, &mut connection, crowded).await {
         // Whoever sent it hears of it, and may try again.
         Err(error @ (ConnectionError::Frame(_) | ConnectionError::DataWithoutRequest)) => {
             let failed = Failed::new(NO_STORAGE, error.code(), &error);
@@ -112,7 +117,8 @@ async fn connection(
     }
 }
 
-async fn operations(node: &Arc<Node>, connection: &mut Connection) -> Result<(), ConnectionError> {
+/// Serves requests until the connection ends. `crowded` is notified when a connection between two operations has to make room.
+async fn operations(node: &Arc<Node>, connection: &mut Connection, crowded: &Notify) -> Result<(), ConnectionError> {
     let first = timeout(HELLO_DEADLINE, connection.reader.next_request()).await;
     let hello = match first.map_err(|_| ConnectionError::TimedOut { what: "the hello" })?? {
         Some(Frame::Control(Control::Hello(hello))) => hello,
@@ -124,10 +130,16 @@ async fn operations(node: &Arc<Node>, connection: &mut Connection) -> Result<(),
         return connection.writer.send(&Control::Failed(failed)).await;
     }
     connection.writer.send(&Control::HelloAck(HelloAck { version: VERSION })).await?;
+    // Peers replace a connection that turns out to be closed only if they have used it before.
+    let mut has_served = false;
     loop {
-        let Ok(frame) = timeout(node.settings.idle_timeout, connection.reader.next_request()).await else {
-            return Ok(());
+        let frame = tokio::select! {
+            biased;
+            frame = timeout(node.settings.idle_timeout, connection.reader.next_request()) => frame,
+            () = crowded.notified(), if has_served => return Ok(()),
         };
+        let Ok(frame) = frame else { return Ok(()) };
+        has_served = true;
         let next = match frame? {
             None => return Ok(()),
             Some(Frame::Control(Control::Setup(setup))) => write::serve(node, connection, setup).await?,

@@ -68,15 +68,19 @@ pub(crate) struct Node {
     pub(crate) address: SocketAddr,
     namenode: SocketAddr,
     credentials: Option<Credentials>,
-    scrub_interval: Duration,
+    settings: Settings,
 }
 
 impl Node {
     pub(crate) async fn start(namenode: &Namenode) -> Self {
-        Self::scrubbed_every(namenode, Settings::default().scrub_interval).await
+        Self::with_settings(namenode, Settings::default()).await
     }
 
     pub(crate) async fn scrubbed_every(namenode: &Namenode, scrub_interval: Duration) -> Self {
+        Self::with_settings(namenode, Settings { scrub_interval, ..Settings::default() }).await
+    }
+
+    pub(crate) async fn with_settings(namenode: &Namenode, settings: Settings) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let storage = datanode::format(directory.path(), CLUSTER).expect("formats");
         let address = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -87,7 +91,7 @@ impl Node {
             address,
             namenode: namenode.address,
             credentials: namenode.credentials.clone(),
-            scrub_interval,
+            settings,
         };
         node.run().await;
         node
@@ -110,8 +114,7 @@ impl Node {
             volumes: vec![self.directory.path().to_owned()],
             heartbeat: Duration::from_millis(50),
             reserve: ByteSize::mib(1),
-            scrub_interval: self.scrub_interval,
-            ..Settings::default()
+            ..self.settings.clone()
         };
         let config = Config {
             cluster: CLUSTER,

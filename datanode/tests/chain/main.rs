@@ -1,6 +1,7 @@
 //! Chains of datanodes on real sockets and disks, under a namenode that does what the test wants.
 
 mod bench;
+mod connections;
 mod local;
 mod namenode;
 mod scrub;
