@@ -133,9 +133,9 @@ impl DataConnection {
         self.carry.is_empty() && self.stream.read(&mut [0]).now_or_never().is_none()
     }
 
-    /// The stream, and what was received and not used.
-    pub(crate) fn into_parts(self) -> (DataStream, BytesMut) {
-        (self.stream, self.carry)
+    /// Returns the stream, and the buffer of the bytes that were received and not yet decoded.
+    pub(crate) fn parts(&mut self) -> (&mut DataStream, &mut BytesMut) {
+        (&mut self.stream, &mut self.carry)
     }
 }
 

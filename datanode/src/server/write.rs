@@ -36,6 +36,15 @@ const GONE: &str = "its host does not respond";
 const BEGIN_DEADLINE: Duration = Duration::from_secs(30);
 
 pub(super) async fn serve(node: &Arc<Node>, above: &mut Connection, setup: Setup) -> Result<Next, ConnectionError> {
+    let result = write(node, above, setup).await;
+    // Also after a refusal: a packet may follow the setup.
+    if matches!(result, Ok(Next::Close)) {
+        above.drain().await;
+    }
+    result
+}
+
+async fn write(node: &Arc<Node>, above: &mut Connection, setup: Setup) -> Result<Next, ConnectionError> {
     let volume = match check(node, &setup) {
         Ok(volume) => volume,
         Err(failed) => return refuse(node, above, failed).await,
@@ -87,9 +96,6 @@ pub(super) async fn serve(node: &Arc<Node>, above: &mut Connection, setup: Setup
         let (on, Setup { block, generation, .. }) = (Arc::clone(&volume), setup);
         let _ = volume.disk.run(move || on.leave(block, generation)).await;
     }
-    if matches!(result, Ok(Next::Close)) {
-        above.drain().await;
-    }
     result
 }
 
@@ -118,7 +124,7 @@ fn check(node: &Node, setup: &Setup) -> Result<Arc<Volume>, Failed> {
     }
 }
 
-/// The write did not begin, and nothing of it is on the way: the connection is as before.
+/// Reports that the write did not begin, which ends the connection.
 async fn refuse(node: &Node, above: &mut Connection, failed: Failed) -> Result<Next, ConnectionError> {
     node.metrics.wrote(Some(failed.code));
     info!(%failed, "write refused");

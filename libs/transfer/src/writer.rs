@@ -29,13 +29,15 @@ pub struct WriterOptions {
     pub slow_hop_after: Duration,
     /// The result of [`Writer::slow_hop`] for an earlier block of the same file.
     pub slow_before: Option<SlowHop>,
+    /// Whether the first packet follows the setup without waiting for [`Control::Ready`], which saves a round trip.
+    pub early_packet: bool,
 }
 
 impl WriterOptions {
     /// Packets of 1 MiB; a slow hop is left out as long as another one is there.
     pub fn new(block: BlockId, level: Level, max_length: ByteSize) -> Self {
         let (packet, slow_hop_after) = (MAX_DATA, Duration::from_secs(10));
-        Self { block, level, max_length, packet, least: 1, slow_hop_after, slow_before: None }
+        Self { block, level, max_length, packet, least: 1, slow_hop_after, slow_before: None, early_packet: false }
     }
 }
 
@@ -49,6 +51,8 @@ pub enum Input {
     Frame(Control),
     /// The connection could not be made, or is lost, or sent rubbish; [`Code::Corrupt`]: which was damaged on its way.
     Disconnected { code: Code, reason: String },
+    /// The connection had served before, and ended without a reply to the setup. It is replaced, and no hop is lost.
+    Reconnect,
     /// Bytes to append. The shell bounds [`Writer::outstanding`].
     Write(Bytes),
     /// Answered by [`Output::Flushed`] with the same ticket.
@@ -113,6 +117,12 @@ enum Phase {
 struct Pending {
     packet: Packet,
     tickets: Vec<u64>,
+}
+
+impl Pending {
+    fn send(&self) -> Output {
+        Output::Send(Frame::Packet(self.packet.clone()))
+    }
 }
 
 /// The machine. Feed it inputs, do what comes out, call it again when [`Writer::deadline`] has passed.
@@ -240,6 +250,7 @@ impl Writer {
             Input::Connected => self.connected(now, &mut out),
             Input::Frame(control) => self.frame(now, control, &mut out),
             Input::Disconnected { code, reason } => self.lose_first(code, reason, &mut out),
+            Input::Reconnect => self.reconnect(&mut out),
             Input::Write(bytes) => self.write(bytes, &mut out),
             Input::Flush { ticket, sync } => self.flush(ticket, sync, &mut out),
             Input::Finish => self.finish(&mut out),
@@ -270,6 +281,18 @@ impl Writer {
         out.push(Output::Connect(self.chain[0].clone()));
     }
 
+    fn reconnect(&mut self, out: &mut Vec<Output>) {
+        if self.phase == Phase::SettingUp {
+            out.push(Output::Disconnect);
+            self.connect(out);
+        }
+    }
+
+    /// Returns how many of the unacknowledged packets are sent while the pipeline is set up.
+    fn early_packets(&self) -> usize {
+        self.options.early_packet.into()
+    }
+
     fn connected(&mut self, now: Duration, out: &mut Vec<Output>) {
         if self.phase != Phase::Connecting {
             return;
@@ -288,6 +311,7 @@ impl Writer {
             resume,
             token: self.token.clone(),
         }))));
+        out.extend(self.unacked.iter().take(self.early_packets()).map(Pending::send));
     }
 
     fn frame(&mut self, now: Duration, control: Control, out: &mut Vec<Output>) {
@@ -300,7 +324,7 @@ impl Writer {
             Control::Ready if self.phase == Phase::SettingUp => {
                 self.phase = Phase::Streaming;
                 self.established = self.generation;
-                out.extend(self.unacked.iter().map(|pending| Output::Send(Frame::Packet(pending.packet.clone()))));
+                out.extend(self.unacked.iter().skip(self.early_packets()).map(Pending::send));
             }
             Control::Ack(ack) if self.phase == Phase::Streaming => self.ack(ack, out),
             Control::Failed(failed) => self.lose(failed, out),
@@ -412,7 +436,8 @@ impl Writer {
         append_words(self.options.block, offset.get() / CHUNK as u64, &data, &mut words);
         let packet = Packet { sequence: self.next_sequence, offset, flags, words: words.into(), data };
         self.next_sequence += 1;
-        if self.phase == Phase::Streaming {
+        let is_early = self.phase == Phase::SettingUp && self.unacked.len() < self.early_packets();
+        if self.phase == Phase::Streaming || is_early {
             out.push(Output::Send(Frame::Packet(packet.clone())));
         }
         self.unacked.push_back(Pending { packet, tickets: ticket.into_iter().collect() });

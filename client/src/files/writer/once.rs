@@ -138,7 +138,6 @@ async fn read_back(client: &Client, written: &wire::NewBlock) -> Result<(), Stri
 
 async fn write(pipeline: Result<Pipeline, PipelineError>, mut data: Bytes) -> Result<FinishedBlock, PipelineError> {
     let mut pipeline = pipeline?;
-    pipeline.ready().await?;
     while !data.is_empty() {
         while !pipeline.has_room() {
             pipeline.turn().await?;

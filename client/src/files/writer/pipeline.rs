@@ -6,10 +6,10 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Poll, ready};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
 use proto::v1;
-use tls::{DataStream, PeerWatch};
+use tls::PeerWatch;
 use tokio::io::AsyncWrite as _;
 use tokio::time::Instant;
 use tokio_util::io::poll_read_buf;
@@ -80,8 +80,11 @@ pub(super) struct Pipeline {
     hops: Vec<Hop>,
     machine: Writer,
     started: Instant,
-    stream: Option<DataStream>,
-    received: BytesMut,
+    connection: Option<DataConnection>,
+    /// Whether the connection is from the pool and has not answered yet. The datanode may have closed it while it was idle.
+    unconfirmed: bool,
+    /// Whether the setup was sent on a second connection.
+    reconnected: bool,
     outgoing: VecDeque<Bytes>,
     /// Whether the stream may hold back some of what was sent.
     unflushed: bool,
@@ -113,7 +116,8 @@ impl Pipeline {
         }
         let slow_hop_after = client.0.config.slow_hop_after;
         let defaults = WriterOptions::new(block, facts.level, facts.block_size);
-        let options = WriterOptions { packet, least, slow_hop_after, slow_before: facts.slow_hop, ..defaults };
+        let (slow_before, early_packet) = (facts.slow_hop, facts.once);
+        let options = WriterOptions { packet, least, slow_hop_after, slow_before, early_packet, ..defaults };
         let machine = Writer::new(options, (generation, token), targets.clone(), client.0.buffers.clone());
         let mut pipeline = Self {
             client,
@@ -123,8 +127,9 @@ impl Pipeline {
             hops: targets,
             machine,
             started: Instant::now(),
-            stream: None,
-            received: BytesMut::new(),
+            connection: None,
+            unconfirmed: false,
+            reconnected: false,
             outgoing: VecDeque::new(),
             unflushed: false,
             write_closed: false,
@@ -247,7 +252,7 @@ impl Pipeline {
                 }
                 self.feed(Input::Resume { generation, token, chain })
             }
-            exchanged = exchange(self.stream.as_mut(), &mut self.received, &self.outgoing, &mut self.unflushed) => {
+            exchanged = exchange(self.connection.as_mut(), &self.outgoing, &mut self.unflushed) => {
                 match exchanged {
                     Exchanged::Received(result) => self.receive(result),
                     Exchanged::Sent(result) => self.sent(result),
@@ -263,11 +268,10 @@ impl Pipeline {
     fn dialled(&mut self, dialled: Result<DataConnection, LinkError>) -> Result<(), PipelineError> {
         match dialled {
             Ok(connection) => {
-                let (stream, received) = connection.into_parts();
-                self.stream = Some(stream);
+                self.unconfirmed = connection.reused;
+                self.connection = Some(connection);
                 self.write_closed = false;
                 self.unflushed = false;
-                self.received = received;
                 self.feed(Input::Connected)
             }
             Err(error) => self.feed(Input::Disconnected { code: error.code(), reason: error.to_string() }),
@@ -277,14 +281,18 @@ impl Pipeline {
     /// Gives the machine what was received, frame by frame.
     fn receive(&mut self, result: io::Result<usize>) -> Result<(), PipelineError> {
         match result {
+            Ok(0) | Err(_) if self.unconfirmed => {
+                self.reconnected = true;
+                return self.feed(Input::Reconnect);
+            }
             Ok(0) => return self.disconnected(Code::Io, "closed by the datanode"),
-            Ok(_) => {}
+            Ok(_) => self.unconfirmed = false,
             // The chain continues with the same datanodes.
             Err(error) if tls::is_damage(&error) => return self.disconnected(Code::Corrupt, error),
             Err(error) => return self.disconnected(Code::Io, error),
         }
-        while self.stream.is_some() {
-            match transfer::frame::decode(&mut self.received) {
+        while let Some(connection) = &mut self.connection {
+            match transfer::frame::decode(connection.parts().1) {
                 Ok(None) => break,
                 Ok(Some(Frame::Control(control))) => {
                     self.ready |= control == Control::Ready;
@@ -334,24 +342,38 @@ impl Pipeline {
                 Output::Connect(hop) => {
                     self.first = Some(PeerWatch::new(hop.address, ASKED_AFTER));
                     let client = self.client.clone();
-                    self.dialing = Some(Box::pin(async move { client.0.datanodes.fresh(&hop).await }));
+                    // Only the first setup may be repeated: if that fails, another block can take the bytes.
+                    let may_reuse = !self.ready && !self.reconnected;
+                    self.dialing = Some(Box::pin(async move {
+                        let pool = &client.0.datanodes;
+                        if may_reuse { pool.connection(&hop).await } else { pool.fresh(&hop).await }
+                    }));
                 }
                 Output::Disconnect => {
                     self.dialing = None;
                     self.first = None;
-                    self.stream = None;
-                    self.received.clear();
+                    self.connection = None;
                     self.outgoing.clear();
                 }
                 Output::Send(frame) => self.queue(frame),
                 Output::Acked { .. } => {}
                 Output::Flushed { ticket, .. } => self.flushed = Some(ticket),
-                Output::Finished { length, replicas } => self.finished = Some((length, replicas)),
+                Output::Finished { length, replicas } => {
+                    self.finished = Some((length, replicas));
+                    self.keep_connection();
+                }
                 Output::Lost { failed, survivors, .. } => self.lost(failed, &survivors)?,
                 Output::Broken { failed } => return Err(self.broken(failed)),
             }
         }
         Ok(())
+    }
+
+    /// Returns the connection of a finished block to the pool.
+    fn keep_connection(&mut self) {
+        if let Some(connection) = self.connection.take().filter(|_| !self.write_closed && self.outgoing.is_empty()) {
+            self.client.0.datanodes.put_back(connection);
+        }
     }
 
     fn queue(&mut self, frame: Frame) {
@@ -401,8 +423,13 @@ impl Pipeline {
     }
 
     fn broken(&mut self, failed: Failed) -> PipelineError {
+        let is_fenced = failed.code.kind() == Kind::Fenced;
+        if is_fenced && self.reconnected && !self.ready {
+            // The first setup may have arrived after all. A real fence also refuses the next block.
+            return PipelineError::Setup { node: None, failed };
+        }
         let node = self.suspect(&failed);
-        if failed.code.kind() == Kind::Fenced {
+        if is_fenced {
             return Fault::Refused { code: failed.code, message: failed.to_string() }.into();
         }
         if !self.ready || self.facts.once {
@@ -440,12 +467,11 @@ enum Exchanged {
 
 /// Waits until something was received or sent; forever without a stream. Given up, it has moved nothing.
 async fn exchange(
-    stream: Option<&mut DataStream>,
-    received: &mut BytesMut,
+    connection: Option<&mut DataConnection>,
     outgoing: &VecDeque<Bytes>,
     unflushed: &mut bool,
 ) -> Exchanged {
-    let Some(stream) = stream else { return std::future::pending().await };
+    let Some((stream, received)) = connection.map(DataConnection::parts) else { return std::future::pending().await };
     poll_fn(|cx| {
         received.reserve(RECEIVE);
         if let Poll::Ready(result) = poll_read_buf(Pin::new(&mut *stream), cx, received) {

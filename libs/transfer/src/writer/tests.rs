@@ -31,6 +31,7 @@ fn writer() -> Writer {
         least: 2,
         slow_hop_after: Duration::from_secs(10),
         slow_before: None,
+        early_packet: false,
     };
     Writer::new(options, (GenStamp::new(1), token(1)), vec![hop(1), hop(2), hop(3)], Buffers::new(2 * CHUNK, 4))
 }
@@ -292,4 +293,18 @@ fn what_was_damaged_on_its_way_is_sent_again_to_the_same_hops() {
     let out =
         writer.handle(NOW, Input::Disconnected { code: Code::Corrupt, reason: "an answer was damaged".to_owned() });
     assert!(matches!(&out[..], [Output::Disconnect, Output::Lost { survivors, .. }] if survivors.len() == 2));
+}
+
+#[test]
+fn early_packet_is_sent_once_on_each_connection() {
+    let data = [7; 4 * CHUNK];
+    let half = &data[..2 * CHUNK];
+    let mut writer = writer();
+    writer.options.early_packet = true;
+    writer.handle(NOW, Input::Start);
+    assert_eq!(writer.handle(NOW, Input::Connected), [setup(1, &[1, 2, 3], None)]);
+    assert_eq!(writer.handle(NOW, write(&data)), [send(0, 0, Flags::NONE, half)]);
+    assert_eq!(writer.handle(NOW, Input::Reconnect), [Output::Disconnect, Output::Connect(hop(1))]);
+    assert_eq!(writer.handle(NOW, Input::Connected), [setup(1, &[1, 2, 3], None), send(0, 0, Flags::NONE, half)]);
+    assert_eq!(writer.handle(NOW, Input::Frame(Control::Ready)), [send(1, 2 * CHUNK as u64, Flags::NONE, half)]);
 }
