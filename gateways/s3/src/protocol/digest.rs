@@ -1,5 +1,5 @@
 //! The digests of a body on its way in: MD5 for the etag where that is wanted, and the checksum that came with it or the one that objects
-//! without one get. A long body is digested on a thread of its own, beside the sending.
+//! without one get. MD5 and SHA of a long body are computed on a thread of their own, beside the sending.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -15,8 +15,12 @@ use crate::protocol::properties::{Algorithm, Checksum};
 
 /// Up to this length a body is digested where it is received.
 const SHORT: usize = 128 << 10;
-/// Chunks that wait for the thread.
-const WAITING: usize = 4;
+/// The thread receives this many bytes at a time, because each hand-off costs two context switches.
+const BATCH_BYTES: usize = 512 << 10;
+/// Bounds a batch of tiny chunks, each of which may keep a larger buffer alive.
+const BATCH_CHUNKS: usize = 64;
+/// Batches that wait for the thread.
+const WAITING: usize = 1;
 /// Bodies that have a thread. With more at once the cores are busy anyway, and further threads and queues only take memory.
 static THREADS: Semaphore = Semaphore::const_new(16);
 
@@ -148,12 +152,21 @@ impl Digests {
 /// Digests a body chunk by chunk.
 pub(crate) struct Digester {
     length: usize,
-    state: State,
+    /// The digests that are computed in place. While there is a thread, that is at most a CRC.
+    digests: Box<Digests>,
+    thread: Option<DigestThread>,
 }
 
-enum State {
-    Here(Box<Digests>),
-    Thread { chunks: mpsc::Sender<Bytes>, digested: JoinHandle<Digested> },
+/// The digests that are slow enough for a thread.
+struct SlowDigests {
+    md5: Option<Md5>,
+    sha: Option<Sum>,
+}
+
+struct DigestThread {
+    batch: Vec<Bytes>,
+    batches: mpsc::Sender<Vec<Bytes>>,
+    digests: JoinHandle<SlowDigests>,
 }
 
 /// The thread that digests has ended too early.
@@ -163,56 +176,73 @@ pub(crate) struct Lost;
 
 impl Digester {
     pub(crate) fn new(wanted: Wanted) -> Self {
-        Self { length: 0, state: State::Here(Box::new(Digests::new(wanted))) }
+        Self { length: 0, digests: Box::new(Digests::new(wanted)), thread: None }
     }
 
     pub(crate) async fn update(&mut self, bytes: Bytes) -> Result<(), Lost> {
         self.length += bytes.len();
-        match &mut self.state {
-            State::Here(digests) if self.length <= SHORT => digests.update(&bytes),
-            State::Here(digests) => {
-                let Ok(permit) = THREADS.try_acquire() else {
-                    digests.update(&bytes);
-                    return Ok(());
-                };
-                let unused = Digests::new(Wanted { algorithm: digests.algorithm, md5: false });
-                let started = std::mem::replace(digests, Box::new(unused));
-                self.state = thread(started, permit);
-                return Box::pin(self.send(bytes)).await;
-            }
-            State::Thread { .. } => return self.send(bytes).await,
+        let has_sha = !matches!(self.digests.sum, Sum::Crc(_));
+        if self.thread.is_none()
+            && self.length > SHORT
+            && (has_sha || self.digests.md5.is_some())
+            && let Ok(permit) = THREADS.try_acquire()
+        {
+            let Digests { md5, algorithm, sum } = &mut *self.digests;
+            let sha = has_sha.then(|| std::mem::replace(sum, Sum::new(*algorithm)));
+            self.thread = Some(DigestThread::start(SlowDigests { md5: md5.take(), sha }, permit));
         }
-        Ok(())
-    }
-
-    async fn send(&mut self, bytes: Bytes) -> Result<(), Lost> {
-        match &self.state {
-            State::Thread { chunks, .. } => chunks.send(bytes).await.map_err(|_| Lost),
-            State::Here(_) => Err(Lost),
+        if self.thread.is_none() || !has_sha {
+            self.digests.update(&bytes);
+        }
+        match &mut self.thread {
+            Some(thread) => thread.push(bytes).await,
+            None => Ok(()),
         }
     }
 
-    pub(crate) async fn finish(self) -> Result<Digested, Lost> {
-        match self.state {
-            State::Here(digests) => Ok(digests.finish()),
-            State::Thread { chunks, digested } => {
-                drop(chunks);
-                digested.await.map_err(|_| Lost)
+    pub(crate) async fn finish(mut self) -> Result<Digested, Lost> {
+        if let Some(thread) = self.thread {
+            let SlowDigests { md5, sha } = thread.finish().await?;
+            self.digests.md5 = md5;
+            if let Some(sha) = sha {
+                self.digests.sum = sha;
             }
         }
+        Ok(self.digests.finish())
     }
 }
 
-fn thread(mut digests: Box<Digests>, permit: SemaphorePermit<'static>) -> State {
-    let (chunks, mut receiver) = mpsc::channel::<Bytes>(WAITING);
-    let digested = tokio::task::spawn_blocking(move || {
-        while let Some(bytes) = receiver.blocking_recv() {
-            digests.update(&bytes);
+impl DigestThread {
+    fn start(mut digests: SlowDigests, permit: SemaphorePermit<'static>) -> Self {
+        let (batches, mut receiver) = mpsc::channel::<Vec<Bytes>>(WAITING);
+        let digests = tokio::task::spawn_blocking(move || {
+            for bytes in std::iter::from_fn(|| receiver.blocking_recv()).flatten() {
+                if let Some(md5) = &mut digests.md5 {
+                    md5.update(&bytes);
+                }
+                if let Some(sha) = &mut digests.sha {
+                    sha.update(&bytes);
+                }
+            }
+            drop(permit);
+            digests
+        });
+        Self { batch: Vec::new(), batches, digests }
+    }
+
+    async fn push(&mut self, bytes: Bytes) -> Result<(), Lost> {
+        self.batch.push(bytes);
+        if self.batch.len() < BATCH_CHUNKS && self.batch.iter().map(Bytes::len).sum::<usize>() < BATCH_BYTES {
+            return Ok(());
         }
-        drop(permit);
-        digests.finish()
-    });
-    State::Thread { chunks, digested }
+        self.batches.send(std::mem::take(&mut self.batch)).await.map_err(|_| Lost)
+    }
+
+    async fn finish(self) -> Result<SlowDigests, Lost> {
+        self.batches.send(self.batch).await.map_err(|_| Lost)?;
+        drop(self.batches);
+        self.digests.await.map_err(|_| Lost)
+    }
 }
 
 #[cfg(test)]
@@ -240,15 +270,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_long_body_comes_to_the_same_on_its_thread() {
-        let chunk = Bytes::from(vec![7; 100_000]);
-        let wanted = Wanted { algorithm: Algorithm::Sha256, md5: true };
-        let (mut here, mut digester) = (Digests::new(wanted), Digester::new(wanted));
-        for _ in 0..20 {
-            here.update(&chunk);
-            digester.update(chunk.clone()).await.expect("alive");
+    async fn long_body_has_a_thread_only_for_slow_digests() {
+        for (algorithm, md5, has_thread) in [
+            (Algorithm::Sha256, true, true),
+            (Algorithm::Sha1, false, true),
+            (Algorithm::Crc32, true, true),
+            (Algorithm::Crc64Nvme, false, false),
+        ] {
+            let wanted = Wanted { algorithm, md5 };
+            let (mut here, mut digester) = (Digests::new(wanted), Digester::new(wanted));
+            for number in 0..100 {
+                let chunk = Bytes::from(vec![number; if number < 20 { 100_000 } else { 3 }]);
+                here.update(&chunk);
+                digester.update(chunk).await.expect("alive");
+            }
+            assert_eq!(digester.thread.is_some(), has_thread, "{wanted:?}");
+            assert_eq!(digester.finish().await.expect("alive"), here.finish(), "{wanted:?}");
         }
-        assert!(matches!(digester.state, State::Thread { .. }));
-        assert_eq!(digester.finish().await.expect("alive"), here.finish());
     }
 }
