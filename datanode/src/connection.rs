@@ -17,6 +17,7 @@ use transfer::message::{Hello, VERSION};
 use transfer::{Buffer, Buffers, Control, Failed, Frame, FrameError, Hop, Packet};
 use types::{ClusterId, Code};
 
+use crate::direct;
 use crate::unreachable::Unreachable;
 
 /// A frame that has begun is complete after this long, or the connection is closed.
@@ -155,6 +156,8 @@ pub(crate) struct FrameReader {
     begun: Option<Instant>,
 }
 
+/// The capacity of a pooled buffer: the longest body, and the padding that aligns its data.
+pub(crate) const BUFFER_SIZE: usize = frame::MAX_BODY + direct::ALIGNMENT;
 /// The bytes that are read with a header, so that a short frame takes one system call. Longer reads bypass the buffer.
 const READ_AHEAD: usize = 16 << 10;
 /// Bytes that are reserved for a control frame before they arrive.
@@ -163,21 +166,42 @@ const USUAL_CONTROL: usize = 2048;
 /// Packets and pieces go into large buffers that are used again; control messages are small.
 #[derive(Debug)]
 enum Body {
-    Pooled(Buffer),
+    /// The body follows `padding` unused bytes.
+    Pooled {
+        buffer: Buffer,
+        padding: usize,
+    },
     Small(Vec<u8>),
 }
 
 impl Body {
+    /// Returns a buffer in which large data begins at a page boundary, as direct writes require.
+    fn pooled(header: Header, buffers: &Buffers) -> Self {
+        let mut buffer = buffers.take();
+        let data = buffer.as_ref().as_ptr().addr() + header.data_offset();
+        let padding =
+            if header.length < direct::MIN_LENGTH { 0 } else { data.next_multiple_of(direct::ALIGNMENT) - data };
+        buffer.bytes_mut().resize(padding, 0);
+        Self::Pooled { buffer, padding }
+    }
+
+    fn len(&self) -> usize {
+        match self {
+            Self::Pooled { buffer, padding } => buffer.len() - padding,
+            Self::Small(bytes) => bytes.len(),
+        }
+    }
+
     fn bytes_mut(&mut self) -> &mut Vec<u8> {
         match self {
-            Self::Pooled(buffer) => buffer.bytes_mut(),
+            Self::Pooled { buffer, .. } => buffer.bytes_mut(),
             Self::Small(bytes) => bytes,
         }
     }
 
     fn freeze(self) -> Bytes {
         match self {
-            Self::Pooled(buffer) => buffer.freeze(),
+            Self::Pooled { buffer, padding } => buffer.freeze().slice(padding..),
             Self::Small(bytes) => bytes.into(),
         }
     }
@@ -212,11 +236,11 @@ impl FrameReader {
                 let body = match header.kind {
                     Kind::Control => Body::Small(Vec::with_capacity(header.length.min(USUAL_CONTROL))),
                     Kind::Packet | Kind::Piece if !takes_data => return Err(ConnectionError::DataWithoutRequest),
-                    Kind::Packet | Kind::Piece => Body::Pooled(self.buffers.take()),
+                    Kind::Packet | Kind::Piece => Body::pooled(header, &self.buffers),
                 };
                 self.body = Some((header, body));
             }
-            if let Some((header, body)) = self.body.take_if(|(header, body)| body.bytes_mut().len() == header.length) {
+            if let Some((header, body)) = self.body.take_if(|(header, body)| body.len() == header.length) {
                 self.have = 0;
                 self.begun = None;
                 return Ok(Some(frame::decode_body(header, body.freeze())?));
@@ -232,9 +256,8 @@ impl FrameReader {
                 Ok(count)
             }
             Some((header, body)) => {
-                let body = body.bytes_mut();
                 let missing = header.length - body.len();
-                self.stream.read_buf(&mut body.limit(missing)).await
+                self.stream.read_buf(&mut body.bytes_mut().limit(missing)).await
             }
         }
     }
@@ -390,5 +413,23 @@ mod tests {
             Connection::new(Either::Right(stream), &Buffers::new(frame::MAX_BODY, 1)).expect("a socket");
         assert!(matches!(connection.reader.next_request().await, Err(ConnectionError::DataWithoutRequest)));
         assert!(connection.reader.body.is_none());
+    }
+
+    #[tokio::test]
+    async fn large_packets_are_aligned_for_direct_writes() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let connected = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
+        let (accepted, _) = listener.accept().await.expect("accepted");
+        let buffers = Buffers::new(BUFFER_SIZE, 1);
+        let [mut sender, mut receiver] =
+            [connected, accepted].map(|stream| Connection::new(Either::Right(stream), &buffers).expect("a socket"));
+        for length in [direct::MIN_LENGTH, frame::MAX_DATA] {
+            let (words, data) = (vec![1; length / 1024].into(), vec![2; length].into());
+            let packet = Packet { sequence: 0, offset: BlockOffset::new(0), flags: transfer::Flags::NONE, words, data };
+            let (sent, received) = tokio::join!(sender.writer.send_packet(&packet), receiver.reader.next());
+            sent.expect("sent");
+            let Ok(Some(Frame::Packet(received))) = received else { panic!("a packet arrives") };
+            assert!(received == packet && direct::is_suitable(&received.data));
+        }
     }
 }

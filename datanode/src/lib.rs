@@ -11,6 +11,7 @@
 mod advertise;
 mod connection;
 mod copy;
+mod direct;
 mod disk;
 mod foreground;
 #[doc(hidden)]

@@ -141,7 +141,7 @@ impl Node {
         metrics: Metrics,
     ) -> Self {
         // As many as the chains of a busy node have on their way.
-        let buffers = Buffers::new(transfer::frame::MAX_BODY, 64);
+        let buffers = Buffers::new(crate::connection::BUFFER_SIZE, 64);
         let peers = Peers::new(cluster, buffers.clone());
         let Volumes { opened, unavailable, node: id } = volumes;
         let said = Mutex::new(LeaderContact {

@@ -45,6 +45,8 @@ pub struct Settings {
     pub reserve: ByteSize,
     /// Whether new small replicas share files.
     pub containers: bool,
+    /// Whether large writes bypass the page cache.
+    pub direct_writes: bool,
     /// No more connections are served at a time. At the limit an idle one is closed, or else new ones wait.
     pub max_connections: usize,
     /// A connection without a request for so long is closed.
@@ -79,6 +81,7 @@ impl Default for Settings {
             heartbeat: Duration::from_secs(1),
             reserve: ByteSize::gib(1),
             containers: true,
+            direct_writes: true,
             max_connections: 1024,
             idle_timeout: Duration::from_secs(600),
             threads_per_volume: 4,

@@ -44,6 +44,9 @@ impl Volumes {
                 Err(error) => return Err(error),
             }
         }
+        if config.settings.direct_writes {
+            found.opened.values().for_each(|volume| volume.allow_direct_writes());
+        }
         // Without a recorded id it would register as another datanode, which the missing volumes could not join.
         let Some(node) = found.node else { return first.map_or(Ok(found), Err) };
         for volume in found.opened.values().filter(|volume| volume.node().is_none()) {

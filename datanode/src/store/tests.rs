@@ -14,6 +14,7 @@ use super::*;
 use crate::replica::{Header, Layout, State, final_path, writing_path};
 
 mod containers;
+mod direct;
 mod directories;
 mod inventory;
 mod scrub;
@@ -340,12 +341,16 @@ fn a_volume_that_vanished_is_failed_and_refuses_everything() {
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
-    #[expect(clippy::print_stdout, reason = "a skipped test says so")]
     fn mount(size: &str) -> Option<Self> {
+        Self::mount_as("tmpfs", size)
+    }
+
+    #[expect(clippy::print_stdout, reason = "a skipped test says so")]
+    fn mount_as(kind: &str, size: &str) -> Option<Self> {
         let directory = tempfile::tempdir().expect("a directory");
         let options = format!("size={size}");
         let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", &options, "ashlar-test"]).arg(directory.path());
+        mount.args(["-t", kind, "-o", &options, "ashlar-test"]).arg(directory.path());
         let mounted = mount.status().is_ok_and(|status| status.success());
         if !mounted {
             println!("SKIPPED: this user cannot mount the small file system that this test fills");

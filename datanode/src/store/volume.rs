@@ -50,6 +50,8 @@ pub(crate) struct Volume {
     pub(super) write_check: WriteCheck,
     /// Whether the cluster level allows zeros ahead of replicas.
     pub(super) zeros_allowed: AtomicBool,
+    /// Whether the settings and the file system allow direct writes.
+    pub(super) direct_allowed: AtomicBool,
     /// Equal for volumes on one file system; 0 if it is not known.
     pub(crate) disk_id: u64,
 }
@@ -145,6 +147,7 @@ impl Volume {
             writers: AtomicU32::new(0),
             write_check: WriteCheck::new(),
             zeros_allowed: AtomicBool::new(false),
+            direct_allowed: AtomicBool::new(false),
             disk_id: disk_id(root).unwrap_or(0),
         })
     }

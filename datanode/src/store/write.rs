@@ -4,23 +4,18 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 
-use tracing::warn;
 use transfer::{Extent, Flags, Level, Packet, Resume};
 use types::checksum::{CHUNK, word};
 use types::inventory::Stored;
 use types::{BlockId, ByteSize, GenStamp};
 
 use super::StoreError;
-use super::error::{during, is_full};
+use super::error::during;
 use super::volume::Volume;
 use crate::replica::container::MAX_REPLICA;
 use crate::replica::{Header, Layout, State, SyncMarks, final_path, writing_path};
 use crate::store::read::read_word;
 use crate::store::writing::{Acked, Writing, ZerosAhead};
-use crate::write_behind;
-
-/// How much is written before the kernel is asked to begin with it: closing then waits for the tail only.
-const WRITE_BEHIND: u64 = 8 << 20;
 
 /// A wish to write.
 #[derive(Debug, Clone)]
@@ -243,42 +238,6 @@ impl Volume {
         })
     }
 
-    fn store_all(
-        &self,
-        file: &File,
-        block: BlockId,
-        writing: &mut Writing,
-        packets: &[Packet],
-    ) -> Result<(), StoreError> {
-        let before = writing.written;
-        let stored = packets.iter().try_for_each(|packet| self.store(file, writing, packet));
-        stored.inspect_err(|error| self.give_room_back(file, block, writing, before, error))
-    }
-
-    fn store(&self, file: &File, writing: &mut Writing, packet: &Packet) -> Result<(), StoreError> {
-        if packet.data.is_empty() {
-            return Ok(());
-        }
-        let Writing { layout, level, .. } = *writing;
-        let offset = packet.offset.get();
-        let failed = |error| self.write_failed("writing to the replica", error);
-        file.write_all_at(&packet.data, layout.data(offset)).map_err(failed)?;
-        file.write_all_at(&packet.words, layout.word(offset)).map_err(failed)?;
-        let partial = (!packet.data.len().is_multiple_of(CHUNK)).then(|| {
-            let last = packet.words.last_chunk().expect("a packet with data has words");
-            u32::from_le_bytes(*last)
-        });
-        if let ZerosAhead::On { unsynced, .. } = &mut writing.zeros {
-            unsynced.update(&packet.data[(writing.written.length - offset) as usize..]);
-        }
-        writing.written = Extent { length: packet.end(), partial };
-        if level != Level::Memory && packet.end() - writing.behind.min(packet.end()) >= WRITE_BEHIND {
-            write_behind::start(file, layout.data(writing.behind), packet.end() - writing.behind);
-            writing.behind = packet.end();
-        }
-        Ok(())
-    }
-
     pub(super) fn finish(&self, file: &File, block: BlockId, slot: &mut Option<Writing>) -> Result<(), StoreError> {
         let writing = slot.as_ref().expect("the caller has one");
         let (generation, level) = (writing.generation, writing.level);
@@ -305,25 +264,6 @@ impl Volume {
 
     fn remove_older(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
         if generation > GenStamp::FIRST { self.remove_finals(block, |older| older < generation) } else { Ok(()) }
-    }
-
-    /// On a full disk, what the failed packets wrote makes room for others. What was stored before them stays, also where
-    /// it is not acknowledged yet: the hop below may acknowledge it at this moment, and the client then relies on it.
-    fn give_room_back(&self, file: &File, block: BlockId, writing: &mut Writing, before: Extent, error: &StoreError) {
-        let StoreError::Io { source, .. } = error else { return };
-        if !is_full(source) {
-            return;
-        }
-        let cut = || -> io::Result<()> {
-            if let Some(word) = before.partial {
-                file.write_all_at(&word.to_le_bytes(), writing.layout.word(before.length))?;
-            }
-            file.set_len(writing.layout.data(before.length))
-        };
-        match cut() {
-            Ok(()) => writing.written = before,
-            Err(error) => warn!(%block, %error, "cannot truncate a replica on a full disk"),
-        }
     }
 
     /// The caller does not write any more. What is there stays, for another chain or for deletion.

@@ -25,7 +25,7 @@ async fn a_slow_disk_holds_nobody_up_for_long() -> Result<()> {
     let options = || CreateOptions { block_size: Some(ByteSize::mib(2)), overwrite: true, ..CreateOptions::default() };
     client.put(&path, Pattern(1).bytes(0, 8 * PIECE), options()).await?;
 
-    let calls = "pwrite64,fdatasync,sendfile,pread64";
+    let calls = "pwrite64,pwritev,fdatasync,sendfile,pread64";
     let tampering = Tampering::with(cluster.pid("dn2")?, calls, DELAY, None).await?;
     let begun = Instant::now();
     check_content(&mut client.open(&path).await?, Pattern(1), 8 * PIECE as u64).await?;

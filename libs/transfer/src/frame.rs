@@ -136,6 +136,12 @@ impl Header {
         bytes
     }
 
+    /// Returns the offset of the data in the body of a well-formed frame. A control frame has no data.
+    pub fn data_offset(self) -> usize {
+        let head = self.kind.head(self.length);
+        head + 4 * (self.length - head).div_ceil(CHUNK + 4)
+    }
+
     pub fn decode(bytes: &[u8; HEADER]) -> Result<Self, FrameError> {
         let [m0, m1, version, kind, ..] = *bytes;
         // Before the checksum: another program, or another version, is told from a bad wire.

@@ -283,3 +283,12 @@ proptest! {
         let _ = decode_all(&bytes);
     }
 }
+
+#[test]
+fn header_locates_the_data() {
+    for length in [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, MAX_DATA - CHUNK + 1, MAX_DATA] {
+        let head = Piece::head(BlockOffset::new(0), length);
+        let header = Header::decode(head.first_chunk().expect("a header")).expect("valid");
+        assert_eq!(header.data_offset(), header.length - length);
+    }
+}

@@ -1,0 +1,113 @@
+//! Writes the data and the checksums of packets to the file of a replica.
+
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::os::unix::fs::FileExt as _;
+use std::sync::atomic::Ordering;
+
+use tracing::{info, warn};
+use transfer::{Extent, Level, Packet};
+use types::BlockId;
+use types::checksum::CHUNK;
+
+use super::StoreError;
+use super::error::is_full;
+use super::volume::Volume;
+use super::writing::{Writing, ZerosAhead};
+use crate::{direct, write_behind};
+
+/// How much is written before the kernel is asked to begin with it: closing then waits for the tail only.
+const WRITE_BEHIND: u64 = 8 << 20;
+
+impl Volume {
+    /// Enables direct writes of large packets, until the file system refuses one.
+    pub(crate) fn allow_direct_writes(&self) {
+        self.direct_allowed.store(true, Ordering::Relaxed);
+    }
+
+    /// Stores consecutive packets without a sync.
+    pub(super) fn store_all(
+        &self,
+        file: &File,
+        block: BlockId,
+        writing: &mut Writing,
+        packets: &[Packet],
+    ) -> Result<(), StoreError> {
+        let before = writing.written;
+        let mut runs = packets.chunk_by(|one, next| direct::is_suitable(&one.data) && direct::is_suitable(&next.data));
+        let stored = runs.try_for_each(|run| {
+            let mut done = self.write_directly(file, writing, run)?;
+            for packet in run {
+                let skipped = done.min(packet.data.len());
+                done -= skipped;
+                self.store(file, writing, packet, skipped)?;
+            }
+            Ok(())
+        });
+        stored.inspect_err(|error| self.give_room_back(file, block, writing, before, error))
+    }
+
+    /// Writes the data of packets that are all suitable with one call. Returns the bytes written; the rest needs the page cache.
+    fn write_directly(&self, file: &File, writing: &Writing, run: &[Packet]) -> Result<usize, StoreError> {
+        let offset = run[0].offset.get();
+        // Only behind the end of the file, where no reader can bring old content into the page cache meanwhile.
+        let extends_file = offset == writing.written.length && !writing.zeros.is_on();
+        let is_wanted = writing.level != Level::Memory && self.direct_allowed.load(Ordering::Relaxed);
+        if !(is_wanted && extends_file && direct::is_suitable(&run[0].data)) {
+            return Ok(0);
+        }
+        let parts: Vec<_> = run.iter().map(|packet| IoSlice::new(&packet.data)).collect();
+        match direct::write(file, &parts, writing.layout.data(offset)) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                self.direct_allowed.store(false, Ordering::Relaxed);
+                info!(path = %self.root.display(), "the file system refuses direct writes; using the page cache");
+                Ok(0)
+            }
+            written => written.map_err(|error| self.write_failed("writing to the replica", error)),
+        }
+    }
+
+    /// Stores a packet of which `skipped` bytes of data are in the file already.
+    fn store(&self, file: &File, writing: &mut Writing, packet: &Packet, skipped: usize) -> Result<(), StoreError> {
+        if packet.data.is_empty() {
+            return Ok(());
+        }
+        let Writing { layout, level, .. } = *writing;
+        let offset = packet.offset.get();
+        let failed = |error| self.write_failed("writing to the replica", error);
+        file.write_all_at(&packet.data[skipped..], layout.data(offset + skipped as u64)).map_err(failed)?;
+        file.write_all_at(&packet.words, layout.word(offset)).map_err(failed)?;
+        let partial = (!packet.data.len().is_multiple_of(CHUNK)).then(|| {
+            let last = packet.words.last_chunk().expect("a packet with data has words");
+            u32::from_le_bytes(*last)
+        });
+        if let ZerosAhead::On { unsynced, .. } = &mut writing.zeros {
+            unsynced.update(&packet.data[(writing.written.length - offset) as usize..]);
+        }
+        writing.written = Extent { length: packet.end(), partial };
+        if level != Level::Memory && packet.end() - writing.behind.min(packet.end()) >= WRITE_BEHIND {
+            write_behind::start(file, layout.data(writing.behind), packet.end() - writing.behind);
+            writing.behind = packet.end();
+        }
+        Ok(())
+    }
+
+    /// On a full disk, what the failed packets wrote makes room for others. What was stored before them stays, also where
+    /// it is not acknowledged yet: the hop below may acknowledge it at this moment, and the client then relies on it.
+    fn give_room_back(&self, file: &File, block: BlockId, writing: &mut Writing, before: Extent, error: &StoreError) {
+        let StoreError::Io { source, .. } = error else { return };
+        if !is_full(source) {
+            return;
+        }
+        let cut = || -> io::Result<()> {
+            if let Some(word) = before.partial {
+                file.write_all_at(&word.to_le_bytes(), writing.layout.word(before.length))?;
+            }
+            file.set_len(writing.layout.data(before.length))
+        };
+        match cut() {
+            Ok(()) => writing.written = before,
+            Err(error) => warn!(%block, %error, "cannot truncate a replica on a full disk"),
+        }
+    }
+}
