@@ -48,6 +48,7 @@ mod setrep;
 mod slow_datanodes;
 mod snapshots;
 mod stop_check;
+mod synced_writes;
 mod trash;
 mod trees;
 mod users;

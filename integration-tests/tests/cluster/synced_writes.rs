@@ -1,0 +1,53 @@
+//! A writer that syncs after every small write, on a datanode whose disk loses power.
+
+use anyhow::{Context as _, Result, ensure};
+use client::CreateOptions;
+use integration_tests::http::get;
+use integration_tests::{Cluster, Options, Pattern, check_content, no_disks_here, skipped, until};
+use types::Path;
+
+/// Not a multiple of the chunk size.
+const RECORD: u64 = 4120;
+const LENGTH: u64 = 40 * RECORD;
+
+async fn until_zeros_are_allowed(cluster: &Cluster) -> Result<()> {
+    until("the datanode knows the level of the cluster", async || {
+        let metrics = get(cluster.web_address("dn1")?, "/metrics", &[]).await?.text();
+        let level = metrics.lines().find_map(|line| line.strip_prefix("ashlar_datanode_cluster_level "));
+        Ok(level.context("the metric exists")?.parse::<u32>()? >= 3)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn power_cut_keeps_synced_records_and_drops_the_zeros_ahead() -> Result<()> {
+    if skipped("power_cut_keeps_synced_records_and_drops_the_zeros_ahead", &[no_disks_here()]) {
+        return Ok(());
+    }
+    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() }
+        .with("ASHLAR_DATANODE__RESERVE", "0")
+        .with("ASHLAR_NAMENODE__BLOCK_SIZE", "4MiB");
+    let mut cluster = Cluster::start(options.on_disk("dn1", 64)).await?;
+    until_zeros_are_allowed(&cluster).await?;
+    let (path, pattern) = (Path::parse(b"/log")?, Pattern(1));
+    let content = pattern.bytes(0, LENGTH as usize);
+    let writing_client = cluster.client().await?;
+    let mut writer = writing_client.create(&path, CreateOptions::default()).await?;
+    for record in content.chunks(RECORD as usize) {
+        writer.write(content.slice_ref(record)).await?;
+        writer.sync().await?;
+    }
+    let replica = std::fs::read_dir(cluster.root().join("dn1/writing"))?.next().context("it has a replica")??;
+    ensure!(replica.metadata()?.len() > 1 << 20, "the replica has no zeros ahead");
+
+    cluster.disk("dn1")?.cut_power()?;
+    cluster.kill("dn1")?;
+    cluster.disk("dn1")?.remount()?;
+    cluster.spawn("dn1")?;
+    until_zeros_are_allowed(&cluster).await?;
+    let client = cluster.client().await?;
+    client.recover_lease(&path, true).await?;
+    check_content(&mut client.open(&path).await?, pattern, LENGTH).await?;
+    drop(writer);
+    cluster.finish(&["the volume has failed", "the datanode failed"]).await
+}
