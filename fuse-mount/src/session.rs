@@ -93,6 +93,7 @@ impl Mount {
         let personal = users.only_user().map(|user| PersonalIds::new(user, &local));
         let numbers = Numbers { root: root.inode, personal };
         let (coherence, notices) = Coherence::new(&client, users.clone(), (numbers, above), options.attr_timeout);
+        coherence.register_locator();
         let files = Arc::new(Files::new(client.clone(), coherence.clone(), &options));
         let (write_back, accesses) = (files.write_back.clone(), files.accesses.clone());
         let names = Names::new(client.clone(), files.clone(), (root, numbers), users);

@@ -4,6 +4,7 @@ use types::InodeId;
 
 use crate::client::Client;
 use crate::model::error::Error;
+use crate::model::place::Place;
 use crate::model::wire;
 
 impl Client {
@@ -18,6 +19,19 @@ impl Client {
     /// [`Attributes::usage`](crate::Attributes::usage) may lag behind.
     pub fn defer_changes(&self) {
         self.0.metadata.defer_changes(wire::principal(&self.0.config.user));
+    }
+
+    /// Lets the client defer changes of existing files that are addressed by their inode.
+    ///
+    /// Such a change needs the delegation of a directory that it does not name. `locate` returns the directory inode
+    /// and the name of a file, the inode itself for a directory that is worth delegating, or `None`. It must not block.
+    /// A wrong place costs requests, but never changes a result.
+    ///
+    /// Only the first call after [`Self::defer_changes`] has an effect.
+    pub fn set_inode_locator(&self, locate: impl Fn(InodeId) -> Option<Place> + Send + Sync + 'static) {
+        if let Some(deferral) = self.0.metadata.deferral() {
+            deferral.set_locator(locate);
+        }
     }
 
     /// Waits until all deferred changes are durable.

@@ -8,6 +8,7 @@
 //! 4. A delegation is returned behind its changes.
 //! 5. A change that is refused takes the later ones of its delegation with it. The loss is logged, and reported by [`Deferral::sync`].
 
+mod access_times;
 mod cache;
 mod changes;
 mod clock;
@@ -19,8 +20,10 @@ mod queue;
 mod reservation;
 mod state;
 
+use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::SystemTime;
 
 use proto::v1;
@@ -32,16 +35,31 @@ use types::InodeId;
 
 use super::{Answer, Metadata, Scope};
 use crate::model::error::Fault;
+use crate::model::place::Place;
+use crate::model::wire;
 use cache::Miss;
 use footprint::{Footprint, Target, Ticket};
 use state::State;
 
-/// The longest directory that is read when it is delegated. Names in others are looked up as they are needed.
+/// The longest directory that is read when it is delegated. Longer ones are read in pages of this size as lookups miss.
 const LISTED: u32 = 1000;
-/// One in so many of these lookups also reads the following entries: that costs little if they are not needed.
+/// In a directory that is too long to be read completely, one in so many lookups also reads the following entries.
 const READ_AHEAD: u32 = 32;
 /// What one change may need: a delegation, room in the queue, and the two directories, names and files of a rename.
 const PREPARATIONS: usize = 8;
+
+/// The function that was passed to [`Client::set_inode_locator`](crate::Client::set_inode_locator).
+///
+/// Its answers are only hints, so its state after a panic does not matter, and `Client` stays unwind safe.
+struct InodeLocator(AssertUnwindSafe<Box<LocateFn>>);
+
+type LocateFn = dyn Fn(InodeId) -> Option<Place> + Send + Sync;
+
+impl fmt::Debug for InodeLocator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("InodeLocator")
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Deferral {
@@ -53,6 +71,7 @@ pub(crate) struct Deferral {
     /// The queue holds nothing up to this number.
     done: watch::Sender<u64>,
     lookups: AtomicU32,
+    locator: OnceLock<InodeLocator>,
 }
 
 impl Deferral {
@@ -64,7 +83,16 @@ impl Deferral {
             wake: Notify::new(),
             done: watch::Sender::new(0),
             lookups: AtomicU32::new(1),
+            locator: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn set_locator(&self, locate: impl Fn(InodeId) -> Option<Place> + Send + Sync + 'static) {
+        self.locator.get_or_init(|| InodeLocator(AssertUnwindSafe(Box::new(locate))));
+    }
+
+    fn principal_of<'a>(&'a self, metadata: &'a Metadata) -> &'a Arc<v1::Principal> {
+        metadata.principal.as_ref().unwrap_or(&self.principal)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -87,21 +115,27 @@ impl Deferral {
         if metadata.watching().journals.forbids_deferral(&op) {
             return Box::pin(self.direct(metadata, op, scope)).await;
         }
-        let principal = metadata.principal.as_ref().unwrap_or(&self.principal);
+        let principal = self.principal_of(metadata);
         let mut tried = None;
         for _ in 0..PREPARATIONS {
             let now = (clock::now(), SystemTime::now().into());
             let miss = match self.update(|state| state.answer(&op, scope, principal, now)) {
                 Ok(answer) => return answer,
-                Err(miss) if scope == Scope::Read || tried.as_ref() == Some(&miss) => break,
+                Err(miss) if tried.as_ref() == Some(&miss) => break,
                 Err(miss) => miss,
             };
             match &miss {
+                Miss::Attributes(Target::Name(directory, _)) if matches!(op, Op::Stat(_)) => {
+                    self.list_next_page(metadata, *directory).await?;
+                }
+                _ if scope == Scope::Read => break,
                 Miss::Unsupported => break,
-                Miss::Delegation(directory) => Box::pin(self.acquire(metadata, *directory, principal)).await?,
+                Miss::Location(inode) => Box::pin(self.acquire_for(metadata, *inode)).await?,
+                Miss::Delegation(directory) => Box::pin(self.acquire(metadata, *directory)).await?,
                 Miss::Attributes(target) => self.look_up(metadata, target).await?,
                 Miss::Content(inode) => {
-                    let open = v1::Open { place: Target::Inode(*inode).place(), ..Default::default() };
+                    let place = Target::Inode(*inode).place();
+                    let open = v1::Open { place, length: changes::LONGEST_BLOCK, ..Default::default() };
                     self.fetch(metadata, Op::Open(open)).await?;
                 }
                 Miss::Room { oldest } => self.flush(metadata, *oldest).await?,
@@ -115,7 +149,7 @@ impl Deferral {
         match Footprint::of(&mut op, scope) {
             Footprint::None => metadata.send(op, scope).await,
             Footprint::Reads(target) => {
-                let (barrier, ticket) = self.state().begin_query(&op, target.as_ref());
+                let (barrier, ticket) = self.state().begin_query(&op, target.as_ref(), self.principal_of(metadata));
                 self.flush(metadata, barrier).await?;
                 let answer = metadata.send(op.clone(), scope).await;
                 if let Some(target) = target {
@@ -126,8 +160,14 @@ impl Deferral {
             Footprint::Changes(touched) => {
                 let (barrier, ticket) = self.update(|state| state.begin_command(touched));
                 let mut command = DirectCommand { deferral: self, ticket, is_decided: false };
+                let reads = if let Op::NoteReads(noted) = &op { noted.reads.clone() } else { Vec::new() };
                 self.flush(metadata, barrier).await?;
+                let passed = self.state().reservation.passed();
                 let answer = metadata.send(op, scope).await;
+                if !reads.is_empty() {
+                    let reader = answer.is_ok().then(|| self.principal_of(metadata));
+                    self.state().note_reads(&reads, reader, (barrier, passed));
+                }
                 command.is_decided = !matches!(answer, Err(Fault::NoAnswer { .. }));
                 answer
             }
@@ -143,21 +183,36 @@ impl Deferral {
     }
 
     async fn look_up(&self, metadata: &Metadata, target: &Target) -> Result<(), Fault> {
-        if let Target::Name(directory, name) = target
-            && self.lookups.fetch_add(1, Ordering::Relaxed).is_multiple_of(READ_AHEAD)
-        {
-            self.fetch(metadata, page(*directory, name.clone())).await?;
+        if let Target::Name(directory, name) = target {
+            if self.state().is_listing(*directory) {
+                self.list_next_page(metadata, *directory).await?;
+            } else if self.lookups.fetch_add(1, Ordering::Relaxed).is_multiple_of(READ_AHEAD) {
+                self.fetch(metadata, page(*directory, name.clone())).await?;
+            }
         }
         self.fetch(metadata, Op::Stat(v1::Stat { place: target.place() })).await
     }
 
+    /// Counts a lookup that the cache could not answer, and reads the next page of the directory if one is due.
+    async fn list_next_page(&self, metadata: &Metadata, directory: InodeId) -> Result<(), Fault> {
+        let Some(after) = self.state().count_miss(directory) else { return Ok(()) };
+        self.fetch(metadata, page(directory, after)).await
+    }
+
+    /// Tries to get a delegation that covers an inode. The locator may be wrong: the cache learns only from namenodes.
+    async fn acquire_for(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
+        let place = self.locator.get().and_then(|InodeLocator(AssertUnwindSafe(locate))| locate(inode));
+        let Some(target) = place.and_then(|place| Target::of(&wire::place(&place))) else { return Ok(()) };
+        self.acquire(metadata, target.base()).await?;
+        if self.state().is_unknown_name(&target) {
+            self.look_up(metadata, &target).await?;
+        }
+        Ok(())
+    }
+
     /// Tries to get the delegation of a directory.
-    async fn acquire(
-        &self,
-        metadata: &Metadata,
-        directory: InodeId,
-        principal: &Arc<v1::Principal>,
-    ) -> Result<(), Fault> {
+    async fn acquire(&self, metadata: &Metadata, directory: InodeId) -> Result<(), Fault> {
+        let principal = self.principal_of(metadata);
         let Some((barrier, ticket)) = self.state().begin_acquire(directory, clock::now()) else { return Ok(()) };
         self.flush(metadata, barrier).await?;
         let sent = clock::now();

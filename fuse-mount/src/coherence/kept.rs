@@ -67,6 +67,8 @@ pub(super) struct State {
 pub(super) struct DirectoryPlace {
     pub(super) parent: InodeId,
     pub(super) has_quota: bool,
+    /// It had no subdirectories when it was looked up.
+    pub(super) is_leaf: bool,
     /// Uid and gid.
     pub(super) owner: (u32, u32),
 }
@@ -160,7 +162,8 @@ impl State {
         *self.lookups.entry(inode).or_default() += 1;
         if attributes.kind == Kind::Directory {
             let (has_quota, owner) = (attributes.quota.is_some(), (attributes.uid, attributes.gid));
-            self.places.insert(inode, DirectoryPlace { parent: slot.directory, has_quota, owner });
+            let is_leaf = attributes.links == 2;
+            self.places.insert(inode, DirectoryPlace { parent: slot.directory, has_quota, is_leaf, owner });
         }
         self.absent.drop_name(slot);
         let known = self.nodes.get(&inode);

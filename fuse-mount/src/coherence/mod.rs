@@ -14,6 +14,7 @@
 
 mod absent;
 mod kept;
+mod locator;
 mod notices;
 mod own;
 mod recent;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use client::{
     AttrChange, Attributes, Client, Code, ContentOptions, HandleOptions, InodeId, Kind, MkdirOptions, Name,
-    NewHandleFile, Timestamp, User, XattrMode,
+    NewHandleFile, Place, Timestamp, User, XattrMode,
 };
 use futures::future::{join_all, try_join_all};
 use integration_tests::{Cluster, Options};
@@ -30,6 +31,8 @@ struct Workspace {
     client: Client,
     directories: Vec<InodeId>,
     files: Vec<InodeId>,
+    /// The places at which files were created, and the directories themselves.
+    places: BTreeMap<InodeId, Place>,
 }
 
 impl Workspace {
@@ -37,7 +40,12 @@ impl Workspace {
         let options = MkdirOptions { uid: Some(uid), gid: Some(77), mode: 0o2755, ..MkdirOptions::default() };
         let top = client.mkdir((InodeId::ROOT, Name::new(name.as_bytes())?), options).await?.inode;
         let client = client.as_user(User { uid, gid: uid, groups: Vec::new() });
-        Ok(Self { client, directories: vec![top], files: Vec::new() })
+        Ok(Self { client, directories: vec![top], files: Vec::new(), places: [(top, top.into())].into() })
+    }
+
+    /// Continues with another client, for which all files are old.
+    fn hand_over(&mut self, client: &Client, uid: u32) {
+        self.client = client.as_user(User { uid, gid: uid, groups: Vec::new() });
     }
 
     async fn step(&mut self, (operation, [a, b, c, d]): Step) -> Result<Option<Attributes>, client::Error> {
@@ -54,16 +62,18 @@ impl Workspace {
             0..=2 => {
                 let made = client.mkdir(here, MkdirOptions { mode, umask: 0o22, ..MkdirOptions::default() }).await?;
                 self.directories.push(made.inode);
+                self.places.insert(made.inode, made.inode.into());
                 made
             }
             3..=7 => {
                 let create = Some(NewHandleFile { mode, exclusive: true, ..NewHandleFile::default() });
                 let (made, session) =
-                    client.open_handle(here, HandleOptions { create, ..HandleOptions::default() }).await?;
+                    client.open_handle(here.clone(), HandleOptions { create, ..HandleOptions::default() }).await?;
                 if d % 4 == 0 {
                     client.close_handles(session, &[(made.inode, 1)]).await?;
                 }
                 self.files.push(made.inode);
+                self.places.insert(made.inode, here.into());
                 made
             }
             8 => client.symlink(b"nowhere", here).await?,
@@ -81,6 +91,13 @@ impl Workspace {
             29 => return client.exchange(here, there).await.map(|()| None),
             31 => return client.remove_xattr(any, b"system.posix_acl_default").await.map(|()| None),
             30 => client.lstat(any).await?,
+            34..=35 => client.truncate(file, 0, plain).await?,
+            36..=37 => {
+                let changed = client.lstat(any).await?.ctime;
+                let at = changed.saturating_add(Duration::from_secs(if c % 4 == 0 { 3600 } else { 0 }));
+                return client.note_reads(&[(any, at)]).await.map(|()| None);
+            }
+            38 => client.as_user(User { uid: 2000, gid: 2000, groups: Vec::new() }).lstat(here).await?,
             _ => client.lstat(here).await?,
         };
         Ok(Some(found))
@@ -125,12 +142,23 @@ fn comparable(reply: Result<Option<Attributes>, client::Error>) -> Result<Option
 }
 
 /// Runs the first half of the steps beside a client that defers nothing, and the second half in four tasks at once. Returns how many
-/// changes were deferred.
+/// changes were deferred. In half of the histories, another client has done a third of the steps before.
 async fn run(cluster: &Cluster, plain: &Client, number: usize, steps: &[Step]) -> Result<usize> {
     let (holder, uid) = (cluster.client().await?, [0, 1000][number % 2]);
     holder.defer_changes();
-    let mut deferring = Workspace::new(&holder, format!("deferring-{number}"), uid).await?;
-    let mut reference = Workspace::new(plain, format!("reference-{number}"), uid).await?;
+    let earlier = cluster.client().await?;
+    let mut deferring = Workspace::new(&earlier, format!("deferring-{number}"), uid).await?;
+    let mut reference = Workspace::new(&earlier, format!("reference-{number}"), uid).await?;
+    let (old, steps) = steps.split_at(if number % 4 < 2 { 0 } else { steps.len() / 3 });
+    for step in old {
+        drop(tokio::join!(deferring.step(*step), reference.step(*step)));
+    }
+    // Its handles stay open until the end, so that no removed file vanishes between the two runs of a step.
+    deferring.hand_over(&holder, uid);
+    reference.hand_over(plain, uid);
+    // Renames make some of these places wrong.
+    let places = deferring.places.clone();
+    holder.set_inode_locator(move |inode| places.get(&inode).cloned());
     let ((serial, concurrent), mut replies, mut deferred) = (steps.split_at(steps.len() / 2), Vec::new(), 0);
     for step in serial {
         let before = holder.uncommitted_changes();
@@ -150,6 +178,7 @@ async fn run(cluster: &Cluster, plain: &Client, number: usize, steps: &[Step]) -
     };
     join_all(concurrent.chunks(concurrent.len().div_ceil(4)).map(task)).await;
     deferring.check(&holder, plain).await?;
+    earlier.close().await?;
     Ok(deferred)
 }
 
@@ -158,7 +187,7 @@ async fn deferred_changes_have_the_results_of_committed_ones() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }).await?;
     let plain = cluster.client().await?;
     let count = std::env::var("ASHLAR_DEFERRED_HISTORIES").map_or(Ok(HISTORIES), |text| text.parse())?;
-    let steps = prop::collection::vec((0..34_u8, prop::array::uniform4(0..840_usize)), 10..240);
+    let steps = prop::collection::vec((0..39_u8, prop::array::uniform4(0..840_usize)), 10..240);
     let mut runner = TestRunner::deterministic();
     let histories: Vec<_> = (0..count).map(|_| steps.new_tree(&mut runner).expect("no filter").current()).collect();
     let deferred = AtomicUsize::new(0);

@@ -13,6 +13,7 @@ mod copies;
 mod damaged_wire;
 mod datanode_loss;
 mod deferred_changes;
+mod deferred_old_files;
 mod directory_policies;
 mod documentation;
 mod documented_hosts;

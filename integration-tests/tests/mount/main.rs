@@ -7,6 +7,7 @@ mod journal;
 mod life;
 mod locks;
 mod mappings;
+mod old_files;
 mod outage;
 mod personal;
 mod posix;

@@ -13,12 +13,17 @@ use types::{InodeId, SessionId};
 use super::directory::{Dentry, Directory, ENTRY_BYTES};
 use super::footprint::{Target, Ticket, Touch};
 
+/// The most extents that a deferred truncation removes, so that a whole batch is a bounded step for the namenodes.
+const FEW_EXTENTS: usize = 16;
+
 /// Why an operation cannot be local yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Miss {
     /// It is for a namenode to decide. That includes nearly all errors.
     Unsupported,
     Delegation(InodeId),
+    /// The inode is not cached, and the operation does not name its directory.
+    Location(InodeId),
     Attributes(Target),
     Content(InodeId),
     /// The queue is full.
@@ -45,6 +50,11 @@ pub(super) struct Delegation {
 }
 
 impl Delegation {
+    /// Returns whether the cache may answer for a principal. `is_root` is set if the client may act as the superuser.
+    pub(super) fn serves(&self, principal: &Arc<v1::Principal>, is_root: bool) -> bool {
+        *principal == self.principal || principal.uid == 0 && is_root
+    }
+
     /// Whether a target lies on the path to the directory.
     pub(super) fn lies_below(&self, target: &Target) -> bool {
         self.grant.path.iter().any(|entry| match target {
@@ -63,13 +73,18 @@ pub(super) struct Node {
     pub(super) body: Body,
     /// The session has it open for sure.
     pub(super) is_open: bool,
+    /// The number in the queue of its latest local change, or 0.
+    pub(super) last_change: u64,
 }
 
 #[derive(Debug)]
 pub(super) enum Body {
     Directory(Directory),
     Inline(Vec<u8>),
-    Blocks,
+    /// A file in blocks. `is_short` is set if it is known to have at most [`FEW_EXTENTS`].
+    Blocks {
+        is_short: bool,
+    },
     /// A file whose content is not known, or something without content.
     Unknown,
 }
@@ -127,7 +142,8 @@ impl Cache {
 
     pub(super) fn insert(&mut self, root: InodeId, attributes: v1::Attributes, body: Body) {
         let inode = InodeId::new(attributes.inode);
-        self.nodes.insert(inode, Node { root, attributes: Some(Box::new(attributes)), body, is_open: false });
+        let attributes = Some(Box::new(attributes));
+        self.nodes.insert(inode, Node { root, attributes, body, is_open: false, last_change: 0 });
     }
 
     pub(super) fn set_name(&mut self, inode: InodeId, name: &[u8], dentry: Dentry) {
@@ -169,16 +185,19 @@ impl Cache {
         }
     }
 
-    pub(super) fn learn_content(&mut self, inode: InodeId, inline: Option<&Vec<u8>>) {
-        if let Some(Node { attributes: Some(_), body: body @ Body::Unknown, .. }) = self.nodes.get_mut(&inode) {
-            *body = inline.cloned().map_or(Body::Blocks, Body::Inline);
-            self.charge(inode, inline.map_or(0, Vec::len));
+    /// Takes in the answer to an `Open` that began at `offset`.
+    pub(super) fn learn_content(&mut self, inode: InodeId, offset: u64, opened: &v1::Opened) {
+        if let Some(Node { attributes: Some(file), body: body @ Body::Unknown, .. }) = self.nodes.get_mut(&inode) {
+            let is_short = offset == 0 && opened.known_to >= file.length && opened.blocks.len() <= FEW_EXTENTS;
+            *body = opened.inline.clone().map_or(Body::Blocks { is_short }, Body::Inline);
+            self.charge(inode, opened.inline.as_ref().map_or(0, Vec::len));
         }
     }
 
     pub(super) fn forget(&mut self, touch: &Touch) {
         match touch {
             Touch::Handles(inode) => drop(self.nodes.entry(*inode).and_modify(|node| node.is_open = false)),
+            Touch::AccessTime(_) => {}
             Touch::Times(inode) => drop(self.nodes.entry(*inode).and_modify(|node| node.attributes = None)),
             Touch::Object(target) => {
                 self.end_delegations(|delegation| delegation.lies_below(target));

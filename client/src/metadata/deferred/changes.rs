@@ -16,7 +16,7 @@ const SETGID: u32 = 0o2000;
 const PLAIN: u32 = 0o1777;
 const LONGEST_TARGET: usize = 4095;
 /// Storing a longer block takes more time than its commit.
-const LONGEST_BLOCK: u64 = 1 << 20;
+pub(super) const LONGEST_BLOCK: u64 = 1 << 20;
 /// A block takes at least so much of the queue, because a session may have few that are not committed.
 const BLOCK_COST: u64 = 256 << 10;
 
@@ -40,6 +40,8 @@ pub(super) struct Effects {
     pub(super) created: Option<InodeId>,
     pub(super) removed: Option<InodeId>,
     pub(super) moved_directory: Option<InodeId>,
+    /// It may change the mode or the owner of a directory, and with that the rights of other users below.
+    pub(super) changes_rights: bool,
     /// Includes the directories whose entries change.
     pub(super) changed: Vec<InodeId>,
     /// An upper bound of what it adds to the usage of a quota.
@@ -81,7 +83,7 @@ impl LocalChange<'_> {
         require(self.stays_covered(&new))?;
         new.mode |= self.attributes(entry.directory)?.mode & SETGID;
         let new = v1::Attributes { links: 2, usage: Some(v1::Usage::default()), ..new };
-        let directory = Directory::new(Some(entry.directory), true);
+        let directory = Directory::new(Some(entry.directory), Some(0));
         Ok(self.create(&entry, new, Body::Directory(directory)))
     }
 
@@ -169,13 +171,16 @@ impl LocalChange<'_> {
             _ if (op.mode, op.uid, op.gid) == (None, None, None) => true,
             v1::Kind::Directory => {
                 let settable = if self.may_own(new.uid, new.gid) { PLAIN | SETGID } else { PLAIN };
-                // Others may hold delegations below an older directory.
-                let is_private = inode != self.root && !self.has_delegations_below(inode);
+                // Others may hold delegations below an older directory, unless it has no subdirectories.
+                let is_private =
+                    (inode != self.root || old.links == 2 && !old.access_acl) && !self.has_delegations_below(inode);
                 is_private && op.mode.is_none_or(|mode| mode & !settable == 0) && self.stays_covered(&new)
             }
             v1::Kind::Symlink if op.mode.is_some() => false,
             _ => is_plain(old) && is_plain(&new),
         })?;
+        self.effects.changes_rights =
+            new.kind() == v1::Kind::Directory && (new.mode, new.uid, new.gid) != (old.mode, old.uid, old.gid);
         *self.change(inode) = new;
         Ok(inode)
     }
@@ -208,13 +213,14 @@ impl LocalChange<'_> {
         if let [block] = &op.blocks[..] {
             require((edit.offset, edit.block_offset, edit.block, edit.length) == (0, 0, block.block, block.length))?;
             require((1..=LONGEST_BLOCK).contains(&block.length))?;
-            let (inode, content) = self.writable(op.place.as_ref())?;
-            require(content.is_empty() && block.length <= self.attributes(inode)?.block_size)?;
+            let (inode, file) = self.writable(op.place.as_ref())?;
+            require((file.length, file.holes) == (0, 0) && block.length <= file.block_size)?;
             self.effects.raw_bytes = BLOCK_COST;
-            return Ok(self.written(inode, (Body::Blocks, block.length), op.terms, 0));
+            return Ok(self.written(inode, (Body::Blocks { is_short: true }, block.length), op.terms, 0));
         }
         require(op.blocks.is_empty() && !edit.content.is_empty())?;
-        let (inode, mut content) = self.writable(op.place.as_ref())?;
+        let (inode, _) = self.writable(op.place.as_ref())?;
+        let mut content = self.inline_content(inode)?;
         let start = edit.offset.saturating_add(if op.append { content.len() as u64 } else { 0 });
         let length = start.saturating_add(edit.content.len() as u64).max(content.len() as u64);
         require(length <= self.delegation().grant.inline_max)?;
@@ -223,9 +229,21 @@ impl LocalChange<'_> {
         Ok(self.written(inode, (Body::Inline(content), length), op.terms, start))
     }
 
+    /// Sets the length of an inline file, or empties a short file in blocks.
     fn truncate(&mut self, op: &v1::Truncate) -> Result<Reply, Miss> {
         require(op.length <= self.delegation().grant.inline_max)?;
-        let (inode, mut content) = self.writable(op.place.as_ref())?;
+        let (inode, file) = self.writable(op.place.as_ref())?;
+        if (op.length, file.holes) == (0, 0) {
+            match self.cache.nodes[&inode].body {
+                // Only the namenodes know whether such a file accepts inline content afterwards.
+                Body::Blocks { is_short: true } => {
+                    return Ok(self.written(inode, (Body::Blocks { is_short: true }, 0), op.terms, 0));
+                }
+                Body::Unknown if file.length <= LONGEST_BLOCK => return Err(Miss::Content(inode)),
+                _ => {}
+            }
+        }
+        let mut content = self.inline_content(inode)?;
         content.resize(op.length as usize, 0);
         Ok(self.written(inode, (Body::Inline(content), op.length), op.terms, op.length))
     }
@@ -281,15 +299,19 @@ impl LocalChange<'_> {
         Ok((InodeId::new(found.inode), found))
     }
 
-    /// Returns an inline file that the caller may change, and its content.
-    fn writable(&self, place: Option<&v1::Where>) -> Result<(InodeId, Vec<u8>), Miss> {
+    /// Returns a file whose content the caller may change.
+    fn writable(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), Miss> {
         let (inode, found) = self.existing(place)?;
-        let node = &self.cache.nodes[&inode];
-        let needed = if node.is_open { 0 } else { 0o200 };
+        let needed = if self.cache.nodes[&inode].is_open { 0 } else { 0o200 };
         require(found.kind() == v1::Kind::File && is_plain(found) && self.caller.may(found, needed))?;
-        match &node.body {
-            Body::Inline(content) => Ok((inode, content.clone())),
-            Body::Unknown if found.length <= self.delegation().grant.inline_max => Err(Miss::Content(inode)),
+        Ok((inode, found))
+    }
+
+    fn inline_content(&self, inode: InodeId) -> Result<Vec<u8>, Miss> {
+        let is_small = self.attributes(inode)?.length <= self.delegation().grant.inline_max;
+        match &self.cache.nodes[&inode].body {
+            Body::Inline(content) => Ok(content.clone()),
+            Body::Unknown if is_small => Err(Miss::Content(inode)),
             _ => Err(Miss::Unsupported),
         }
     }

@@ -8,6 +8,10 @@ use types::InodeId;
 /// Of a name and its node, and of a name that is trimmed, roughly.
 pub(super) const ENTRY_BYTES: usize = 512;
 const HASH_BYTES: usize = 16;
+/// The longest delegated directory that is read completely if lookups keep missing.
+const MAX_LISTED: u64 = 1 << 16;
+/// The lookups that miss for each page that is read.
+const MISSES_PER_PAGE: u32 = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dentry {
@@ -26,12 +30,40 @@ pub(super) struct Directory {
     /// Hashes of names that were dropped to save memory. With them, a new name needs no lookup however large the directory gets.
     trimmed: HashSet<u64>,
     /// All other names are absent.
-    pub(super) is_complete: bool,
+    is_complete: bool,
+    /// While the directory is read in pages, `names` has all entries up to this one.
+    cursor: Option<Vec<u8>>,
+    misses: u32,
 }
 
 impl Directory {
-    pub(super) fn new(parent: Option<InodeId>, is_complete: bool) -> Self {
-        Self { parent, names: BTreeMap::new(), trimmed: HashSet::new(), is_complete }
+    /// Creates a directory of which no name is known. `entries` is its length, if that is known.
+    pub(super) fn new(parent: Option<InodeId>, entries: Option<u64>) -> Self {
+        let cursor = entries.filter(|entries| (1..=MAX_LISTED).contains(entries)).map(|_| Vec::new());
+        let is_complete = entries == Some(0);
+        Self { parent, names: BTreeMap::new(), trimmed: HashSet::new(), is_complete, cursor, misses: 0 }
+    }
+
+    pub(super) const fn is_listing(&self) -> bool {
+        self.cursor.is_some()
+    }
+
+    /// Counts a lookup of an unknown name. If a page is due, returns the name behind which it begins.
+    pub(super) fn count_miss(&mut self) -> Option<Vec<u8>> {
+        self.misses = (self.misses + 1) % MISSES_PER_PAGE;
+        self.cursor.as_ref().filter(|_| self.misses == 0).cloned()
+    }
+
+    /// Records that the entries behind `after` have been set, up to `last`, or to the end unless there are `more`.
+    pub(super) fn record_page(&mut self, after: &[u8], last: &[u8], more: bool) {
+        if after > self.cursor.as_deref().unwrap_or_default() {
+            return;
+        }
+        if !more {
+            (self.is_complete, self.cursor) = (true, None);
+        } else if let Some(cursor) = self.cursor.as_mut().filter(|cursor| cursor.as_slice() < last) {
+            *cursor = last.to_vec();
+        }
     }
 
     pub(super) fn get(&self, name: &[u8]) -> Dentry {
@@ -66,6 +98,7 @@ impl Directory {
 
     /// Drops the names of all but some inodes. Returns the memory that the directory takes afterwards.
     pub(super) fn trim(&mut self, kept: &HashSet<InodeId>) -> usize {
+        self.cursor = None;
         self.names.retain(|name, dentry| {
             let is_kept = matches!(dentry, Dentry::Inode(inode) if kept.contains(inode));
             if !is_kept && self.is_complete {
@@ -88,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_trimmed_name_is_unknown_and_a_new_one_is_still_absent() {
-        let (mut directory, [file, subdirectory]) = (Directory::new(None, true), [5, 6].map(InodeId::new));
+        let (mut directory, [file, subdirectory]) = (Directory::new(None, Some(0)), [5, 6].map(InodeId::new));
         directory.set(b"file", Dentry::Inode(file));
         directory.set(b"kept", Dentry::Inode(subdirectory));
         assert_eq!(directory.trim(&[subdirectory].into()), ENTRY_BYTES + HASH_BYTES);
@@ -98,5 +131,27 @@ mod tests {
         assert!(!directory.is_empty() && directory.all_names().is_none());
         directory.set(b"file", Dentry::Absent);
         assert_eq!(directory.get(b"file"), Dentry::Absent);
+    }
+
+    #[test]
+    fn only_contiguous_pages_complete_a_directory() {
+        let mut directory = Directory::new(None, Some(2500));
+        let due = |directory: &mut Directory| (0..MISSES_PER_PAGE).filter_map(|_| directory.count_miss()).collect();
+        directory.record_page(b"", b"f", true);
+        directory.record_page(b"g", b"z", false);
+        let pages: Vec<_> = due(&mut directory);
+        assert_eq!((pages, directory.get(b"x")), (vec![b"f".to_vec()], Dentry::Unknown));
+        directory.record_page(b"f", b"z", false);
+        assert_eq!((due(&mut directory), directory.get(b"x")), (Vec::new(), Dentry::Absent));
+    }
+
+    #[test]
+    fn trimming_discards_the_pages_read_so_far() {
+        let mut directory = Directory::new(None, Some(1500));
+        directory.set(b"f", Dentry::Inode(InodeId::new(5)));
+        directory.record_page(b"", b"f", true);
+        directory.trim(&HashSet::new());
+        directory.record_page(b"f", b"z", false);
+        assert_eq!(directory.get(b"f"), Dentry::Unknown);
     }
 }

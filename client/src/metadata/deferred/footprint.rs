@@ -45,6 +45,8 @@ pub(super) enum Touch {
     /// Whether the session has a file open.
     Handles(InodeId),
     Times(InodeId),
+    /// The access time alone. The cache keeps the other attributes; see `access_times`.
+    AccessTime(InodeId),
     /// Anything about an object. For a directory that affects all below.
     Object(Target),
     /// The place of a directory, by a local change.
@@ -95,7 +97,7 @@ impl Footprint {
             (Op::CloseHandles(op), _) => {
                 op.closed.iter().map(|file| Touch::Handles(InodeId::new(file.inode))).collect()
             }
-            (Op::NoteReads(op), _) => op.reads.iter().map(|read| Touch::Times(InodeId::new(read.inode))).collect(),
+            (Op::NoteReads(op), _) => op.reads.iter().map(|read| Touch::AccessTime(InodeId::new(read.inode))).collect(),
             (Op::SetAttr(v1::SetAttr { mode: None, uid: None, gid: None, .. }), Some(Target::Inode(inode))) => {
                 vec![Touch::Times(inode)]
             }

@@ -45,6 +45,12 @@ impl Reservation {
         self.latest = self.latest.max(Timestamp::from_signed_nanos(time));
     }
 
+    /// Returns a time that the cluster has passed, if its clock has been read.
+    pub(super) fn passed(&self) -> Option<i64> {
+        let (read, trip) = self.reading.as_ref()?;
+        Some(read.saturating_add(super::clock::now() - trip.end).signed_nanos())
+    }
+
     /// Returns the time of this machine if the cluster may have it too, or else the nearest that it may have.
     pub(super) fn time(&mut self, (now, local): (Instant, Timestamp)) -> i64 {
         let time = self.reading.as_ref().map_or(local, |(read, trip)| {

@@ -1,6 +1,6 @@
 //! Keeps the cache and the queue in step. No IO here.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use types::deferred::LIFETIME;
 use types::{Code, InodeId, SessionId, Timestamp};
 
+use super::access_times::{self, AppliedReads};
 use super::cache::{Body, Cache, Caller, Delegation, Miss, require};
 use super::changes::{Effects, LocalChange};
 use super::directory::{Dentry, Directory};
@@ -37,6 +38,8 @@ pub(super) struct State {
     commands: CommandLog,
     /// Up to this number, the queue may be about inodes that are not cached.
     evicted: u64,
+    /// The numbers of the latest changes of the rights on directories, by the uid of the holder, who keeps all rights.
+    changed_rights: HashMap<u32, u64>,
     /// When directories were requested that have not been granted since.
     requested: HashMap<InodeId, Instant>,
     /// The client may act as the superuser.
@@ -58,10 +61,14 @@ impl State {
     ) -> Result<Result<Answer, Fault>, Miss> {
         let (target, changes_name) = target_of(op).ok_or(Miss::Unsupported)?;
         let Some(root) = self.root_of(target.base(), now.0) else {
-            return Err(if changes_name { Miss::Delegation(target.base()) } else { Miss::Unsupported });
+            return Err(match target {
+                _ if changes_name => Miss::Delegation(target.base()),
+                Target::Inode(inode) if is_small_change(op) => Miss::Location(inode),
+                _ => Miss::Unsupported,
+            });
         };
-        let Delegation { session, principal: ref holder, .. } = self.cache.delegations[&root];
-        require(principal == holder || principal.uid == 0 && self.is_root)?;
+        let session = self.cache.delegations[&root].session;
+        require(self.cache.delegations[&root].serves(principal, self.is_root))?;
         require(matches!(scope, Scope::Read | Scope::Update) || scope == Scope::Lease(session))?;
         let reply = match op {
             Op::Watch(_) => {
@@ -101,7 +108,14 @@ impl State {
         let kind = effects.instead.take().or_else(|| Some(op.clone()));
         let op = Some(v1::Op { principal: Some(principal.clone()), kind, ..Default::default() });
         let change = v1::DeferredChange { directory: root.get(), time, inode, op };
-        let moved = effects.moved_directory;
+        let (moved, number) = (effects.moved_directory, self.queue.last() + 1);
+        for inode in &effects.changed {
+            self.cache.nodes.entry(*inode).and_modify(|node| node.last_change = number);
+        }
+        if effects.changes_rights {
+            self.changed_rights.retain(|_, number| *number > self.queue.done());
+            self.changed_rights.insert(self.cache.delegations[&root].principal.uid, number);
+        }
         self.queue.push(session, Item::Change(Box::new((change, effects))));
         self.queue_returns();
         if let Some(directory) = moved {
@@ -112,9 +126,36 @@ impl State {
     }
 
     /// Returns up to which number a direct query waits for the queue, and its ticket.
-    pub(super) fn begin_query(&mut self, query: &Op, target: Option<&Target>) -> (u64, Ticket) {
-        let sees_queue = target.is_none_or(|target| self.sees_queue(query, target));
-        (if sees_queue { self.queue.last() } else { self.evicted }, self.commands.ticket())
+    pub(super) fn begin_query(
+        &mut self,
+        query: &Op,
+        target: Option<&Target>,
+        principal: &v1::Principal,
+    ) -> (u64, Ticket) {
+        let visible = match target.map(|target| (target, self.cache.nodes.get(&target.base()))) {
+            Some((Target::Inode(_), Some(node))) if !matches!(node.body, Body::Directory(_)) => node.last_change,
+            Some((target, _)) if !self.sees_queue(query, target) => 0,
+            _ => self.queue.last(),
+        };
+        let is_affected = |holder: u32| principal.uid != holder && !(principal.uid == 0 && self.is_root);
+        let rights = self.changed_rights.iter().filter(|(holder, _)| is_affected(**holder)).map(|(_, number)| *number);
+        (rights.fold(visible.max(self.evicted), u64::max), self.commands.ticket())
+    }
+
+    /// Returns whether a target is a name in a covered directory, of which the cache knows nothing.
+    pub(super) fn is_unknown_name(&self, target: &Target) -> bool {
+        let Target::Name(directory, name) = target else { return false };
+        self.cache.directory(*directory).is_some_and(|directory| directory.get(name) == Dentry::Unknown)
+    }
+
+    /// Returns whether a directory is being read in pages.
+    pub(super) fn is_listing(&self, directory: InodeId) -> bool {
+        self.cache.directory(directory).is_some_and(Directory::is_listing)
+    }
+
+    /// See [`Directory::count_miss`].
+    pub(super) fn count_miss(&mut self, directory: InodeId) -> Option<Vec<u8>> {
+        self.cache.directory_mut(directory)?.count_miss()
     }
 
     fn sees_queue(&self, query: &Op, target: &Target) -> bool {
@@ -136,19 +177,21 @@ impl State {
         if self.cache.delegations[&node.root].since > began {
             return;
         }
+        let doubted = &access_times::in_doubt(self.commands.touched_since(began));
         match (query, target, answer.as_ref().map(|(reply, _)| reply)) {
-            (Op::Stat(_), _, Ok(Reply::Attributes(found))) => self.found(target, Some(found)),
-            (Op::Stat(_), _, Err(fault)) if fault.code() == Code::NotFound => self.found(target, None),
-            (Op::Open(_), Target::Inode(inode), Ok(Reply::Opened(opened))) => {
-                self.found(target, opened.attributes.as_ref());
-                self.cache.learn_content(*inode, opened.inline.as_ref());
+            (Op::Stat(_), _, Ok(Reply::Attributes(found))) => self.found(target, Some(found), doubted),
+            (Op::Stat(_), _, Err(fault)) if fault.code() == Code::NotFound => self.found(target, None, doubted),
+            (Op::Open(open), Target::Inode(inode), Ok(Reply::Opened(opened))) => {
+                self.found(target, opened.attributes.as_ref(), doubted);
+                self.cache.learn_content(*inode, open.offset, opened);
             }
             (Op::List(list), Target::Inode(inode), Ok(Reply::Listing(page))) => {
                 for entry in &page.entries {
-                    self.found(&Target::Name(*inode, entry.name.clone()), entry.attributes.as_ref());
+                    self.found(&Target::Name(*inode, entry.name.clone()), entry.attributes.as_ref(), doubted);
                 }
                 if let Some(directory) = self.cache.directory_mut(*inode) {
-                    directory.is_complete |= list.after.is_empty() && !page.more;
+                    let last = page.entries.last().map_or(&list.after, |entry| &entry.name);
+                    directory.record_page(&list.after, last, page.more);
                 }
             }
             _ => return,
@@ -156,9 +199,29 @@ impl State {
         self.forget_since(began);
     }
 
-    fn found(&mut self, target: &Target, found: Option<&v1::Attributes>) {
+    /// Takes in what is at a target. The access times of the inodes in `doubted` may be outdated.
+    fn found(&mut self, target: &Target, found: Option<&v1::Attributes>, doubted: &HashSet<InodeId>) {
         self.reservation.observe(found.map_or(0, |found| found.ctime));
+        let is_unknown = |inode: &InodeId| self.cache.nodes.get(inode).is_none_or(|node| node.attributes.is_none());
+        let outdated =
+            found.map(|found| InodeId::new(found.inode)).filter(|inode| doubted.contains(inode) && is_unknown(inode));
         self.cache.learn(target, found);
+        if let Some(inode) = outdated {
+            self.cache.forget(&Touch::Times(inode));
+        }
+    }
+
+    /// Applies a `NoteReads` command that has ended. `reader` is its principal, if it succeeded. It waited for the queue up
+    /// to `barrier`, and was sent after the cluster had `passed` a time.
+    pub(super) fn note_reads(
+        &mut self,
+        reads: &[v1::NotedRead],
+        reader: Option<&Arc<v1::Principal>>,
+        (barrier, passed): (u64, Option<i64>),
+    ) {
+        let is_root = self.is_root;
+        let applied = reader.zip(passed).map(|(reader, passed)| AppliedReads { reader, is_root, barrier, passed });
+        self.cache.note_reads(reads, applied.as_ref());
     }
 
     /// Invariant 3.
@@ -237,9 +300,11 @@ impl State {
         self.cache.end_delegations(|delegation| delegation.session != session);
         let delegation = Delegation { session, principal, grant, since: self.commands.ticket(), expires, bytes: 0 };
         self.cache.delegations.insert(directory, delegation);
-        let is_complete = attributes.usage.is_some_and(|usage| usage.entries == 0);
-        let body = Body::Directory(Directory::new(None, is_complete));
+        let body = Body::Directory(Directory::new(None, attributes.usage.map(|usage| usage.entries)));
         self.cache.insert(directory, attributes, body);
+        if access_times::in_doubt(self.commands.touched_since(began)).contains(&directory) {
+            self.cache.forget(&Touch::Times(directory));
+        }
         self.forget_since(began);
     }
 
@@ -270,6 +335,17 @@ impl State {
         self.cache.end_delegations(|held| held.expires <= now || Some(held.expires) == oldest);
         self.queue_returns();
         self.cache.delegations.values().map(|held| held.expires).min()
+    }
+}
+
+/// Returns whether a change of an inode is likely to be deferred once its directory is delegated.
+fn is_small_change(op: &Op) -> bool {
+    match op {
+        Op::SetAttr(op) => op.replication.is_none(),
+        Op::SetXattr(op) => op.name == b"system.posix_acl_access",
+        Op::WriteExtents(op) => op.blocks.is_empty() && op.edits.len() == 1,
+        Op::Truncate(op) => op.length == 0,
+        _ => false,
     }
 }
 

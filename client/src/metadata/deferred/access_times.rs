@@ -1,0 +1,52 @@
+//! Keeps cached attributes exact across `NoteReads`, which is always a direct command.
+//!
+//! Forgetting the attributes of every file that was read would cost a query for each later change of one. Instead, the cache
+//! computes the new access time when the command has ended, and forgets only the attributes whose time is uncertain.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use proto::v1;
+use types::InodeId;
+
+use super::cache::{Cache, Caller, Node};
+use super::footprint::Touch;
+
+/// The conditions under which a `NoteReads` command was applied.
+pub(super) struct AppliedReads<'a> {
+    pub(super) reader: &'a Arc<v1::Principal>,
+    /// The client may act as the superuser.
+    pub(super) is_root: bool,
+    /// The changes up to this number were committed before the command. Later ones may have overtaken it.
+    pub(super) barrier: u64,
+    /// A time that the cluster had passed. It replaces a time in the future with its own.
+    pub(super) passed: i64,
+}
+
+impl Cache {
+    /// Applies an ended `NoteReads` command. Without `applied`, its effect is unknown.
+    pub(super) fn note_reads(&mut self, reads: &[v1::NotedRead], applied: Option<&AppliedReads<'_>>) {
+        for read in reads {
+            let Some(Node { root, attributes, last_change, .. }) = self.nodes.get_mut(&InodeId::new(read.inode)) else {
+                continue;
+            };
+            let is_certain = |found: &v1::Attributes| {
+                applied.is_some_and(|applied| {
+                    *last_change <= applied.barrier
+                        && read.at <= applied.passed
+                        && self.delegations[root].serves(applied.reader, applied.is_root)
+                        && Caller(applied.reader.uid).may(found, 0o400)
+                })
+            };
+            match attributes {
+                Some(found) if is_certain(found) => found.atime = found.atime.max(read.at),
+                _ => *attributes = None,
+            }
+        }
+    }
+}
+
+/// Returns the inodes whose access time may be outdated in the answer to a query that overlaps these commands.
+pub(super) fn in_doubt<'a>(touched: impl Iterator<Item = &'a Touch>) -> HashSet<InodeId> {
+    touched.filter_map(|touch| if let Touch::AccessTime(inode) = touch { Some(*inode) } else { None }).collect()
+}
