@@ -12,6 +12,7 @@ use write_back::Ticket;
 
 use super::absent::NegativeDentries;
 use super::own::OwnDirectories;
+use super::prefetched::PrefetchedEntries;
 use super::recent::RecentlyBare;
 use super::slot::Slot;
 
@@ -58,6 +59,7 @@ pub(super) struct State {
     noted: u64,
     pub(super) absent: NegativeDentries,
     pub(super) own: OwnDirectories,
+    pub(super) prefetched: PrefetchedEntries,
     pub(super) recently_bare: RecentlyBare,
     /// There is no directory to be given up before.
     pub(super) full_until: Option<Instant>,
@@ -337,6 +339,7 @@ impl State {
 
     /// Takes a name out of what is kept. Gives what it stood for.
     pub(super) fn drop_name(&mut self, slot: &Slot) -> Option<InodeId> {
+        self.prefetched.drop_name(slot);
         let inode = self.directories.get_mut(&slot.directory)?.names.remove(slot.name.as_slice())?;
         self.kept -= 1;
         self.nodes.remove(&inode);
@@ -381,6 +384,7 @@ impl State {
         }
         self.lookups.remove(&inode);
         self.places.remove(&inode);
+        self.prefetched.drop_inode(inode);
         if let Some(node) = self.nodes.remove(&inode)
             && let Some(directory) = self.directories.get_mut(&node.directory)
             && directory.names.remove(&node.name).is_some()
@@ -440,6 +444,7 @@ impl State {
         }
         for child in children {
             self.recently_bare.forget(child.inode);
+            self.prefetched.drop_inode(child.inode);
             if let Some(node) = self.nodes.get_mut(&child.inode) {
                 node.news = clock;
                 node.told = None;
@@ -473,6 +478,7 @@ impl State {
         let mut drops = Invalidations::default();
         drops.names.extend(self.absent.drop_names(directory).map(Notice::Name));
         self.own.give_up(directory);
+        self.prefetched.drop_directory(directory);
         let Some(known) = self.directories.get_mut(&directory) else { return drops };
         let names = std::mem::take(&mut known.names);
         self.kept -= names.len();
@@ -504,4 +510,4 @@ impl Invalidations {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -17,6 +17,8 @@ mod kept;
 mod locator;
 mod notices;
 mod own;
+mod prefetch;
+mod prefetched;
 mod recent;
 mod slot;
 

@@ -161,7 +161,15 @@ impl Names {
         is_retry: bool,
     ) -> Result<Attributes, Failure> {
         let (client, place) = (self.of(user), self.in_directory(parent, name)?);
+        // The kernel does not check the rights of a squashed user, and a retry must see the present.
+        let may_prefetch = !is_retry && !self.is_squashed(user);
+        if may_prefetch && let Some(found) = self.prefetched(&client, place.0, name).await {
+            return Ok(self.files.seen(found));
+        }
         let mut found = client.lstat(place.clone()).await?;
+        if may_prefetch && !found.is_directory() {
+            self.files.coherence.count_miss(place.0);
+        }
         if is_retry && found.kind == Kind::File {
             found = self.pin(user, place.clone()).await.unwrap_or(found);
         }
@@ -169,6 +177,18 @@ impl Names {
             found = client.lstat(place).await?;
         }
         Ok(self.files.seen(found))
+    }
+
+    /// Returns the attributes of a name from a listing of its directory, whose next page is read if it is due.
+    async fn prefetched(&self, client: &Client, directory: InodeId, name: &[u8]) -> Option<Attributes> {
+        let (coherence, slot) = (&self.files.coherence, Slot { directory, name: name.to_vec() });
+        let found = coherence.take_prefetched(&slot);
+        // Dirty data can outlive the kernel's reference to its file, and would be stored after the page was read.
+        if found.is_some() || self.files.write_back.is_dirty() {
+            return found;
+        }
+        coherence.prefetch(client, directory).await;
+        coherence.take_prefetched(&slot)
     }
 
     /// Looks a file up and opens it in one step, so that it outlives its name for [`RETRY_WINDOW`].

@@ -1,6 +1,7 @@
 //! The mount, as programs use it. One binary, so that it links once.
 
 mod coherence;
+mod cold_lookups;
 mod delegations;
 mod differential;
 mod journal;

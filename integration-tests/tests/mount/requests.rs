@@ -40,7 +40,7 @@ pub(crate) async fn caused<T: Send + 'static>(
     Ok((counts.collect(), done))
 }
 
-async fn make_files(client: &Client, directory: &str, count: u64) -> Result<()> {
+pub(crate) async fn make_files(client: &Client, directory: &str, count: u64) -> Result<()> {
     client.mkdir(Path::parse(directory.as_bytes())?, MkdirOptions::default()).await?;
     let make = |number: u64| async move {
         let path = Path::parse(format!("{directory}/{number}").as_bytes())?;

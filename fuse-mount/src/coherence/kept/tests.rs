@@ -8,7 +8,7 @@ use super::*;
 const DIRECTORY: InodeId = InodeId::new(7);
 const FILE: InodeId = InodeId::new(8);
 
-fn attributes(inode: InodeId, kind: Kind, links: u32) -> Attributes {
+pub(in crate::coherence) fn attributes(inode: InodeId, kind: Kind, links: u32) -> Attributes {
     Attributes {
         inode,
         kind,
