@@ -163,10 +163,16 @@ fn outcome(answer: Result<(), Error>, refused: &[Code]) -> Result<Outcome, Faile
 
 /// What the clients and the one who makes the trouble share.
 #[derive(Debug)]
-struct Course {
-    start: Instant,
-    answers: AtomicU64,
-    over: AtomicBool,
+pub(crate) struct Course {
+    pub(crate) start: Instant,
+    pub(crate) answers: AtomicU64,
+    pub(crate) over: AtomicBool,
+}
+
+impl Course {
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self { start: Instant::now(), answers: AtomicU64::new(0), over: AtomicBool::new(false) })
+    }
 }
 
 struct Worker {
@@ -261,7 +267,7 @@ async fn progress(course: &Course, when: &str) -> Result<()> {
 }
 
 /// Kills, stops and replaces leaders, and stops a member that follows, each at least once, until the time is over.
-async fn trouble(cluster: &mut Cluster, course: &Course, duration: Duration) -> Result<()> {
+pub(crate) async fn trouble(cluster: &mut Cluster, course: &Course, duration: Duration) -> Result<()> {
     for round in 0.. {
         if round >= 4 && course.start.elapsed() >= duration {
             break;
@@ -301,7 +307,7 @@ async fn trouble(cluster: &mut Cluster, course: &Course, duration: Duration) -> 
     Ok(())
 }
 
-fn duration() -> Result<Duration> {
+pub(crate) fn duration() -> Result<Duration> {
     match std::env::var("ASHLAR_LINEARIZABLE_SECONDS") {
         Ok(seconds) => Ok(Duration::from_secs(seconds.parse().context("ASHLAR_LINEARIZABLE_SECONDS")?)),
         Err(std::env::VarError::NotPresent) => Ok(DURATION),
@@ -317,8 +323,7 @@ async fn what_clients_see_while_leaders_come_and_go_has_an_order() -> Result<()>
     last.objects().create_bucket(BUCKET, &Path::parse(b"/objects")?, 0o755).await?;
     let namenodes: Vec<String> = NAMENODES.into_iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
 
-    let course = Course { start: Instant::now(), answers: AtomicU64::new(0), over: AtomicBool::new(false) };
-    let course = Arc::new(course);
+    let course = Course::new();
     let mut workers = Vec::new();
     for number in 0..PATIENT + HASTY {
         let op_timeout = if number < PATIENT { Config::default().op_timeout } else { HASTE };

@@ -28,6 +28,7 @@ mod inventories;
 mod leader_loss;
 mod leader_pause;
 mod linearizable;
+mod linearizable_delegations;
 mod local_users;
 mod lost_writer;
 mod membership;

@@ -1,0 +1,140 @@
+//! Clients defer changes and recall each other's delegations while leaders fail; what they saw must have an order.
+//!
+//! A register is a symbolic link, whose target is its value. A recall keeps a directory and a session from being delegated
+//! again for a while, so each round has new ones.
+
+use std::sync::atomic::Ordering;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use client::{Client, Code, Config, Error, InodeId, MkdirOptions, Name, ReadFrom};
+use futures::future::{join_all, try_join_all};
+use integration_tests::linearizability::{Action, Operation, Outcome, Value, check};
+use integration_tests::{Cluster, Options, Pattern};
+
+use crate::linearizable::{Course, duration, trouble};
+
+const CLIENTS: usize = 3;
+/// The operations of one client in one round.
+const STEPS: usize = 40;
+/// A client stays in its own directory for a random number of steps below this one.
+const PRIVATE_STEPS: u8 = 30;
+const NAMES: [&[u8]; 2] = [b"a", b"b"];
+
+/// The operations of one or more clients.
+#[derive(Default)]
+struct History {
+    operations: Vec<Operation>,
+    /// The number of changes that were acknowledged before their commit.
+    deferred: usize,
+}
+
+impl History {
+    fn append(&mut self, other: Self) {
+        self.operations.extend(other.operations);
+        self.deferred += other.deferred;
+    }
+}
+
+async fn act(client: &Client, place: (InodeId, Name), action: Action) -> Result<Outcome> {
+    let refused_if = |answer: Result<(), Error>, code| match answer {
+        Ok(()) => Ok(Outcome::Done),
+        Err(error) if error.code() == code => Ok(Outcome::Refused),
+        Err(error) => Err(error.into()),
+    };
+    let link = async |value: Value, place| client.symlink(value.0.to_string().as_bytes(), place).await.map(drop);
+    match action {
+        Action::Create(value) => refused_if(link(value, place).await, Code::Exists),
+        Action::Put(value) => {
+            let temporary = (place.0, Name::new(value.0.to_string().as_bytes())?);
+            link(value, temporary.clone()).await?;
+            client.rename(temporary, place, true).await?;
+            Ok(Outcome::Done)
+        }
+        Action::Delete => refused_if(client.delete(place, false).await, Code::NotFound),
+        Action::Read => match client.lstat(place).await {
+            Ok(found) => {
+                let target = String::from_utf8(found.target.context("it is a link")?)?;
+                Ok(Outcome::Found(Some(Value(target.parse()?))))
+            }
+            Err(error) if error.code() == Code::NotFound => Ok(Outcome::Found(None)),
+            Err(error) => Err(error.into()),
+        },
+        Action::Replace { .. } | Action::Remove => bail!("links do not support {action:?}"),
+    }
+}
+
+async fn work(client: &Client, number: usize, directories: &[InodeId], course: &Course) -> Result<History> {
+    let dice = Pattern(directories[number].get()).bytes(0, 1 + 3 * STEPS);
+    let mut history = History::default();
+    for (step, roll) in dice[1..].chunks(3).enumerate() {
+        let is_private = step < usize::from(dice[0] % PRIVATE_STEPS);
+        let directory = directories[if is_private { number } else { usize::from(roll[0]) % CLIENTS }];
+        let name = Name::new(NAMES[usize::from(roll[1]) % NAMES.len()])?;
+        let value = Value((number * STEPS + step) as u64);
+        let actions = [Action::Create(value), Action::Put(value), Action::Delete, Action::Read, Action::Read];
+        let (action, key) = (actions[usize::from(roll[2]) % actions.len()], format!("{directory}/{name}"));
+        let (called, uncommitted) = (course.start.elapsed(), client.uncommitted_changes());
+        let outcome = act(client, (directory, name), action).await?;
+        let answered = course.start.elapsed();
+        history.deferred += usize::from(client.uncommitted_changes() > uncommitted);
+        history.operations.push(Operation { key, client: number, action, outcome, called, answered });
+        course.answers.fetch_add(1, Ordering::Relaxed);
+        tokio::task::yield_now().await;
+    }
+    Ok(history)
+}
+
+/// Runs one round. Its history is empty if a delegation was revoked, which loses acknowledged changes by design.
+async fn round(config: &Config, number: usize, course: &Course) -> Result<History> {
+    let join = async |client: usize| {
+        let read_from = if client == 0 { ReadFrom::Any } else { ReadFrom::Leader };
+        let name = Name::new(format!("{number}-{client}").as_bytes())?;
+        let client = Client::connect(Config { read_from, ..config.clone() }).await?;
+        client.defer_changes();
+        let directory = client.mkdir((InodeId::ROOT, name), MkdirOptions::default()).await?.inode;
+        anyhow::Ok((client, directory))
+    };
+    let (clients, directories): (Vec<_>, Vec<_>) = try_join_all((0..CLIENTS).map(join)).await?.into_iter().unzip();
+    let worked = join_all(clients.iter().enumerate().map(|(at, client)| work(client, at, &directories, course))).await;
+    let mut is_revoked = false;
+    for client in &clients {
+        match client.sync_changes(InodeId::ROOT).await {
+            Err(error) if error.code() == Code::LeaseLost => is_revoked = true,
+            synced => synced?,
+        }
+    }
+    // Without a leader, the sessions expire instead.
+    join_all(clients.iter().map(Client::close)).await;
+    let mut history = History::default();
+    for seen in worked.into_iter().filter(|_| !is_revoked) {
+        history.append(seen?);
+    }
+    Ok(history)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deferred_changes_have_an_order_while_leaders_fail() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    let (config, course) = (cluster.client_config()?, Course::new());
+    let rounds = tokio::spawn({
+        let course = course.clone();
+        async move {
+            let (mut history, mut number, mut revoked) = (History::default(), 0, 0);
+            while !course.over.load(Ordering::Relaxed) {
+                let seen = round(&config, number, &course).await;
+                let seen = seen.inspect_err(|_| course.over.store(true, Ordering::Relaxed))?;
+                (number, revoked) = (number + 1, revoked + usize::from(seen.operations.is_empty()));
+                history.append(seen);
+            }
+            ensure!(2 * revoked < number, "{revoked} of {number} rounds lost changes");
+            Ok(history)
+        }
+    });
+    let troubled = trouble(&mut cluster, &course, duration()?).await;
+    course.over.store(true, Ordering::Relaxed);
+    let History { operations, deferred } = rounds.await??;
+    troubled?;
+    ensure!(deferred > 0, "none of {} operations was deferred", operations.len());
+    check(operations)?;
+    cluster.finish(&[]).await
+}
