@@ -4,6 +4,7 @@ mod ahead;
 mod attempt;
 mod blocks;
 mod choice;
+mod gather;
 mod near;
 mod race;
 mod range;
@@ -22,7 +23,6 @@ use crate::model::place::Place;
 use ahead::Ahead;
 pub(crate) use attempt::read_replica;
 use blocks::{OpenFile, Piece};
-use range::Range;
 
 /// A file that is open for reading, created by [`Client::open`].
 ///
@@ -138,13 +138,10 @@ impl FileReader {
     /// Returns the same errors as [`Self::read`].
     pub async fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, Error> {
         let end = self.file.length().min(offset.saturating_add(buffer.len() as u64));
-        let mut range = Range::new(Arc::clone(&self.file), offset.min(end), end);
-        let mut filled = 0;
-        while let Some(bytes) = range.next().await.map_err(|fault| self.failed(fault))? {
-            buffer[filled..filled + bytes.len()].copy_from_slice(&bytes);
-            filled += bytes.len();
-        }
-        Ok(filled)
+        let offset = offset.min(end);
+        let buffer = &mut buffer[..(end - offset) as usize];
+        gather::read(&self.file, offset, buffer).await.map_err(|fault| self.failed(fault))?;
+        Ok(buffer.len())
     }
 
     pub(crate) fn inline_content(&self) -> Option<&Bytes> {

@@ -20,6 +20,7 @@ mod documented_hosts;
 mod drain;
 mod finishing;
 mod first_cluster;
+mod fragmented_reads;
 mod fsck;
 mod full_disk;
 mod half_put;

@@ -47,7 +47,7 @@ pub(super) enum Piece {
 }
 
 impl Piece {
-    fn end(&self) -> u64 {
+    pub(super) fn end(&self) -> u64 {
         match self {
             Self::Block(block) => block.offset + block.length,
             Self::Hole { end } => *end,

@@ -38,6 +38,8 @@ pub(super) struct Range {
     file: Arc<OpenFile>,
     position: u64,
     end: u64,
+    /// The block that is read instead of the file. `position` and `end` are then offsets in this block.
+    block: Option<Arc<LocatedBlock>>,
     current: Option<Current>,
     /// The end of the hole that `position` is in, if it is in one.
     hole: u64,
@@ -59,7 +61,23 @@ type Failures = Vec<(Replica, ReplicaError)>;
 
 impl Range {
     pub(super) fn new(file: Arc<OpenFile>, position: u64, end: u64) -> Self {
-        Self { file, position, end, current: None, hole: 0, tried: Vec::new(), refreshed: 0, damaged: false }
+        Self {
+            file,
+            position,
+            end,
+            block: None,
+            current: None,
+            hole: 0,
+            tried: Vec::new(),
+            refreshed: 0,
+            damaged: false,
+        }
+    }
+
+    /// Returns a range of the block of `extent`. It fails after trying each replica once, and never refreshes the block map.
+    pub(super) fn of_block(file: Arc<OpenFile>, extent: &LocatedBlock, start: u64, end: u64) -> Self {
+        let block = LocatedBlock { offset: 0, block_offset: 0, length: end, ..extent.clone() };
+        Self { block: Some(Arc::new(block)), ..Self::new(file, start, end) }
     }
 
     /// The next bytes; none when all were given.
@@ -123,7 +141,11 @@ impl Range {
 
     /// Starts to read the block at `position` from one of the replicas left, and gives the first bytes.
     async fn start(&mut self) -> Result<Option<Bytes>, Fault> {
-        let block = match self.file.locate(self.position).await? {
+        let piece = match &self.block {
+            Some(block) => Piece::Block(Arc::clone(block)),
+            None => self.file.locate(self.position).await?,
+        };
+        let block = match piece {
             Piece::Block(block) => block,
             Piece::Hole { end } => {
                 self.hole = end;
@@ -252,7 +274,7 @@ impl Range {
 
     /// Asks the namenode again when no replica is left, a few times.
     async fn refresh(&mut self, block: &LocatedBlock) -> Result<(), Fault> {
-        let Some(pause) = REFRESHES.get(self.refreshed) else {
+        let Some(pause) = REFRESHES.get(self.refreshed).filter(|_| self.block.is_none()) else {
             let mut tried: Vec<String> = self.tried.iter().map(|(storage, why)| format!("{storage}: {why}")).collect();
             if tried.is_empty() {
                 tried.push("the namenode lists no replicas".to_owned());
