@@ -5,10 +5,12 @@ mod attempt;
 mod blocks;
 mod choice;
 mod gather;
+mod map;
 mod near;
 mod race;
 mod range;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,7 +24,8 @@ use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
 use ahead::Ahead;
 pub(crate) use attempt::read_replica;
-use blocks::{OpenFile, Piece};
+use blocks::OpenFile;
+use map::Piece;
 
 /// A file that is open for reading, created by [`Client::open`].
 ///
@@ -70,6 +73,18 @@ impl FileReader {
     /// Returns the attributes that the file had when it was opened.
     pub fn attributes(&self) -> &Attributes {
         &self.file.attributes
+    }
+
+    /// Returns a reader for the file after a successful [`Client::commit`], without sending a request.
+    ///
+    /// `attributes` are those that the commit returned, and `written` must cover all bytes that it changed. The new reader starts at
+    /// offset 0 and keeps the block map outside these ranges. Its first read fetches a small part of the map, and discards the kept part
+    /// if the reply shows any other change to the content, such as a write by another client.
+    ///
+    /// Returns `None` if the map cannot be kept: the file was inline or empty, or this reader may have been opened after the commit. Open
+    /// the file again in that case.
+    pub fn after_commit(&self, attributes: &Attributes, written: impl IntoIterator<Item = Range<u64>>) -> Option<Self> {
+        self.file.after_commit(attributes, written).map(Self::of)
     }
 
     /// Returns the offset at which [`Self::read`] and [`Self::next_chunk`] continue.

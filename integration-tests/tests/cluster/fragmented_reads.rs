@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use client::{Client, ContentOptions, CreateOptions, Edit, FileReader, Path};
+use client::{Attributes, Client, ContentOptions, CreateOptions, Edit, FileReader, Path};
 use integration_tests::http::get;
 use integration_tests::{Cluster, Options, until};
 
@@ -24,7 +24,7 @@ impl ModelFile {
     }
 
     /// Overwrites `length` bytes at each offset, with one block and one commit.
-    async fn overwrite(&mut self, offsets: &[usize], length: usize) -> Result<()> {
+    async fn overwrite(&mut self, offsets: &[usize], length: usize) -> Result<Attributes> {
         let data = pattern(offsets[0] + 1, offsets.len() * length);
         let mut edits = Vec::new();
         for (index, (&offset, part)) in offsets.iter().zip(data.chunks(length)).enumerate() {
@@ -34,8 +34,14 @@ impl ModelFile {
         }
         let copies = self.client.stat(&self.path).await?.copies();
         let block = self.client.store_block(Bytes::from(data), copies, None).await?;
-        self.client.commit(&self.path, vec![block], &edits, false, ContentOptions::default()).await?;
-        Ok(())
+        Ok(self.client.commit(&self.path, vec![block], &edits, false, ContentOptions::default()).await?.attributes)
+    }
+
+    /// Overwrites 8 KiB at each offset, and returns the successor of `reader`.
+    async fn overwrite_for(&mut self, reader: &FileReader, offsets: &[usize]) -> Result<FileReader> {
+        let attributes = self.overwrite(offsets, 8 * KIB).await?;
+        let written = offsets.iter().map(|offset| *offset as u64..(offset + 8 * KIB) as u64);
+        reader.after_commit(&attributes, written).context("the reader is older than the commit")
     }
 
     async fn check(&self, reader: &FileReader, offset: usize, length: usize) -> Result<()> {
@@ -119,4 +125,36 @@ async fn damage_between_merged_extents_does_not_fail_the_read() -> Result<()> {
     let replica = std::fs::OpenOptions::new().write(true).open(replica)?;
     std::os::unix::fs::FileExt::write_all_at(&replica, &[!overwritten[0]], position as u64)?;
     file.check(&file.client.open(&file.path).await?, MIB - 8 * KIB, 48 * KIB).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn read_after_own_commit_fetches_one_mib_of_the_block_map() -> Result<()> {
+    let cluster = start().await?;
+    cluster.ashlar(&["admin", "job", "pause", "compaction"])?;
+    let mut file = ModelFile::create(cluster.client().await?, 8 * MIB).await?;
+    let reader = file.client.open(&file.path).await?;
+    let reader = file.overwrite_for(&reader, &[0, MIB - 8 * KIB, MIB]).await?;
+    let opens = async || metric(&cluster, "nn1", "ashlar_namenode_operations_total{operation=\"Open\"").await;
+    // The first page ends before the third overwrite, and the rest of the map is kept.
+    for (offset, requests) in [(0, 1), (MIB - 8 * KIB, 0), (MIB + 8 * KIB, 0), (7 * MIB, 0), (MIB, 1)] {
+        let before = opens().await?;
+        file.check(&reader, offset, 8 * KIB).await?;
+        let found = opens().await? - before;
+        ensure!(found == requests, "{found} requests at {offset}");
+    }
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reader_after_own_commit_sees_an_earlier_write_of_another_client() -> Result<()> {
+    let cluster = start().await?;
+    let mut file = ModelFile::create(cluster.client().await?, 4 * MIB).await?;
+    let reader = file.client.open(&file.path).await?;
+    let other = cluster.client().await?;
+    other.write_at(&file.path, 3 * MIB as u64, Bytes::from_static(b"other"), ContentOptions::default()).await?;
+    file.content[3 * MIB..][..5].copy_from_slice(b"other");
+    let reader = file.overwrite_for(&reader, &[0]).await?;
+    file.check(&reader, 0, 8 * KIB).await?;
+    file.check(&reader, 3 * MIB, 8 * KIB).await?;
+    cluster.finish(&[]).await
 }

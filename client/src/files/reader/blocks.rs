@@ -1,23 +1,20 @@
 //! What the namenode said of an open file: its attributes, and where its bytes are.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use proto::v1;
 
+use super::map::{ContentVersion, ExtentCache, MAX_PAGE, MapPage, Piece};
 use super::near::LocalReplicas;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
 use crate::model::error::Fault;
 use crate::model::place::Place;
-use crate::model::wire::{self, LocatedBlock};
-
-/// The part of the block map that is asked for at a time.
-const PAGE: u64 = 256 << 20;
-/// Blocks remembered of one file.
-const REMEMBERED: usize = 4096;
+use crate::model::wire;
 
 /// An open file, shared by all that read it at once.
 #[derive(Debug)]
@@ -32,32 +29,12 @@ pub(super) struct OpenFile {
     changes: Option<u64>,
     /// Replicas on this machine.
     pub(super) near: LocalReplicas,
-    /// By offset in the file.
-    pieces: Mutex<BTreeMap<u64, Piece>>,
-}
-
-/// A part of a file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Piece {
-    Block(Arc<LocatedBlock>),
-    /// Zeros, up to this offset.
-    Hole {
-        end: u64,
-    },
-}
-
-impl Piece {
-    pub(super) fn end(&self) -> u64 {
-        match self {
-            Self::Block(block) => block.offset + block.length,
-            Self::Hole { end } => *end,
-        }
-    }
+    extents: Mutex<ExtentCache>,
 }
 
 impl OpenFile {
     pub(super) async fn open(client: Client, place: &Place) -> Result<Self, Fault> {
-        let mut opened = ask(&client, wire::place(place), 0).await?;
+        let mut opened = ask(&client, wire::place(place), 0, MAX_PAGE).await?;
         let attributes = opened.attributes.take().ok_or_else(|| broken("an open file has no attributes"))?;
         let file = Self::object(client, place.to_string(), wire::attributes(attributes)?, opened)?;
         Ok(Self { changes: None, ..file })
@@ -74,8 +51,32 @@ impl OpenFile {
         if inline.as_ref().is_some_and(|content| content.len() as u64 != attributes.length.get()) {
             return Err(broken("the length of the inline content differs from the file length"));
         }
-        let pieces = Mutex::new(read_map(opened.blocks, 0, opened.known_to)?);
-        Ok(Self { client, shown, attributes, inline, changes: opened.changes, near: LocalReplicas::default(), pieces })
+        let version = opened.changes.map(|changes| ContentVersion { changes, ctime: attributes.ctime });
+        let pieces = read_map(opened.blocks, 0, opened.known_to)?;
+        let extents = Mutex::new(ExtentCache::new(MapPage { pieces, range: 0..opened.known_to, version }));
+        Ok(Self { client, shown, attributes, inline, changes: opened.changes, near: LocalReplicas::default(), extents })
+    }
+
+    /// See [`FileReader::after_commit`](super::FileReader::after_commit).
+    pub(super) fn after_commit(
+        &self,
+        attributes: &Attributes,
+        written: impl IntoIterator<Item = Range<u64>>,
+    ) -> Option<Self> {
+        // An empty file may have become inline.
+        if attributes.inode != self.attributes.inode || self.inline.is_some() || self.length() == 0 {
+            return None;
+        }
+        let extents = self.extents().after_commit(attributes.ctime, written)?;
+        Some(Self {
+            client: self.client.clone(),
+            shown: self.shown.clone(),
+            attributes: attributes.clone(),
+            inline: None,
+            changes: None,
+            near: self.near.restricted_to(extents.blocks()),
+            extents: Mutex::new(extents),
+        })
     }
 
     pub(super) fn length(&self) -> u64 {
@@ -87,44 +88,56 @@ impl OpenFile {
         self.inline.as_ref()
     }
 
-    /// The piece that the byte at `offset` is in, which is below the length of the file.
+    /// Returns the piece that contains `offset`, which is below the length of the file, for a sequential read.
     pub(super) async fn locate(&self, offset: u64) -> Result<Piece, Fault> {
-        if let Some(found) = self.known(offset) {
-            return Ok(found);
-        }
-        self.refresh(offset).await?;
-        self.known(offset).ok_or_else(|| broken(format!("the block map has a gap at offset {offset}")))
+        self.locate_for(offset, u64::MAX).await
     }
 
-    /// Asks again where the bytes from `offset` on are.
+    /// Returns the piece that contains `offset`, for a read that ends at `end`.
+    pub(super) async fn locate_for(&self, offset: u64, end: u64) -> Result<Piece, Fault> {
+        let length = {
+            let extents = self.extents();
+            if let Some(found) = extents.get(offset) {
+                return Ok(found);
+            }
+            (end - offset).clamp(extents.random_page(), MAX_PAGE)
+        };
+        let page = self.fetch(offset, length).await?;
+        let mut extents = self.extents();
+        extents.insert(page);
+        extents.get(offset).ok_or_else(|| broken(format!("the block map has a gap at offset {offset}")))
+    }
+
+    /// Fetches the block map from `offset` on again, because its replicas could not be read.
     pub(super) async fn refresh(&self, offset: u64) -> Result<(), Fault> {
-        let opened = ask(&self.client, wire::inode(self.attributes.inode), offset).await?;
+        let page = self.fetch(offset, MAX_PAGE).await?;
+        self.near.clear();
+        self.extents().insert(page);
+        Ok(())
+    }
+
+    async fn fetch(&self, offset: u64, length: u64) -> Result<MapPage, Fault> {
+        let opened = ask(&self.client, wire::inode(self.attributes.inode), offset, length).await?;
         if let (Some(expected), Some(found)) = (self.changes, opened.changes)
             && expected != found
         {
             return Err(Fault::Changed);
         }
-        let length = opened.attributes.as_ref().map_or(0, |attributes| attributes.length);
+        let attributes = opened.attributes.ok_or_else(|| broken("an open file has no attributes"))?;
+        let Attributes { length, ctime, .. } = wire::attributes(attributes)?;
+        let length = length.get();
         if opened.inline.is_some() || length <= offset {
             return Err(Fault::Broken(format!(
                 "its length changed to {length} bytes while it was read; open it again"
             )));
         }
-        let known_to = opened.known_to;
-        self.near.clear();
-        let fresh = read_map(opened.blocks, offset, known_to)?;
-        let mut pieces = self.pieces.lock().unwrap_or_else(PoisonError::into_inner);
-        if pieces.len() + fresh.len() > REMEMBERED {
-            pieces.clear();
-        }
-        replace(&mut pieces, fresh, (offset, known_to));
-        Ok(())
+        let version = opened.changes.map(|changes| ContentVersion { changes, ctime });
+        let pieces = read_map(opened.blocks, offset, opened.known_to)?;
+        Ok(MapPage { pieces, range: offset..opened.known_to, version })
     }
 
-    fn known(&self, offset: u64) -> Option<Piece> {
-        let pieces = self.pieces.lock().unwrap_or_else(PoisonError::into_inner);
-        let (_, piece) = pieces.range(..=offset).next_back()?;
-        (offset < piece.end()).then(|| piece.clone())
+    fn extents(&self) -> MutexGuard<'_, ExtentCache> {
+        self.extents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -132,21 +145,13 @@ fn broken(problem: impl Into<String>) -> Fault {
     Fault::Protocol { peer: "the namenode".to_owned(), problem: problem.into() }
 }
 
-async fn ask(client: &Client, place: v1::Where, offset: u64) -> Result<v1::Opened, Fault> {
+async fn ask(client: &Client, place: v1::Where, offset: u64, length: u64) -> Result<v1::Opened, Fault> {
     let reader = Some(client.0.config.reader());
-    let open = v1::Open { place: Some(place), offset, length: PAGE, reader };
+    let open = v1::Open { place: Some(place), offset, length, reader };
     match client.0.metadata.call(v1::op::Kind::Open(open), Scope::Read).await?.0 {
         v1::reply::Result::Opened(opened) => Ok(opened),
         other => Err(Metadata::unexpected(&other)),
     }
-}
-
-/// Puts what is known now of a range in the place of what was known before. The first of the new pieces may begin before the
-/// range: what lies there may be of the past too.
-fn replace(pieces: &mut BTreeMap<u64, Piece>, fresh: BTreeMap<u64, Piece>, (from, to): (u64, u64)) {
-    let from = fresh.keys().next().map_or(from, |first| from.min(*first));
-    pieces.retain(|start, piece| piece.end() <= from || *start >= to);
-    pieces.extend(fresh);
 }
 
 /// The pieces of a file from `from` on, of which everything is known up to `known_to`.
@@ -168,25 +173,4 @@ fn read_map(blocks: Vec<v1::LocatedBlock>, from: u64, known_to: u64) -> Result<B
         pieces.insert(end, Piece::Hole { end: known_to });
     }
     Ok(pieces)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn hole(start: u64, end: u64) -> (u64, Piece) {
-        (start, Piece::Hole { end })
-    }
-
-    /// Many pieces that were joined to one, which is met in its middle.
-    #[test]
-    fn a_piece_that_begins_before_what_was_asked_for_replaces_what_lies_there() {
-        let mut pieces = BTreeMap::from([hole(0, 10), hole(10, 20), hole(20, 30), hole(30, 40), hole(40, 50)]);
-        replace(&mut pieces, BTreeMap::from([hole(5, 35)]), (30, 40));
-        assert_eq!(pieces, BTreeMap::from([hole(5, 35), hole(40, 50)]));
-        replace(&mut pieces, BTreeMap::from([hole(40, 60)]), (40, 60));
-        assert_eq!(pieces, BTreeMap::from([hole(5, 35), hole(40, 60)]));
-        replace(&mut pieces, BTreeMap::new(), (0, 100));
-        assert_eq!(pieces, BTreeMap::new());
-    }
 }

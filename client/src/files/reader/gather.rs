@@ -8,7 +8,8 @@ use std::sync::Arc;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tracing::debug;
 
-use super::blocks::{OpenFile, Piece};
+use super::blocks::OpenFile;
+use super::map::Piece;
 use super::range::Range;
 use crate::model::error::Fault;
 use crate::model::wire::LocatedBlock;
@@ -81,7 +82,7 @@ impl MergedRead<'_> {
 /// Fills `buffer` with the bytes at `offset`. The range must be within the file.
 pub(super) async fn read(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {
     let end = offset + buffer.len() as u64;
-    if buffer.is_empty() || file.inline().is_some() || file.locate(offset).await?.end() >= end {
+    if buffer.is_empty() || file.inline().is_some() || file.locate_for(offset, end).await?.end() >= end {
         return read_in_order(file, offset, buffer).await;
     }
     // Boxed, so that the future of an unfragmented read stays small.
@@ -118,7 +119,7 @@ async fn locate<'a>(file: &OpenFile, mut offset: u64, mut buffer: &'a mut [u8]) 
     let end = offset + buffer.len() as u64;
     let mut segments = Vec::new();
     while offset < end {
-        let piece = file.locate(offset).await?;
+        let piece = file.locate_for(offset, end).await?;
         let next = piece.end().min(end);
         let (part, rest) = buffer.split_at_mut((next - offset) as usize);
         match piece {

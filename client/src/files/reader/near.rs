@@ -1,6 +1,6 @@
 //! A read of one block from the file of a replica on this machine.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,11 +25,34 @@ const AVOIDED: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct LocalReplicas(Mutex<State>);
 
+type ReplicaKey = (BlockId, GenStamp, StorageId);
+
 #[derive(Debug, Default)]
 struct State {
-    files: BTreeMap<(BlockId, GenStamp, StorageId), Arc<LocalReplica>>,
+    /// Each with the value of `uses` at its last use.
+    files: BTreeMap<ReplicaKey, (u64, Arc<LocalReplica>)>,
+    uses: u64,
     /// Storages, or single blocks on them, that are read over the network.
     avoided: BTreeMap<(StorageId, Option<BlockId>), Instant>,
+}
+
+impl State {
+    fn get(&mut self, key: &ReplicaKey) -> Option<Arc<LocalReplica>> {
+        self.uses += 1;
+        let (used, file) = self.files.get_mut(key)?;
+        *used = self.uses;
+        Some(Arc::clone(file))
+    }
+
+    /// Adds a file, and closes the least recently used one if there are too many.
+    fn insert(&mut self, key: ReplicaKey, file: Arc<LocalReplica>) {
+        if self.files.len() >= KEPT
+            && let Some((&oldest, _)) = self.files.iter().min_by_key(|(_, (used, _))| *used)
+        {
+            self.files.remove(&oldest);
+        }
+        self.files.insert(key, (self.uses, file));
+    }
 }
 
 impl LocalReplicas {
@@ -42,19 +65,15 @@ impl LocalReplicas {
     ) -> Result<Arc<LocalReplica>, LocalError> {
         let storage = replica.hop.storage;
         let key = (block.block, block.generation, storage);
-        if let Some(known) = self.state().files.get(&key) {
-            return Ok(Arc::clone(known));
+        if let Some(known) = self.state().get(&key) {
+            return Ok(known);
         }
         let socket = replica.socket.as_ref().ok_or(LocalError::Protocol("it has no local socket"))?;
         let token = block.token.clone();
         let request = OpenLocal { block: block.block, generation: block.generation, storage, token };
         let patience = client.0.config.connect_timeout.min(PATIENCE);
         let opened = Arc::new(local::open(socket, client.0.metadata.cluster(), request, patience).await?);
-        let mut state = self.state();
-        if state.files.len() >= KEPT {
-            state.files.pop_first();
-        }
-        state.files.insert(key, Arc::clone(&opened));
+        self.state().insert(key, Arc::clone(&opened));
         Ok(opened)
     }
 
@@ -78,6 +97,18 @@ impl LocalReplicas {
             state.avoided.pop_first();
         }
         state.avoided.insert((replica.hop.storage, block), Instant::now());
+    }
+
+    /// Returns a copy with only the files of `blocks`: an open file of a deleted block would keep its disk space.
+    pub(super) fn restricted_to(&self, blocks: impl Iterator<Item = BlockId>) -> Self {
+        let state = self.state();
+        let mut unused: BTreeSet<BlockId> = state.files.keys().map(|(block, ..)| *block).collect();
+        for block in blocks {
+            unused.remove(&block);
+        }
+        let mut files = state.files.clone();
+        files.retain(|(block, ..), _| !unused.contains(block));
+        Self(Mutex::new(State { files, uses: state.uses, avoided: state.avoided.clone() }))
     }
 
     /// Lets go of the files: their blocks may not be the file's any more.

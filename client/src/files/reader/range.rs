@@ -14,8 +14,9 @@ use transfer::frame::MAX_DATA;
 use types::StorageId;
 
 use super::attempt::{BlockRead, ReadRange, ReplicaError};
-use super::blocks::{OpenFile, Piece};
+use super::blocks::OpenFile;
 use super::choice;
+use super::map::Piece;
 use super::near::NearRead;
 use super::race::{Input, Output, Race};
 use crate::blocks::datanode::Class;
