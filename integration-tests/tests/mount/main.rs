@@ -1,5 +1,6 @@
 //! The mount, as programs use it. One binary, so that it links once.
 
+mod block_map;
 mod coherence;
 mod cold_lookups;
 mod delegations;

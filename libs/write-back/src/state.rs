@@ -48,6 +48,8 @@ pub(crate) struct BlockMap {
     pub(crate) reader: Arc<FileReader>,
     pub(crate) ticket: Ticket,
     pub(crate) fetched_at: Instant,
+    /// The reader was kept across a commit instead of being opened.
+    pub(crate) is_derived: bool,
 }
 
 #[derive(Debug)]
@@ -148,6 +150,16 @@ impl FileState {
     pub(crate) fn invalidate_block_map(&mut self) {
         self.block_map = None;
         self.block_map_version += 1;
+    }
+
+    /// Removes the ranges of a committed batch from the block map. The map keeps its ticket and its age.
+    pub(crate) fn update_block_map(&mut self, batch: &Batch, committed: &Attributes) {
+        let before = self.block_map.take();
+        self.invalidate_block_map();
+        self.block_map = before.and_then(|map| {
+            let written = batch.runs.iter().map(|(offset, data)| *offset..offset + data.len() as u64);
+            Some(BlockMap { reader: Arc::new(map.reader.after_commit(committed, written)?), is_derived: true, ..map })
+        });
     }
 
     /// Records attributes that the cluster returned, unless a newer reply has overtaken them.

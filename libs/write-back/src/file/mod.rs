@@ -371,7 +371,7 @@ impl BufferedFile {
             let mut state = self.lock();
             match committed {
                 Ok(attributes) => {
-                    state.invalidate_block_map();
+                    state.update_block_map(batch, &attributes);
                     state.attributes = attributes;
                 }
                 Err(error) => {

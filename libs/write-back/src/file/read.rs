@@ -23,7 +23,8 @@ impl BufferedFile {
         if state.block_map.as_ref().is_none_or(|known| known.ticket <= ticket)
             && reader.attributes().ctime >= state.attributes.ctime
         {
-            state.block_map = Some(BlockMap { reader: Arc::new(reader), ticket, fetched_at: Instant::now() });
+            state.block_map =
+                Some(BlockMap { reader: Arc::new(reader), ticket, fetched_at: Instant::now(), is_derived: false });
         }
     }
 
@@ -47,7 +48,7 @@ impl BufferedFile {
                 Err(error) => {
                     // The file may have changed since the map was fetched.
                     let refreshed = self.block_map(true).await?;
-                    if refreshed.ticket == map.ticket {
+                    if refreshed.ticket == map.ticket && !map.is_derived {
                         return Err(error.into());
                     }
                     map = refreshed;
@@ -91,7 +92,7 @@ impl BufferedFile {
             (Err(error), Some(outdated)) if error.code() == Code::NotFound => return Ok(outdated),
             (reader, _) => Arc::new(reader?),
         };
-        let map = BlockMap { reader, ticket, fetched_at: Instant::now() };
+        let map = BlockMap { reader, ticket, fetched_at: Instant::now(), is_derived: false };
         let mut state = self.lock();
         if state.block_map_version == version && state.block_map.as_ref().is_none_or(|known| known.ticket <= ticket) {
             state.block_map = Some(map.clone());
