@@ -1,5 +1,6 @@
 //! The protocol of one member, stepped by inputs.
 
+mod announce;
 mod changes;
 mod cut;
 mod hand_over;
@@ -150,6 +151,8 @@ pub struct Core<P, R> {
     leading: Option<u64>,
     /// The term in which the cluster's first command was proposed.
     format_proposed: u64,
+    /// The last entry whose commit is broadcast at once (see `announce`).
+    last_urgent: u64,
     /// The disk does not finish a write.
     stalled: bool,
     handing_over: Option<HandOver>,
@@ -220,6 +223,7 @@ impl<P, R> Core<P, R> {
             last_ready: 0,
             leading: None,
             format_proposed: 0,
+            last_urgent: 0,
             stalled: false,
             handing_over: None,
             outputs: Vec::new(),
@@ -266,6 +270,7 @@ impl<P, R> Core<P, R> {
         self.propose();
         self.begin_reads();
         self.handle_readies();
+        self.update_commit_broadcast();
     }
 
     fn handle_readies(&mut self) {
@@ -486,6 +491,7 @@ impl<P, R> Core<P, R> {
             Some(term) => {
                 // What it asked its predecessor for, it proves itself.
                 self.reads.give_up_round();
+                self.last_urgent = self.node.raft.raft_log.last_index();
                 info!(term, "became leader");
             }
             None => info!(term = self.node.raft.term, "became follower"),

@@ -8,7 +8,7 @@ use namespace::log::Batch;
 use raft::eraftpb::{Entry, EntryType};
 use tracing::debug;
 
-use super::{Core, Output};
+use super::{Core, Output, announce};
 use crate::execute::{Committed, Waiter};
 use crate::{ENTRY_BYTES, ENTRY_REQUESTS, Proposal, Refusal};
 
@@ -85,6 +85,9 @@ impl<P, R> Core<P, R> {
             return;
         }
         let (index, term) = (self.node.raft.raft_log.last_index(), self.node.raft.term);
+        if batch.requests.iter().any(announce::is_urgent) {
+            self.last_urgent = index;
+        }
         self.waiting_requests += requests;
         self.waiting.push_back(Waiting { index, term, waiters, requests, change: false });
     }

@@ -70,6 +70,7 @@ impl<P, R> Core<P, R> {
     }
 
     fn tell_askers(&mut self, askers: Askers, index: u64) {
+        askers.keys().for_each(|member| self.announce_commit(*member, index));
         let answer = |(member, context): (u64, Vec<u8>)| Message {
             index,
             context: context.into(),

@@ -23,8 +23,12 @@ impl Alone {
     }
 
     pub(super) fn with_seed(voters: &[u64], seed: u64) -> Self {
+        Self::as_member(1, voters, seed)
+    }
+
+    pub(super) fn as_member(node: u64, voters: &[u64], seed: u64) -> Self {
         let log: Arc<dyn LogStore> = Arc::new(List::default());
-        let settings = Settings { node: 1, tick: TICK, truncate_entries: u64::MAX / 2, log_keep: u64::MAX, seed };
+        let settings = Settings { node, tick: TICK, truncate_entries: u64::MAX / 2, log_keep: u64::MAX, seed };
         let applied = AppliedState::new(Group::of(voters));
         let now = Duration::from_secs(9);
         let core = Core::new(settings, now, &applied, &log, Arc::new(NoSnapshots)).expect("starts");
