@@ -153,6 +153,8 @@ pub struct Core<P, R> {
     format_proposed: u64,
     /// The last entry whose commit is broadcast at once (see `announce`).
     last_urgent: u64,
+    /// The last entry that changes the group and was given out to be applied.
+    last_change: u64,
     /// The disk does not finish a write.
     stalled: bool,
     handing_over: Option<HandOver>,
@@ -224,6 +226,7 @@ impl<P, R> Core<P, R> {
             leading: None,
             format_proposed: 0,
             last_urgent: 0,
+            last_change: 0,
             stalled: false,
             handing_over: None,
             outputs: Vec::new(),
@@ -233,6 +236,15 @@ impl<P, R> Core<P, R> {
     /// When [`advance`](Self::advance) is to be called, if nothing happens before: at the next tick that does more than count.
     pub fn deadline(&self) -> Duration {
         self.next_tick + self.settings.tick * self.idle_ticks()
+    }
+
+    /// Returns whether [`advance`](Self::advance) must be called as soon as more entries are applied: a read, a change of the group or
+    /// the start of a term waits for them.
+    pub fn awaits_apply(&self) -> bool {
+        let raft = &self.node.raft;
+        let holds_up_leader = self.is_leader() && (!self.leadership().serving || raft.has_pending_conf());
+        // The library does not campaign while it counts a change of the group as unapplied.
+        holds_up_leader || self.reads.oldest_proven().is_some() || raft.raft_log.applied < self.last_change
     }
 
     /// How many ticks come that do no more than count.

@@ -1,4 +1,4 @@
-//! Numbers that the threads of a namenode tell each other. Each has one writer and only grows.
+//! Numbers that the threads of a namenode tell each other. Each number has one writer and only grows.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
@@ -13,6 +13,10 @@ pub(crate) struct Progress {
     pub(crate) written: Mark,
     /// The last log index in the state.
     pub(crate) applied: Mark,
+    /// Set by the raft thread to be woken when `applied` grows, and cleared by the apply thread.
+    ///
+    /// Both sides swap it, which orders them: either the apply thread finds the request, or the raft thread finds the new index.
+    pub(crate) wake_on_apply: AtomicBool,
     /// The last log index in the state on disk.
     pub(crate) persisted: Mark,
     /// A leader's word that logs may be cut up to here.

@@ -80,6 +80,7 @@ impl<P, R> Core<P, R> {
 
     /// The group from this entry on. The library knows it from here on too: what is committed happens.
     pub(super) fn regroup(&mut self, entry: &Entry) -> Option<Group> {
+        self.last_change = entry.index;
         let (change, told) = group::read(&entry.data)?;
         let before = self.node.store().group().clone();
         let group = match self.node.raft.apply_conf_change(&change) {

@@ -8,6 +8,7 @@ impl<P, R> Core<P, R> {
     /// Cuts the log as far as it may be, even if that is little.
     pub fn cut(&mut self, progressed: Progressed, persisted_by: impl Fn(u64) -> u64) {
         self.known = progressed;
+        self.take_progress();
         self.truncate(persisted_by, 1);
     }
 

@@ -153,8 +153,10 @@ impl Applier {
             ticket(Ok(Answers { applied: self.state.index, outcomes }));
         }
         self.observe(executed.effects);
-        // A full inbox needs no waking.
-        let _ = self.wake.try_send(Input::Wake);
+        if self.progress.wake_on_apply.swap(false, Ordering::AcqRel) {
+            // A full inbox needs no waking.
+            let _ = self.wake.try_send(Input::Wake);
+        }
         Ok(())
     }
 

@@ -50,6 +50,8 @@ pub(super) struct Driver {
     cluster: ClusterId,
     clock: Clock,
     next_record: Duration,
+    /// The applied index that the core was last given.
+    applied: u64,
     /// Empty between two turns; kept for its memory.
     outputs: Vec<Output<ProposalCallback, Readable>>,
 }
@@ -94,7 +96,7 @@ impl Driver {
         };
         let core = Core::new(settings, Duration::ZERO, applied, log, exports)?;
         let (cluster, clock, outputs) = (membership.cluster, Clock::start(), Vec::new());
-        Ok(Self { core, channels, progress, cluster, clock, next_record: RECORD, outputs })
+        Ok(Self { core, channels, progress, cluster, clock, next_record: RECORD, applied: 0, outputs })
     }
 
     pub(super) fn run(mut self) -> Result<(), String> {
@@ -121,7 +123,7 @@ impl Driver {
 
     /// Takes in what has arrived, waiting until the core has a tick if nothing has. False: stop.
     fn gather(&mut self) -> bool {
-        let mut next = match self.channels.inputs.recv_timeout(self.core.deadline().saturating_sub(self.clock.now())) {
+        let mut next = match self.channels.inputs.recv_timeout(self.prepare_to_sleep()) {
             Ok(input) => Some(input),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => return false,
@@ -135,6 +137,17 @@ impl Driver {
             next = if taken < GATHER { self.channels.inputs.try_recv().ok() } else { None };
         }
         true
+    }
+
+    /// Requests a wake-up from the apply thread if the core needs one, and returns how long this thread may sleep.
+    fn prepare_to_sleep(&self) -> Duration {
+        if self.core.awaits_apply() {
+            self.progress.wake_on_apply.swap(true, Ordering::AcqRel);
+            if self.progress.applied.get() > self.applied {
+                return Duration::ZERO;
+            }
+        }
+        self.core.deadline().saturating_sub(self.clock.now())
     }
 
     fn take(&mut self, input: Input) -> bool {
@@ -192,6 +205,7 @@ impl Driver {
 
     fn advance(&mut self) {
         let progressed = self.progressed();
+        self.applied = progressed.applied;
         let now = self.clock.now();
         let roster = &self.channels.roster;
         self.core.stalled(now, self.channels.disk.stalled());

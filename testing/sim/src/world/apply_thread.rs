@@ -48,7 +48,9 @@ impl World {
             self.oracle.answers(ticket.origin, applied.index, &outcome);
             self.answer(member, ticket, Answer::Done { outcome });
         }
-        self.wake(member);
+        if self.member(member).running().core.awaits_apply() {
+            self.wake(member);
+        }
         self.begin_applying(member);
         self.begin_installation(member);
     }

@@ -334,3 +334,19 @@ fn a_member_that_lost_acknowledged_entries_is_found_out() {
     core.take_outputs(&mut outputs);
     assert!(matches!(outputs[..], [Output::Lost { last: 0, acknowledged: 9 }]), "{outputs:?}");
 }
+
+#[test]
+fn members_await_apply_during_a_change() {
+    let mut net = Net::start(&[1, 2, 3]);
+    net.nodes.values_mut().for_each(|node| node.progressed.formatted = true);
+    net.tick();
+    let awaiting = |net: &Net| net.nodes.values().filter(|node| node.core.awaits_apply()).count();
+    assert_eq!(awaiting(&net), 0);
+    net.slow = vec![1, 2, 3];
+    assert_eq!(net.change(&Change::Add(member(4)), 7), Ok(()));
+    net.tick();
+    assert_eq!(awaiting(&net), 3);
+    net.slow.clear();
+    net.tick();
+    assert_eq!(awaiting(&net), 0);
+}

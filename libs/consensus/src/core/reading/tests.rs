@@ -139,3 +139,26 @@ fn a_member_that_does_not_lead_tells_nothing() {
     alone.receive(&Message { context: vec![7; 24].into(), ..message(MessageType::MsgReadIndex, 1) });
     assert_eq!(alone.messages(2, MessageType::MsgReadIndexResp), []);
 }
+
+#[test]
+fn follower_awaits_apply_only_for_a_proven_read() {
+    let mut alone = follower();
+    alone.read(5);
+    assert!(!alone.core.awaits_apply());
+    let context = asked(&mut alone).remove(0);
+    alone.receive(&answer(&context, 3));
+    assert!(alone.core.awaits_apply());
+    alone.progressed.applied = 3;
+    alone.turn();
+    assert!(!alone.core.awaits_apply());
+}
+
+#[test]
+fn leader_awaits_apply_until_it_serves() {
+    let mut alone = Alone::start(&[1, 2, 3]);
+    alone.lead();
+    assert!(alone.core.awaits_apply());
+    alone.progressed.formatted = true;
+    alone.turn();
+    assert!(!alone.core.awaits_apply());
+}
