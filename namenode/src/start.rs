@@ -139,6 +139,7 @@ pub(crate) fn open(
     );
     let leader = Leader { events: received, context };
     let leader = failures.thread("leader", move || leader.run())?;
+    runtime.spawn(leader::forward_leadership(raft.handle().watch(), events.clone()));
 
     let audit = Arc::new(audit);
     let service = Arc::new(Service {

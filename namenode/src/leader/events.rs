@@ -7,11 +7,13 @@ use std::time::Duration;
 use crossbeam_channel::RecvTimeoutError;
 use namespace::inventory::Page;
 use namespace::row::BlockLocation;
+use tokio::sync::watch;
 use types::inventory::{Bucket, ReplicaChange};
 use types::{BlockId, ByteSize, GenStamp, NodeId, StorageId};
 
 use super::inventories::InventoryBucket;
 use crate::queue::{self, Receiver, Sender};
+use crate::state::raft::Leadership;
 use crate::wire::{JournalTail, Offered, Replica, TaskOutcome};
 
 /// Events that wait; more are lost, and found again by the tasks.
@@ -45,11 +47,24 @@ pub(crate) enum Event {
     Garbage,
     /// A block has fewer replicas than it should.
     Short(BlockId),
+    /// The term or the leader has changed.
+    LeadershipChanged,
     Stop,
 }
 
 pub(crate) fn channel(waiting: &Arc<telemetry::Queue>) -> (Sender<Event>, Receiver<Event>) {
     queue::bounded(EVENTS, waiting)
+}
+
+/// Sends an event now and after each change of leadership, until the raft thread has ended.
+pub(crate) async fn forward_leadership(mut leadership: watch::Receiver<Leadership>, events: Sender<Event>) {
+    loop {
+        // A full queue wakes the thread, too.
+        let _ = events.try_send(Event::LeadershipChanged);
+        if leadership.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// The events of one round. Each task takes its own; what none takes is dropped, and found again from the state.
@@ -69,10 +84,14 @@ pub(super) struct Events {
 }
 
 impl Events {
-    /// Takes in what has happened, waiting for at most `pause`. None: the thread is to stop.
-    pub(super) fn gather(waiting: &Receiver<Event>, pause: Duration) -> Option<Self> {
+    /// Takes in what has happened, waiting for at most `pause` if there is one. None: the thread is to stop.
+    pub(super) fn gather(waiting: &Receiver<Event>, pause: Option<Duration>) -> Option<Self> {
         let mut events = Self::default();
-        let mut next = match waiting.recv_timeout(pause) {
+        let first = match pause {
+            Some(pause) => waiting.recv_timeout(pause),
+            None => waiting.recv().map_err(RecvTimeoutError::from),
+        };
+        let mut next = match first {
             Ok(event) => Some(event),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => return None,
@@ -81,6 +100,7 @@ impl Events {
         while let Some(event) = next {
             match event {
                 Event::Stop => return None,
+                Event::LeadershipChanged => {}
                 Event::Garbage => events.garbage = true,
                 Event::Short(block) => drop(events.short.insert(block)),
                 Event::Bad(replica) => events.bad.push(replica),

@@ -31,7 +31,7 @@ use crate::queue::Receiver;
 
 pub(crate) use context::Context;
 pub(crate) use counters::{TaskCount, unit};
-pub(crate) use events::{Event, channel};
+pub(crate) use events::{Event, channel, forward_leadership};
 pub(crate) use grace::{Waiting, time};
 pub(crate) use observer::ApplyObserver;
 pub(crate) use orders::{CopyBudget, Verified};
@@ -63,8 +63,9 @@ impl Leader {
     pub(crate) fn run(mut self) -> Result<(), String> {
         let mut term: Option<Term> = None;
         loop {
-            let busy = term.as_ref().is_some_and(|term| term.busy) && !self.context.safe_mode;
-            let pause = if busy { Duration::ZERO } else { PAUSE };
+            // A member that does not lead sleeps until `Event::LeadershipChanged`.
+            let pause =
+                term.as_ref().map(|term| if term.busy && !self.context.safe_mode { Duration::ZERO } else { PAUSE });
             let Some(mut events) = Events::gather(&self.events, pause) else { return Ok(()) };
             let leadership = self.context.raft.leadership();
             if !leadership.serving {
