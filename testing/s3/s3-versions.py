@@ -16,6 +16,7 @@ import urllib.request
 
 import boto3
 import claims
+import urllib3
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
@@ -65,6 +66,11 @@ def put(bucket, key, body=b"", **options):
 
 def read(client=s3, **name):
     return client.get_object(**name)["Body"].read()
+
+
+def post_form(bucket, key, body, fields=None):
+    form = s3.generate_presigned_post(bucket, key, Fields=fields, Conditions=[{name: value} for name, value in (fields or {}).items()])
+    return urllib3.request("POST", form["url"], fields={**form["fields"], "file": ("upload", body)}, timeout=120, retries=False)
 
 
 def history(bucket, **options):
@@ -138,6 +144,43 @@ def delete_marker_hides_object():
     removed = s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "d/k", "VersionId": one} for one in ids]})["Deleted"]
     assert removed == [{**created, "VersionId": ids[0]}, {"Key": "d/k", "VersionId": ids[1]}], removed
     s3.delete_bucket(Bucket=bucket)
+
+
+def malformed_version_id_is_invalid():
+    bucket = new_bucket(ObjectLockEnabledForBucket=True)
+    version = put(bucket, "k", b"kept")
+    malformed = {**version, "VersionId": "made-up"}
+    for call in [s3.get_object, s3.delete_object, s3.get_object_tagging, s3.get_object_acl, s3.get_object_retention, s3.get_object_legal_hold]:
+        refused(400, "InvalidArgument", call, **malformed)
+    refused(400, "400", s3.head_object, **malformed)
+    refused(400, "InvalidArgument", s3.copy_object, Bucket=bucket, Key="copy", CopySource=malformed)
+    [error] = s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "k", "VersionId": "made-up"}]})["Errors"]
+    assert (error["Code"], error["VersionId"]) == ("NoSuchVersion", "made-up")
+    assert history(bucket) == [("k", version["VersionId"])]
+
+
+def form_upload_returns_its_version():
+    bucket = new_bucket("Enabled")
+    rule = {"ID": "all", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": 9}}
+    s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+    response = post_form(bucket, "k", b"posted")
+    assert response.status == 204 and 'rule-id="all"' in response.headers["x-amz-expiration"]
+    put(bucket, "k", b"newer")
+    assert read(Bucket=bucket, Key="k", VersionId=response.headers["x-amz-version-id"]) == b"posted"
+
+
+def event_holds_are_refused():
+    bucket = new_bucket(ObjectLockEnabledForBucket=True)
+    version, name = put(bucket, "k"), {"Bucket": bucket, "Key": "k"}
+    hold = {**locked("GOVERNANCE"), "ObjectLockEventHold": "ON", "ObjectLockEventHoldDurationDays": 30}
+    for call, options in [(s3.put_object, {}), (s3.create_multipart_upload, {}), (s3.copy_object, {"CopySource": version})]:
+        refused(501, "NotImplemented", call, **name, **hold, **options)
+    assert post_form(bucket, "k", b"", {"x-amz-object-lock-event-hold": "ON"}).status == 501
+    refused(501, "NotImplemented", s3.put_object_retention, **version, Retention={**retention("GOVERNANCE", TOMORROW), "EventHold": "ON"})
+    rule = {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1, "DefaultEventHold": {"Days": 30}}}
+    refused(400, "MalformedXML", s3.put_object_lock_configuration, Bucket=bucket,
+            ObjectLockConfiguration={"ObjectLockEnabled": "Enabled", "Rule": rule})
+    assert history(bucket) == [("k", version["VersionId"])]
 
 
 def suspended_bucket_replaces_null_version():
@@ -234,7 +277,8 @@ def lock_configuration_needs_versioning():
     set_versioning(bucket, "Enabled")
     refused(400, "MalformedXML", configure, Mode="GOVERNANCE", Days=1, Years=1)
     refused(400, "MalformedXML", configure, Mode="governance", Days=1)
-    refused(400, "InvalidRetentionPeriod", configure, Mode="GOVERNANCE", Days=0)
+    for period in [{"Days": 0}, {"Years": -1}, {"Years": 101}]:
+        refused(400, "InvalidArgument", configure, Mode="GOVERNANCE", **period)
     configure(Mode="GOVERNANCE", Years=1)
     configure(Mode="COMPLIANCE", Days=3)
     refused(409, "InvalidBucketState", set_versioning, bucket, "Suspended")
@@ -253,6 +297,7 @@ def retention_protects_version():
     assert s3.get_bucket_versioning(Bucket=bucket)["Status"] == "Enabled"
     refused(400, "InvalidArgument", put, bucket, "k", ObjectLockMode="GOVERNANCE")
     refused(400, "InvalidArgument", put, bucket, "k", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate=TOMORROW - 2 * DAY)
+    refused(400, "InvalidArgument", s3.put_object_retention, **put(bucket, "past"), Retention=retention("GOVERNANCE", TOMORROW - 2 * DAY))
     refused(501, "NotImplemented", put, bucket, "directory/", **locked("GOVERNANCE"))
     strict, governed = put(bucket, "k", b"1", **locked("COMPLIANCE")), put(bucket, "k", b"2", **locked("GOVERNANCE"))
     marker = {**strict, "VersionId": s3.delete_object(Bucket=bucket, Key="k")["VersionId"]}
@@ -330,12 +375,21 @@ def lifecycle_rules_are_stored_and_validated():
     configure(*rules)
     valid = rules[0]
     refused(400, "InvalidArgument", configure, valid, valid)
+    refused(400, "InvalidRequest", configure, {"Status": "Enabled", "Filter": {}})
+    refused(400, "InvalidRequest", configure, *({**valid, "ID": str(number)} for number in range(1001)))
     invalid: list[tuple[int, str, dict]] = [
         (400, "InvalidArgument", {"Expiration": {"Days": 0}}),
         (400, "InvalidArgument", {"Expiration": {"Date": date + DAY / 2}}),
         (400, "MalformedXML", {"Expiration": {"Days": 1, "Date": date}}),
         (400, "MalformedXML", {"Status": "enabled"}),
         (400, "MalformedXML", {"Filter": {"Prefix": "a", "Tag": tag}}),
+        (400, "MalformedXML", {"Expiration": {"Days": 1, "ExpiredObjectDeleteMarker": True}}),
+        (400, "MalformedXML", {"NoncurrentVersionExpiration": {"NewerNoncurrentVersions": 1}}),
+        (400, "InvalidArgument", {"NoncurrentVersionExpiration": {"NoncurrentDays": 0}}),
+        (400, "InvalidArgument", {"ID": "x" * 256}),
+        (400, "InvalidRequest", {"Filter": {"Tag": tag}, "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1}}),
+        (400, "InvalidRequest", {"Filter": {"ObjectSizeLessThan": 9}, "Expiration": {"ExpiredObjectDeleteMarker": True}}),
+        (400, "InvalidRequest", {"Filter": {"And": {"Tags": [tag, tag]}}}),
         (501, "NotImplemented", {"Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]})]
     for status, code, change in invalid:
         refused(status, code, configure, {**valid, **change})
@@ -392,6 +446,7 @@ def snapshot_is_read_only_and_obeys_policy():
 CLAIMS = [overwrite_keeps_versions, delete_marker_hides_object, suspended_bucket_replaces_null_version, version_listing_pages_in_order,
           noncurrent_version_can_be_copied_and_tagged, policy_decides_by_named_version, lock_configuration_needs_versioning,
           retention_protects_version, legal_hold_protects_copies_and_uploads, lock_operations_need_their_own_permissions,
+          malformed_version_id_is_invalid, form_upload_returns_its_version, event_holds_are_refused,
           lifecycle_rules_are_stored_and_validated, lifecycle_rule_expires_matching_objects, snapshot_is_read_only_and_obeys_policy]
 
 if __name__ == "__main__":

@@ -373,7 +373,7 @@ def an_error_says_where_it_comes_from():
     expect(ask("GET", f"/{BUCKET}?list-type=2&continuation-token=!"), 400, "InvalidArgument")
     expect(ask("GET", f"/{BUCKET}?list-type=2&encoding-type=rot13"), 400, "InvalidArgument")
     expect(ask("GET", f"/{BUCKET}?versions=&version-id-marker=null"), 400, "InvalidArgument")
-    expect(ask("GET", at("ranged?versionId=made-up")), 404, "NoSuchVersion")
+    expect(ask("GET", at("ranged?versionId=made-up")), 400, "InvalidArgument")
     expect(ask("PUT", at("copied"), headers={"x-amz-copy-source": "rubbish"}), 400, "InvalidArgument")
 
 

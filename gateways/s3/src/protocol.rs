@@ -5,6 +5,7 @@ pub(crate) mod cors;
 pub(crate) mod digest;
 pub(crate) mod document;
 pub(crate) mod dto;
+pub(crate) mod event_hold;
 pub(crate) mod expected;
 pub(crate) mod failure;
 pub(crate) mod form;

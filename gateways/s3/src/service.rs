@@ -2,7 +2,7 @@
 //! `NotImplemented` (invariant 5).
 
 use client::objects::BucketSetting;
-use http::StatusCode;
+use http::{HeaderMap, Method, StatusCode};
 use s3s::dto::{
     AbortMultipartUploadInput, AbortMultipartUploadOutput, CompleteMultipartUploadInput, CompleteMultipartUploadOutput,
     CopyObjectInput, CopyObjectOutput, CreateBucketInput, CreateBucketOutput, CreateMultipartUploadInput,
@@ -50,7 +50,7 @@ use crate::operations::{
     acl, attributes, bucket, complete, copy, defaults, delete, get, lifecycle, list, list_versions, lock, ownership,
     put, rename, settings, tags, upload, uploads, versioning,
 };
-use crate::protocol::xml;
+use crate::protocol::{event_hold, xml};
 
 /// Everything that operations need.
 #[derive(Clone)]
@@ -185,7 +185,10 @@ impl S3 for OperationContext {
     }
 
     async fn put_object(&self, request: S3Request<PutObjectInput>) -> S3Result<S3Response<PutObjectOutput>> {
-        put::object(&caller_of(&request)?, request, self.md5_etags).await.map(S3Response::new)
+        let is_form = request.method == Method::POST;
+        let output = put::object(&caller_of(&request)?, request, self.md5_etags).await?;
+        let headers = if is_form { put::form_headers(&output) } else { HeaderMap::new() };
+        Ok(S3Response::with_headers(output, headers))
     }
 
     async fn get_object(&self, request: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
@@ -549,6 +552,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutObjectRetentionInput>,
     ) -> S3Result<S3Response<PutObjectRetentionOutput>> {
+        event_hold::refuse(event_hold::is_in_document(&request.extensions))?;
         lock::put_retention(&caller_of(&request)?, &request.input).await.map(S3Response::new)
     }
 

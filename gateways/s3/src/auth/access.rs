@@ -28,7 +28,7 @@ use crate::protocol::failure::{self, invalid, not_implemented};
 use crate::protocol::form::FormFields;
 use crate::protocol::key;
 use crate::protocol::request_details::RequestDetails;
-use crate::protocol::{tagging, version, xml};
+use crate::protocol::{event_hold, tagging, version, xml};
 
 const EXPECTED_OWNER: &str = "x-amz-expected-bucket-owner";
 const VERSION_ID: &str = "versionId";
@@ -252,6 +252,7 @@ pub(crate) struct Access {
 impl S3Access for Access {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
         let caller = self.caller(context).await?;
+        event_hold::refuse(context.headers().keys().any(|name| event_hold::is_field(name.as_str())))?;
         context.extensions_mut().insert(caller);
         Ok(())
     }
@@ -276,6 +277,7 @@ impl S3Access for Access {
     /// has held the form against.
     async fn post_object(&self, request: &mut S3Request<PostObjectInput>) -> S3Result<()> {
         let fields: FormFields = request.extensions.remove().unwrap_or_default();
+        event_hold::refuse(fields.has_event_hold)?;
         request.input.tagging = fields.tags.or(request.input.tagging.take());
         request.input.acl = fields.acl.map(Into::into).or(request.input.acl.take());
         let PostObjectInput { bucket, key, tagging, acl, success_action_status, .. } = &request.input;

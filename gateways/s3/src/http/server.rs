@@ -25,6 +25,7 @@ use crate::http::exchange::{Exchange, RequestRecorder, Sent};
 use crate::http::leftover::{self, Lent};
 use crate::http::preflight::Preflight;
 use crate::protocol::document::{self, Document, Verdict};
+use crate::protocol::event_hold;
 use crate::protocol::failure::{self, respond};
 use crate::protocol::form;
 use crate::protocol::xml;
@@ -190,6 +191,7 @@ impl Server {
                 Err(error) => return Ok(respond(error)),
             },
         };
+        let body = event_hold::scan_document(&mut head, body);
         let mut response = self.service.call(Request::from_parts(head, body)).await?;
         xml::replace(&mut response);
         if is_form {

@@ -114,7 +114,9 @@ async fn remove(
     if object.last_modified_time.is_some() || object.size.is_some() {
         return Err(not_implemented("a condition on time or size"));
     }
-    let name = RequestedObject::new(bucket, &object.key, object.version_id.as_deref())?;
+    // In this operation alone, Amazon reports a malformed id as a missing version.
+    let version = version::parse(object.version_id.as_deref()).map_err(|_| S3ErrorCode::NoSuchVersion)?;
+    let name = RequestedObject { version, ..RequestedObject::new(bucket, &object.key, None)? };
     let wanted = object.e_tag.clone().map(ETagCondition::ETag);
     let condition = condition::of_change(wanted.as_ref(), None)?;
     let extras = policy::Extras { version: name.version.is_some(), bypass_governance, ..policy::Extras::default() };

@@ -44,8 +44,7 @@ pub(crate) async fn list(caller: &Caller, input: ListObjectVersionsInput) -> S3R
     let ListObjectVersionsInput { bucket, prefix, delimiter, key_marker, version_id_marker, encoding_type, .. } = input;
     let (encoding, max) = (Encoding::of(encoding_type.as_ref())?, list::max(input.max_keys)?);
     let [prefix, delimiter, after] = [prefix, delimiter, key_marker].map(|text| text.unwrap_or_default().into_bytes());
-    let after_version =
-        version::parse(version_id_marker.as_deref()).map_err(|_| invalid("Invalid version id specified"))?;
+    let after_version = version::parse(version_id_marker.as_deref())?;
     if after_version.is_some() && after.is_empty() {
         return Err(invalid("A version-id marker cannot be specified without a key marker."));
     }

@@ -5,6 +5,7 @@ use client::objects::{ObjectWriter, PartWriter, PutOptions, Stored, TAGS};
 use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode};
 use s3s::dto::{ChecksumType, ETag, PutObjectInput, PutObjectOutput, StreamingBlob};
+use s3s::header::{X_AMZ_EXPIRATION, X_AMZ_VERSION_ID};
 use s3s::stream::aws_chunked_stream::AwsChunkedStreamError;
 use s3s::stream::upload_stream::UploadStreamError;
 use s3s::{BodySizeLimitExceeded, S3Error, S3ErrorCode, S3Request, S3Result, StdError};
@@ -25,6 +26,12 @@ use crate::protocol::{key, version};
 const MAX_METADATA: usize = 2 << 10;
 /// Of a body without the framing of its chunks.
 const DECODED_LENGTH: &str = "x-amz-decoded-content-length";
+
+/// Returns the headers that the S3 library omits from the response to a form.
+pub(crate) fn form_headers(output: &PutObjectOutput) -> HeaderMap {
+    let headers = [(X_AMZ_VERSION_ID, &output.version_id), (X_AMZ_EXPIRATION, &output.expiration)];
+    headers.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?.parse().ok()?))).collect()
+}
 
 pub(crate) async fn object(
     caller: &Caller,

@@ -13,6 +13,8 @@ use mime::Mime;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use s3s_multipart::{Boundary, Multipart, parse_content_disposition};
 
+use crate::protocol::event_hold;
+
 /// Of what comes before the file. S3 takes 20 KB of fields.
 const MAX_BEGINNING: usize = 64 << 10;
 /// The beginning is searched for the file each time so many bytes have come.
@@ -29,6 +31,8 @@ pub(crate) struct FormFields {
     pub(crate) date: Option<String>,
     /// Whether the form is signed with version 2.
     pub(crate) has_old_signature: bool,
+    /// Whether the form requests an event hold.
+    pub(crate) has_event_hold: bool,
     has_signature: bool,
     has_access_key: bool,
 }
@@ -119,6 +123,7 @@ async fn read_fields(boundary: &str, beginning: Bytes) -> FormFields {
             Some("signature") => fields.has_old_signature = true,
             Some("x-amz-signature") => fields.has_signature = true,
             Some("x-amz-credential" | "awsaccesskeyid") => fields.has_access_key = true,
+            Some(name) if event_hold::is_field(name) => fields.has_event_hold = true,
             Some(_) | None => {}
         }
     }

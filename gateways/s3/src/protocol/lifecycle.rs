@@ -1,5 +1,7 @@
 //! Converts lifecycle documents to and from the rules of the store.
 
+use std::collections::BTreeSet;
+
 use client::objects::lifecycle::{self, Expiration, LifecycleRule, NoncurrentExpiration};
 use s3s::dto::{
     self, AbortIncompleteMultipartUpload, ExpirationStatus, LifecycleExpiration, LifecycleRuleAndOperator,
@@ -15,6 +17,9 @@ use crate::protocol::tagging;
 pub(crate) fn parse(documents: &[dto::LifecycleRule]) -> S3Result<Vec<LifecycleRule>> {
     if documents.is_empty() {
         return Err(malformed("a lifecycle configuration needs at least one rule"));
+    }
+    if documents.len() > lifecycle::MAX_RULES {
+        return Err(invalid_request("a lifecycle configuration can have at most 1,000 rules"));
     }
     let rules = documents.iter().map(parse_rule).collect::<S3Result<Vec<_>>>()?;
     lifecycle::validate(&rules).map_err(|error| invalid(error.to_string()))?;
@@ -50,12 +55,17 @@ fn parse_rule(document: &dto::LifecycleRule) -> S3Result<LifecycleRule> {
         rule.abort_uploads_after = Some(count(days)?);
     }
     if rule.expiration.is_none() && rule.noncurrent.is_none() && rule.abort_uploads_after.is_none() {
-        return Err(S3Error::with_message(
-            S3ErrorCode::InvalidRequest,
-            "At least one action needs to be specified in a rule",
-        ));
+        return Err(invalid_request("At least one action needs to be specified in a rule"));
+    }
+    let removes_markers = matches!(rule.expiration, Some(Expiration::DeleteMarkers(_)));
+    if rule.filters_objects() && (removes_markers || rule.abort_uploads_after.is_some()) {
+        return Err(invalid_request("uploads and delete markers cannot be selected by tags or size"));
     }
     Ok(rule)
+}
+
+fn invalid_request(message: &'static str) -> S3Error {
+    S3Error::with_message(S3ErrorCode::InvalidRequest, message)
 }
 
 fn random_id() -> S3Result<String> {
@@ -81,6 +91,9 @@ fn parse_filter(filter: &LifecycleRuleFilter, rule: &mut LifecycleRule) -> S3Res
         ),
         None => (prefix, tag.as_slice(), *larger, *smaller),
     };
+    if tags.iter().map(|tag| &tag.key).collect::<BTreeSet<_>>().len() < tags.len() {
+        return Err(invalid_request("a filter cannot have the same tag key twice"));
+    }
     tagging::check(tags, tagging::Limits::OBJECT)?;
     let size = |size: i64| u64::try_from(size).map_err(|_| invalid("an object size must not be negative"));
     rule.prefix = prefix.clone().unwrap_or_default();

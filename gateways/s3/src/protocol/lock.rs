@@ -1,12 +1,11 @@
 //! Converts the headers and documents of object lock to and from the types of the store.
 
 use client::objects::{DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod};
-use http::StatusCode;
 use s3s::S3Result;
 use s3s::dto::{self, ObjectLockConfiguration, ObjectLockEnabled, ObjectLockRetention, ObjectLockRule, Timestamp};
 
 use crate::protocol::dto::{stored_time, timestamp};
-use crate::protocol::failure::{self, invalid, malformed};
+use crate::protocol::failure::{invalid, malformed};
 
 const GOVERNANCE: &str = "GOVERNANCE";
 const COMPLIANCE: &str = "COMPLIANCE";
@@ -94,10 +93,8 @@ pub(crate) fn parse_configuration(document: &ObjectLockConfiguration) -> S3Resul
         (None, Some(years)) => u32::try_from(years).map(RetentionPeriod::Years),
         _ => return Err(malformed("a default retention needs either Days or Years")),
     };
-    let period = period.ok().filter(|period| period.is_valid()).ok_or_else(|| {
-        let message = "a default retention must be between 1 day and 100 years";
-        failure::custom("InvalidRetentionPeriod", StatusCode::BAD_REQUEST, message)
-    })?;
+    let period = period.ok().filter(|period| period.is_valid());
+    let period = period.ok_or_else(|| invalid("a default retention must be between 1 day and 100 years"))?;
     Ok(Some(DefaultRetention { mode, period }))
 }
 

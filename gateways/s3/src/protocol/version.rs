@@ -1,8 +1,10 @@
 //! Version ids as requests and responses spell them.
 
 use client::objects::ObjectVersion;
-use s3s::{S3Error, S3ErrorCode, S3Result};
+use s3s::S3Result;
 use types::VersionId;
+
+use crate::protocol::failure::invalid;
 
 const NULL: &str = "null";
 
@@ -13,7 +15,7 @@ pub(crate) fn parse(text: Option<&str>) -> S3Result<Option<VersionId>> {
         Some(NULL) => Ok(Some(VersionId::NULL)),
         Some(text) => match text.parse() {
             Ok(id) if format(id) == text => Ok(Some(id)),
-            Ok(_) | Err(_) => Err(S3Error::new(S3ErrorCode::NoSuchVersion)),
+            Ok(_) | Err(_) => Err(invalid("Invalid version id specified")),
         },
     }
 }
@@ -38,7 +40,7 @@ mod tests {
         }
         assert_eq!(parse(Some("")).ok(), Some(None));
         for wrong in ["17", "ver_017", "ver_+17", "ver_0", "NULL"] {
-            assert_eq!(*parse(Some(wrong)).expect_err(wrong).code(), S3ErrorCode::NoSuchVersion);
+            assert_eq!(*parse(Some(wrong)).expect_err(wrong).code(), s3s::S3ErrorCode::InvalidArgument);
         }
     }
 }
