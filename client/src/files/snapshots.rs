@@ -150,6 +150,14 @@ impl Client {
         let (mut directories, mut after) = (Vec::new(), 0);
         loop {
             let page = self.find_snapshots(v1::FindSnapshots { place: None, name: None, after }).await;
+            let page = page.map_err(|fault| match fault.code() {
+                // This query has no argument that could be invalid. Older namenodes report an unknown operation with this code.
+                Code::InvalidArgument => {
+                    let message = "the namenode does not support snapshots; upgrade it".to_owned();
+                    Fault::Refused { code: Code::NotSupported, message }
+                }
+                _ => fault,
+            });
             let (mut summary, resume) = page.map_err(|fault| Error::new("list", "the snapshots", fault))?;
             directories.append(&mut summary.directories);
             match resume.filter(|resume| *resume > after) {

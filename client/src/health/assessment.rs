@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use types::NodeId;
+use types::{Code, NodeId};
 
 use super::{Answer, Facts, Overview, Space, leader_first};
 use crate::admin::Admin;
@@ -22,6 +22,7 @@ use crate::admin::writable::Writable;
 use crate::client::Client;
 use crate::model::attributes::Defaults;
 use crate::model::config::Config;
+use crate::model::error::Error;
 use crate::model::snapshot::SnapshotSummary;
 
 /// The cluster's defaults come from its leader, which may be slow to answer or absent.
@@ -76,6 +77,8 @@ pub struct Assessment {
     pub origin: AddressOrigin,
     pub(super) absences: BTreeMap<NodeId, Absence>,
     pub(super) tasks: Vec<BackgroundTask>,
+    /// The reason why a leader that supports snapshots did not report them.
+    pub(super) snapshot_error: Option<String>,
     // Only a superuser gets the rest.
     pub(super) examined: BTreeMap<String, Examined>,
     pub(super) network: BTreeMap<String, NetworkReport>,
@@ -102,6 +105,7 @@ impl From<Facts> for Assessment {
             origin: AddressOrigin::default(),
             absences: BTreeMap::new(),
             tasks: Vec::new(),
+            snapshot_error: None,
             examined: BTreeMap::new(),
             network: BTreeMap::new(),
             links: Vec::new(),
@@ -125,7 +129,7 @@ impl Assessment {
             admin.network_reports(true),
             admin.report_with_details(),
             async { if leader.is_some() { admin.background_tasks().await.ok() } else { None } },
-            async { if leader.is_some() { ask_limits(&config).await } else { None } },
+            async { if leader.is_some() { Some(ask_limits(&config).await) } else { None } },
         );
         (cluster.namenodes, cluster.network) = (successes(details), successes(network));
         cluster.tasks = tasks.map(|(_, tasks)| tasks).unwrap_or_default();
@@ -142,14 +146,27 @@ impl Assessment {
                 (cluster.volumes, cluster.duplicates, cluster.absences) = (volumes, duplicates, absences);
             }
             Err(fault) => {
-                cluster.facts.datanodes = Err(crate::Error::new("get the report on", "the datanodes", fault).brief())
+                cluster.facts.datanodes = Err(Error::new("get the report on", "the datanodes", fault).brief())
             }
         }
-        if let Some((defaults, writable, snapshots)) = limits {
-            cluster.facts.replication = Some(defaults.replication);
-            (cluster.defaults, cluster.writable, cluster.snapshots) = (Some(defaults), writable, snapshots);
+        if let Some(limits) = limits {
+            let snapshots = limits.and_then(|(defaults, writable, snapshots)| {
+                cluster.facts.replication = Some(defaults.replication);
+                (cluster.defaults, cluster.writable) = (Some(defaults), writable);
+                snapshots
+            });
+            cluster.record_snapshots(snapshots);
         }
         cluster
+    }
+
+    pub(super) fn record_snapshots(&mut self, answer: Result<SnapshotSummary, Error>) {
+        match answer {
+            Ok(summary) => self.snapshots = Some(summary),
+            // Namenodes before version 0.3.0 have no snapshots.
+            Err(error) if error.code() == Code::NotSupported => self.snapshots = Some(SnapshotSummary::default()),
+            Err(error) => self.snapshot_error = Some(error.brief()),
+        }
     }
 
     /// Returns the configuration with the namenodes that have answered, the leader first.
@@ -179,17 +196,17 @@ impl Assessment {
     }
 }
 
-pub(super) fn successes<T>(answers: Vec<(String, Result<T, crate::Error>)>) -> BTreeMap<String, T> {
+pub(super) fn successes<T>(answers: Vec<(String, Result<T, Error>)>) -> BTreeMap<String, T> {
     answers.into_iter().filter_map(|(address, answer)| Some((address, answer.ok()?))).collect()
 }
 
-async fn ask_limits(config: &Config) -> Option<(Defaults, Option<Writable>, Option<SnapshotSummary>)> {
-    let client = Client::connect(config.clone()).await.ok()?;
+async fn ask_limits(config: &Config) -> Result<(Defaults, Option<Writable>, Result<SnapshotSummary, Error>), Error> {
+    let client = Client::connect(config.clone()).await?;
     let admin = client.admin();
     let (writable, snapshots) = tokio::join!(admin.writable(None), client.snapshot_summary());
-    let limits = (client.defaults().clone(), writable.ok(), snapshots.ok());
+    let limits = (client.defaults().clone(), writable.ok(), snapshots);
     if let Err(error) = client.close().await {
         tracing::debug!(%error, "cannot close the session");
     }
-    Some(limits)
+    Ok(limits)
 }

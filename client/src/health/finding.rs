@@ -85,6 +85,8 @@ pub enum Cause {
     WrongAddress,
     /// The cluster was restored from a backup.
     Restored,
+    /// The leader did not report the snapshots, so their space, schedules and mirrors were not checked.
+    UncheckedSnapshots,
     // Symptoms. They are findings of their own only if none of the above explains them.
     /// The cluster refuses writes because no block can be placed.
     WritesRefused,
@@ -136,6 +138,7 @@ impl Cause {
             Self::TooFewRacks => "too few racks",
             Self::WrongAddress => "wrong address",
             Self::Restored => "restored",
+            Self::UncheckedSnapshots => "unchecked snapshots",
             Self::WritesRefused => "writes refused",
             Self::FailedWrite => "failed write",
             Self::TooFewReplicas => "too few replicas",

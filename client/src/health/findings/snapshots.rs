@@ -13,6 +13,12 @@ const MIRROR_TOLERANCE: Duration = Duration::from_secs(600);
 
 impl Assessment {
     pub(super) fn check_snapshots(&self, found: &mut Vec<HealthFinding>) {
+        // Without the report on the datanodes, another finding already states that the leader does not answer.
+        if let Some(error) = self.snapshot_error.as_ref().filter(|_| self.facts.datanodes.is_ok()) {
+            let what = format!("the snapshots and mirrors could not be checked: {error}");
+            let finding = HealthFinding::notice(Cause::UncheckedSnapshots, what, "list them, and read the error");
+            found.push(finding.run("ashlar fs snapshot ls"));
+        }
         let Some(summary) = &self.snapshots else { return };
         for directory in &summary.directories {
             let path = String::from_utf8_lossy(&directory.path);
@@ -45,5 +51,27 @@ impl Assessment {
                 ));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::Code;
+
+    use super::*;
+    use crate::health::sample::healthy;
+    use crate::model::error::{Error, Fault};
+
+    #[test]
+    fn failed_snapshot_query_is_a_finding_unless_it_is_unsupported() {
+        let findings = |code| {
+            let mut cluster = Assessment::from(healthy());
+            let fault = Fault::Refused { code, message: "the reason".to_owned() };
+            cluster.record_snapshots(Err(Error::new("list", "the snapshots", fault)));
+            cluster.findings()
+        };
+        assert_eq!(findings(Code::NotSupported), []);
+        let [finding] = &findings(Code::Io)[..] else { panic!("one finding is expected") };
+        assert!(finding.cause == Cause::UncheckedSnapshots && finding.what.contains("the reason"), "{finding:?}");
     }
 }
