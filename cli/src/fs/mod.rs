@@ -6,6 +6,7 @@ mod cat;
 mod chmod;
 mod chown;
 mod cp;
+mod df;
 mod du;
 mod get;
 mod ln;
@@ -74,6 +75,8 @@ enum Command {
     Stat(stat::StatArgs),
     /// Show the space used by files and directories
     Du(du::DuArgs),
+    /// Show the capacity of the cluster, and the space that files, snapshots and the trash use
+    Df(df::DfArgs),
     /// Show or set quotas
     Quota(quota::QuotaArgs),
     /// Show, set or clear the time to live of a directory
@@ -103,7 +106,7 @@ enum Command {
 pub(crate) async fn run(args: FsArgs) -> Result<(), Failure> {
     let FsArgs { command, cluster } = args;
     let config = cluster.client_config()?;
-    session::run(config, async |client| match command {
+    session::run(config.clone(), async |client| match command {
         Command::Ls(args) => ls::run(client, args).await,
         Command::Cat(args) => cat::run(client, args).await,
         Command::Put(args) => put::run(client, args).await,
@@ -118,6 +121,7 @@ pub(crate) async fn run(args: FsArgs) -> Result<(), Failure> {
         Command::Mkdir(args) => mkdir::run(client, args).await,
         Command::Stat(args) => stat::run(client, args).await,
         Command::Du(args) => du::run(client, args).await,
+        Command::Df(args) => df::run(&config, args).await,
         Command::Quota(args) => quota::run(client, args).await,
         Command::Ttl(args) => ttl::run(client, args).await,
         Command::Getfattr(args) => xattr::get(client, args).await,

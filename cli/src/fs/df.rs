@@ -1,0 +1,69 @@
+//! `ashlar fs df`
+
+use client::Config;
+use client::health::Assessment;
+use serde::Serialize;
+
+use crate::base::exit::Failure;
+use crate::base::output::{Align, Output, Sizes, Table};
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "All sizes include replicas, except WRITABLE: the total length of the new files that still fit."
+)]
+pub(crate) struct DfArgs {
+    /// Show sizes in bytes instead of KiB, MiB, GiB
+    #[arg(long)]
+    bytes: bool,
+    /// Print a JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+/// The space of the cluster in bytes. The keys are an interface.
+#[derive(Debug, Serialize)]
+struct ClusterSpace {
+    capacity: u64,
+    used: u64,
+    snapshots: u64,
+    removed: u64,
+    free: u64,
+    writable: u64,
+}
+
+impl ClusterSpace {
+    /// Returns `None` if a figure is unknown, because a zero in its place would mislead.
+    fn of(cluster: &Assessment) -> Option<Self> {
+        let (space, removed) = (cluster.overview().space?, cluster.removed.unwrap_or_default());
+        Some(Self {
+            capacity: space.capacity,
+            used: space.used,
+            snapshots: cluster.snapshots.as_ref()?.space.get(),
+            removed: removed.trash.get().saturating_add(removed.deleted.get()),
+            free: space.free,
+            writable: cluster.writable.as_ref()?.free.get(),
+        })
+    }
+
+    fn table(&self, sizes: Sizes, heading: bool) -> Table {
+        let mut table = Table::new(&[Align::Right; 6]);
+        if heading {
+            table.row(["CAPACITY", "USED", "SNAPSHOTS", "REMOVED", "FREE", "WRITABLE"]);
+        }
+        let Self { capacity, used, snapshots, removed, free, writable } = *self;
+        table.row([capacity, used, snapshots, removed, free, writable].map(|bytes| sizes.show(bytes)));
+        table
+    }
+}
+
+pub(crate) async fn run(config: &Config, args: DfArgs) -> Result<(), Failure> {
+    let unknown = || Failure::Failed("the leader did not report the space; run `ashlar admin doctor`".to_owned());
+    let space = ClusterSpace::of(&Assessment::ask(config).await).ok_or_else(unknown)?;
+    let mut out = Output::stdout();
+    if args.json {
+        out.json(&space)?;
+    } else {
+        space.table(Sizes::exact(args.bytes), out.is_terminal()).print(&mut out)?;
+    }
+    out.flush()
+}
