@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use client::TransferProgress;
 
+use crate::base::exit::complain;
 use crate::base::output::{Sizes, count};
 use crate::base::progress::Progress;
 
@@ -16,12 +17,16 @@ pub(crate) async fn with_progress<T>(
     work: impl Future<Output = T>,
 ) -> T {
     let progress = Progress::new(verb, None);
-    let (mut entries, mut bytes) = (0, 0);
+    let (mut entries, mut bytes, mut has_waited) = (0, 0, false);
     let (mut work, mut ticks) = (Box::pin(work), tokio::time::interval(REFRESH));
     let result = loop {
         tokio::select! {
             result = &mut work => break result,
             _ = ticks.tick() => {
+                if let Some(timeout) = counters.lock_wait().filter(|_| !has_waited) {
+                    progress.suspend(|| report_lock_wait(timeout));
+                    has_waited = true;
+                }
                 let now = (counters.entries(), counters.bytes());
                 (entries..now.0).for_each(|_| progress.file_done());
                 progress.bytes(usize::try_from(now.1 - bytes).unwrap_or(usize::MAX));
@@ -31,6 +36,11 @@ pub(crate) async fn with_progress<T>(
     };
     progress.end(false);
     result
+}
+
+fn report_lock_wait(timeout: Duration) {
+    let timeout = humantime::format_duration(timeout);
+    complain(&format!("waiting up to {timeout} for the lock of another mirror or restore, which may have been killed"));
 }
 
 /// Formats the counters, such as `3 entries, 1.00KiB`.

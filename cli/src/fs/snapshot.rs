@@ -16,6 +16,7 @@ use crate::cluster::remote::{self, RemotePath};
 use crate::copy::transfer;
 
 const DEFAULT_LIMIT: u32 = 256;
+const BEFORE_RESTORE: &str = "before-restore-";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SnapshotArgs {
@@ -177,9 +178,19 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<(), Failure> {
         )?;
     }
     let progress = TransferProgress::default();
-    let Some(before) =
-        transfer::with_progress("restored", &progress, client.restore_snapshot(&snapshot, &progress)).await?
-    else {
+    let earlier = latest(client, directory, BEFORE_RESTORE).await.ok();
+    let restored = transfer::with_progress("restored", &progress, client.restore_snapshot(&snapshot, &progress)).await;
+    // A restore takes its snapshot before its first change.
+    if restored.is_err()
+        && let Ok(before) = latest(client, directory, BEFORE_RESTORE).await
+        && earlier.is_none_or(|earlier| earlier.id != before.id)
+    {
+        complain(&format!(
+            "{directory} is partly restored; correct the error below and run the command again, or restore {} to undo it",
+            before.name
+        ));
+    }
+    let Some(before) = restored? else {
         to_stderr(&format!("{directory} has not changed since the snapshot {name}\n"));
         return Ok(());
     };

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tracing::warn;
 use types::{Code, InodeId};
 
+use super::progress::TransferProgress;
 use super::refusal;
 use crate::client::Client;
 use crate::model::error::Error;
@@ -23,6 +23,7 @@ pub(super) async fn exclusively<T>(
     client: &Client,
     directory: InodeId,
     path: &[u8],
+    progress: &TransferProgress,
     work: impl AsyncFnOnce(&Client) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let (owner, pid) = (NEXT_OWNER.fetch_add(1, Ordering::Relaxed), std::process::id());
@@ -37,9 +38,10 @@ pub(super) async fn exclusively<T>(
     let session = match client.lock(directory, request).await {
         Err(error) if error.code() == Code::LockConflict => {
             let timeout = client.defaults().session_timeout + EXPIRY_MARGIN;
-            let (shown, wait) = (String::from_utf8_lossy(path), humantime::format_duration(timeout));
-            warn!("waiting up to {wait} for another mirror or restore of {shown}, which may have been killed");
-            match client.lock_wait(directory, request, tokio::time::sleep(timeout)).await {
+            progress.set_lock_wait(Some(timeout));
+            let locked = client.lock_wait(directory, request, tokio::time::sleep(timeout)).await;
+            progress.set_lock_wait(None);
+            match locked {
                 Err(error) if error.code() == Code::Interrupted => {
                     let message = "another mirror or restore is writing to it; stop that one first".to_owned();
                     return Err(refusal("lock", path, Code::LockConflict, message));

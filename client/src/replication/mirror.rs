@@ -122,7 +122,7 @@ impl Mirror {
     pub async fn round(&self, options: MirrorOptions, progress: &TransferProgress) -> Result<MirrorRound, Error> {
         let round =
             async |target: &Client| Self { target: target.clone(), ..self.clone() }.run(options, progress).await;
-        Box::pin(lock::exclusively(&self.target, self.target_directory, &self.target_path, round)).await
+        Box::pin(lock::exclusively(&self.target, self.target_directory, &self.target_path, progress, round)).await
     }
 
     async fn run(&self, options: MirrorOptions, progress: &TransferProgress) -> Result<MirrorRound, Error> {

@@ -1,7 +1,8 @@
 //! The progress of a restore, of a round of a mirror, or of its verification.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 /// Counters that a running transfer updates. Clones share them, so another task can display them.
 #[derive(Debug, Clone, Default)]
@@ -12,6 +13,7 @@ struct TransferCounters {
     entries: AtomicU64,
     bytes: AtomicU64,
     owners_not_kept: AtomicU64,
+    lock_wait: Mutex<Option<Duration>>,
 }
 
 impl TransferProgress {
@@ -28,6 +30,15 @@ impl TransferProgress {
     /// Returns the number of entries that got another owner or group than the original, which only the superuser can avoid.
     pub fn owners_not_kept(&self) -> u64 {
         self.0.owners_not_kept.load(Ordering::Relaxed)
+    }
+
+    /// Returns the timeout of the wait, while the transfer waits for another mirror or restore to release the directory.
+    pub fn lock_wait(&self) -> Option<Duration> {
+        *self.0.lock_wait.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_lock_wait(&self, timeout: Option<Duration>) {
+        *self.0.lock_wait.lock().unwrap_or_else(PoisonError::into_inner) = timeout;
     }
 
     pub(super) fn add_entry(&self) {

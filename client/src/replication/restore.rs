@@ -36,7 +36,7 @@ impl Client {
             }
             roll_back(client, snapshot, "before-restore-", progress).await.map(Some)
         };
-        Box::pin(lock::exclusively(self, snapshot.directory, &path, restore)).await
+        Box::pin(lock::exclusively(self, snapshot.directory, &path, progress, restore)).await
     }
 }
 
