@@ -1,106 +1,187 @@
 #!/usr/bin/env python3
-"""snapshots.py ASHLAR [FILES..]: measures snapshots, differences and mirror rounds of trees of several sizes, in temporary clusters.
+"""Measures snapshots, differences, mirror rounds and listings of versions in temporary clusters.
 
-It also compares changes with and without snapshots, and listings of objects and of versions. The times include the start of the command, which the row `no operation` shows.
+docs/benchmarks/snapshots.md describes the method. Needs GNU time and curl.
 """
 
+import argparse
 import os
 import subprocess
-import sys
 import tempfile
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 from results import report
 
-ASHLAR = sys.argv[1]
 CHANGES = 100
 RUNS = 5
-PORTS = "29400"
-GATEWAY = "127.0.0.1:29410"
+FIRST_PORT = 29400
 SNAPSHOTS = 24
 SMALL_FILES = 2000
+# The clock of the CPU time of another process is its inverted id, shifted, with these low bits.
+CPU_CLOCK = 2
 
 
-def milliseconds(*arguments: str) -> float:
-    begun = time.monotonic()
-    subprocess.run([ASHLAR, *arguments], check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    return (time.monotonic() - begun) * 1000
+@dataclass
+class Cluster:
+    program: str
+    config: Path
+    gateway: str
+    pid: int
+
+    def cpu_seconds(self) -> float:
+        return time.clock_gettime(~self.pid << 3 | CPU_CLOCK)
+
+    def run(self, *arguments: str) -> dict[str, float]:
+        """Runs a command. Returns its time, its CPU time together with that of the servers, and its peak memory, by unit."""
+        memory = self.config.with_name("memory")
+        command = ["/usr/bin/time", "-f", "%M", "-o", str(memory), self.program, *arguments]
+        begun, servers = time.monotonic(), self.cpu_seconds()
+        with subprocess.Popen(command, env={**os.environ, "ASHLAR_CONFIG": str(self.config)}, stdout=subprocess.DEVNULL,
+                              stderr=subprocess.PIPE, text=True) as process:
+            errors = process.stderr.read() if process.stderr else ""
+            _, status, usage = os.wait4(process.pid, 0)
+        took, cpu = time.monotonic() - begun, usage.ru_utime + usage.ru_stime + self.cpu_seconds() - servers
+        if status != 0:
+            raise SystemExit(f"ashlar {' '.join(arguments[:4])} failed: {errors}")
+        return {"ms": took * 1000, "CPU ms": cpu * 1000, "MiB": int(memory.read_text()) / 1024}
 
 
 @contextmanager
-def cluster() -> Iterator[str]:
-    """Runs one namenode and one datanode, and returns the configuration of their clients."""
+def start_cluster(program: str, port: int = FIRST_PORT) -> Iterator[Cluster]:
+    """Runs one namenode, one datanode and a gateway in one process."""
     with tempfile.TemporaryDirectory() as root:
-        command = [ASHLAR, "quickstart", "--dir", f"{root}/cluster", "--namenodes", "1", "--datanodes", "1", "--ports", PORTS]
-        command += ["--s3", GATEWAY]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        gateway = f"127.0.0.1:{port + 10}"
+        command = [program, "quickstart", "--dir", f"{root}/cluster", "--namenodes", "1", "--datanodes", "1"]
+        with subprocess.Popen([*command, "--ports", str(port), "--s3", gateway], stdout=subprocess.PIPE, text=True) as process:
             try:
                 assert process.stdout and "ashlar is ready\n" in process.stdout
-                os.environ["ASHLAR_CONFIG"] = config = str(Path(root, "cluster", "client.toml"))
-                yield config
+                yield Cluster(program, Path(root, "cluster", "client.toml"), gateway, process.pid)
             finally:
                 process.terminate()
 
 
-def measure(files: int, config: str) -> None:
-    milliseconds("bench", "meta", "--populate", str(files))
-    mirror = ("mirror", "/populated", "--to", f"{config}:/copy")
-    times: dict[str, list[float]] = {"first mirror round": [milliseconds(*mirror)]}
-    for run in map(str, range(RUNS)):
-        measured = {"no operation": milliseconds("fs", "stat", "/")}
-        measured["take a snapshot"] = milliseconds("fs", "snapshot", "create", "/populated", run)
-        milliseconds("fs", "touch", *(f"/populated/changed-{run}-{number}" for number in range(CHANGES)))
-        measured[f"difference of {CHANGES} changes"] = milliseconds("fs", "snapshot", "diff", "/populated", run)
-        measured[f"mirror round of {CHANGES} changes"] = milliseconds(*mirror)
-        for work, value in measured.items():
-            times.setdefault(work, []).append(value)
-    for work, values in times.items():
-        report(work, "ms", values, column=f"{files:,} files")
+class Samples:
+    """Collects the results of commands, and prints their medians."""
+
+    def __init__(self) -> None:
+        self.values: dict[tuple[str, str, str], list[float]] = defaultdict(list)
+
+    def add(self, work: str, column: str, result: dict[str, float]) -> None:
+        for unit, value in result.items():
+            self.values[work, column, unit].append(value)
+
+    def print(self) -> None:
+        for (work, column, unit), values in self.values.items():
+            report(work, unit, values, column=column)
+        self.values.clear()
 
 
-def changes(config: str) -> None:
-    """Creates, overwrites and deletes files in two directories in turn. Each step in the second follows a new snapshot."""
-    local = Path(config).parent / "tree"
-    local.mkdir()
-    for number in range(SMALL_FILES):
-        (local / str(number)).write_bytes(b"x" * 1000)
-    milliseconds("fs", "mkdir", "/plain", "/kept")
-    milliseconds("fs", "snapshot", "allow", "/kept")
-    for number in range(SNAPSHOTS):
-        milliseconds("fs", "snapshot", "create", "/kept", str(number))
-    rates: dict[tuple[str, str], list[float]] = {}
-    for _ in range(RUNS):
-        for directory, column in [("/plain", "no snapshots"), ("/kept", f"{SNAPSHOTS} snapshots or more")]:
-            put = ("fs", "put", "-r", "-f", str(local), directory)
-            for work, command in [("create", put), ("overwrite", put), ("delete", ("fs", "rm", "--skip-trash", "--yes", f"{directory}/tree/*"))]:
-                milliseconds("fs", "snapshot", "create", "/kept")
-                rates.setdefault((work, column), []).append(SMALL_FILES / milliseconds(*command) * 1000)
-    for (work, column), values in rates.items():
-        report(work, "files/s", values, column=column)
+def tree(cluster: Cluster, files: int, with_mirror: bool) -> None:
+    """Takes snapshots of a tree of empty files, and compares and mirrors a few changes."""
+    cluster.run("bench", "meta", "--populate", str(files))
+    cluster.run("fs", "snapshot", "allow", "/populated")
+    samples, column = Samples(), f"{files:,} files"
+    mirror = ("mirror", "/populated", "--to", f"{cluster.config}:/copy")
+    if with_mirror:
+        samples.add("first mirror round", column, cluster.run(*mirror))
+    for run in map(str, range(3 * RUNS)):
+        samples.add("no operation", column, cluster.run("fs", "stat", "/"))
+        samples.add("take a snapshot", column, cluster.run("fs", "snapshot", "create", "/populated", run))
+        cluster.run("fs", "touch", *(f"/populated/changed-{run}-{number}" for number in range(CHANGES)))
+        samples.add(f"difference of {CHANGES} changes", column, cluster.run("fs", "snapshot", "diff", "/populated", run))
+        if with_mirror:
+            samples.add(f"mirror round of {CHANGES} changes", column, cluster.run(*mirror))
+    samples.print()
 
 
-def listings(config: str) -> None:
+def large_difference(cluster: Cluster, files: int) -> None:
+    """Compares and mirrors a change of every file of a tree."""
+    samples, column = Samples(), f"{files:,} files"
+    mirror = ("mirror", "/populated", "--to", f"{cluster.config}:/copy")
+    cluster.run("bench", "meta", "--populate", str(files))
+    samples.add("first mirror round", column, cluster.run(*mirror))
+    cluster.run("fs", "snapshot", "create", "/populated", "before")
+    cluster.run("fs", "chmod", "-R", "700", "/populated")
+    samples.add("difference of all files", column, cluster.run("fs", "snapshot", "diff", "/populated", "before"))
+    samples.add("mirror round of all files", column, cluster.run(*mirror))
+    samples.print()
+
+
+def changes(columns: dict[str, tuple[Cluster, bool]]) -> None:
+    """Creates, overwrites and deletes small files in each cluster in turn. In a cluster with snapshots, each step follows a new one."""
+    samples = Samples()
+    for cluster, has_snapshots in columns.values():
+        cluster.run("fs", "mkdir", "/data")
+        if has_snapshots:
+            cluster.run("fs", "snapshot", "allow", "/data")
+            for _ in range(SNAPSHOTS):
+                cluster.run("fs", "snapshot", "create", "/data")
+    with tempfile.TemporaryDirectory() as local:
+        Path(local, "tree").mkdir()
+        for number in range(SMALL_FILES):
+            Path(local, "tree", str(number)).write_bytes(b"x" * 1000)
+        put = ("fs", "put", "-r", "-f", f"{local}/tree", "/data")
+        steps = {"create": put, "overwrite": put, "delete": ("fs", "rm", "--skip-trash", "--yes", "/data/tree/*")}
+        for _ in range(2 * RUNS):
+            for work, command in steps.items():
+                for column, (cluster, has_snapshots) in columns.items():
+                    if has_snapshots:
+                        cluster.run("fs", "snapshot", "create", "/data")
+                    samples.add(f"{work} {SMALL_FILES:,} files", column, cluster.run(*command))
+    samples.print()
+
+
+def listings(cluster: Cluster) -> None:
     """Lists one page of 1,000 objects, and one of 1,000 versions, half of which are noncurrent."""
-    def request(path: str, *options: str) -> float:
+    def request(path: str, *options: str) -> dict[str, float]:
         script = '. "$0"; exec curl -sSf --aws-sigv4 aws:amz:us-east-1:s3 -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" "$@"'
-        command = ["sh", "-c", script, str(Path(config).with_name("s3.env")), "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", *options]
-        output = subprocess.run([*command, "-w", "\\n%{time_total}", f"http://{GATEWAY}/{path}"], check=True, stdout=subprocess.PIPE).stdout
-        return float(output.split()[-1]) * 1000
+        command = ["sh", "-c", script, str(cluster.config.with_name("s3.env")), "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", *options]
+        servers = cluster.cpu_seconds()
+        output = subprocess.run([*command, "-w", "\\n%{time_total}", f"http://{cluster.gateway}/{path}"], check=True, stdout=subprocess.PIPE).stdout
+        return {"ms": float(output.split()[-1]) * 1000, "CPU ms": (cluster.cpu_seconds() - servers) * 1000}
 
     request("listed", "-X", "PUT")
     request("listed?versioning=", "-X", "PUT", "-d", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
     for _ in range(2):
         request("listed/[1-1000]", "-X", "PUT", "-d", "content")
-    for work, query in [("list 1,000 objects", "list-type=2"), ("list 1,000 versions", "versions=")]:
-        report(work, "ms", [request(f"listed?{query}") for _ in range(4 * RUNS)])
+    samples = Samples()
+    for _ in range(4 * RUNS):
+        for column, query in [("objects", "list-type=2"), ("versions", "versions=")]:
+            samples.add("list 1,000", column, request(f"listed?{query}"))
+    samples.print()
 
 
-with cluster() as client_config:
-    changes(client_config)
-    listings(client_config)
-for size in [int(size) for size in sys.argv[2:]] or [10_000, 1_000_000]:
-    with cluster() as client_config:
-        measure(size, client_config)
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("ashlar", help="the program to measure")
+    parts = parser.add_subparsers(dest="part", required=True)
+    for name, purpose in [("tree", "snapshots and small differences"), ("mirror", "the same, and mirror rounds"), ("memory", "large differences")]:
+        parts.add_parser(name, help=purpose).add_argument("files", type=int, nargs="+")
+    parts.add_parser("changes", help="changes with and without snapshots")
+    parts.add_parser("compare", help="changes without snapshots, against another program").add_argument("other")
+    parts.add_parser("listings", help="listings of objects and of versions")
+    args = parser.parse_args()
+    if args.part in ("changes", "compare"):
+        has_snapshots = args.part == "changes"
+        other, column = (args.ashlar, f"{SNAPSHOTS} snapshots or more") if has_snapshots else (args.other, "other program")
+        with start_cluster(args.ashlar) as first, start_cluster(other, FIRST_PORT + 20) as second:
+            changes({"no snapshots": (first, False), column: (second, has_snapshots)})
+    elif args.part == "listings":
+        with start_cluster(args.ashlar) as cluster:
+            listings(cluster)
+    else:
+        for files in args.files:
+            with start_cluster(args.ashlar) as cluster:
+                if args.part == "memory":
+                    large_difference(cluster, files)
+                else:
+                    tree(cluster, files, with_mirror=args.part == "mirror")
+
+
+if __name__ == "__main__":
+    main()
