@@ -172,6 +172,9 @@ def snapshots(browser):
     browser.click("form[action^='/take-snapshot/'] li a")
     until("the snapshot opens", lambda: "Snapshots are read-only" in browser.text())
     claim("it has the removed file, and no forms", "report" in browser.text() and "Upload" not in browser.text())
+    browser.click("table.files td.name a")
+    until("the file opens", lambda: "Download" in browser.text())
+    claim("it cannot be moved or removed", "Move or rename" not in browser.text() and "Remove" not in browser.text())
 
 
 def change(browser):

@@ -28,6 +28,7 @@ struct Page {
     /// Blocks that are not shown, if any.
     more_blocks: Option<String>,
     forms: Forms,
+    is_in_snapshot: bool,
 }
 
 struct Block {
@@ -160,7 +161,8 @@ pub(super) async fn page(
     let frame = Frame::new(here.shown.clone(), "files", session);
     let download = is_file.then(|| format!("/download/{}", here.encoded));
     let more_blocks = (more_blocks > 0).then(|| count(more_blocks, "block", "blocks"));
-    render(status, &Page { frame, here, facts, download, blocks, more_blocks, forms })
+    let is_in_snapshot = client::is_in_snapshot(attributes.inode);
+    render(status, &Page { frame, here, facts, download, blocks, more_blocks, forms, is_in_snapshot })
 }
 
 fn datanodes(cluster: &Assessment) -> &[DatanodeReport] {
