@@ -36,6 +36,7 @@ step "mount against a local disk" search "ASHLAR_DIFFERENTIAL_SECONDS=$((seconds
 for mode in close fsync; do
     step "fsx, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode "ASHLAR_FSX_SECONDS=$((seconds / 6))" testing/mount/fsx.sh
     step "programs, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode ASHLAR_LONG=1 testing/mount/mount-programs.sh
+    step "PostgreSQL, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode scripts/isolate.sh testing/mount/postgres-faults.py --seconds $((seconds / 6))
 done
 step "cookbook" testing/cookbook/run.sh
 step "fuzzing" env "FUZZ_SECONDS=$seconds" testing/fuzz/run.sh
