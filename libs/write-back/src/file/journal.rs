@@ -192,6 +192,8 @@ impl BufferedFile {
             self.check()?;
             uploader.retry(&**self, *session, || self.append_again(*session, *in_doubt, data, options).boxed()).await?;
         }
+        // Other clients may have changed any part of the file.
+        self.lock().invalidate_block_map();
         // Nothing is lost if the writer may no longer look at the file.
         let current = self.writer(&uploader.client(None)).lstat(self.inode).await;
         Ok(current.unwrap_or_else(|_| self.lock().attributes.clone()))
