@@ -126,7 +126,7 @@ install_s3() {
 install_web() { optional scripts/packages.sh chromium chromium-driver fonts-dejavu-core; }
 
 install_bench() {
-    scripts/packages.sh iproute2 libfuse3-3
+    scripts/packages.sh git iproute2 libfuse3-3 postgresql
     once from_debian moosefs moosefs-master moosefs-chunkserver moosefs-client
 }
 

@@ -7,10 +7,12 @@ from typing import Any
 Measurement = dict[str, Any]
 
 
-def report(metric: str, unit: str, samples: list[float], **fields: object) -> None:
-    """Prints the median and the range of the samples."""
+def report(metric: str, unit: str, samples: list[float], **fields: object) -> Measurement:
+    """Prints and returns the median and the range of the samples."""
     summary = {"value": statistics.median(samples), "min": min(samples), "max": max(samples), "runs": len(samples)}
-    print(json.dumps({"metric": metric, "unit": unit, **summary, **fields}), flush=True)
+    measurement = {"metric": metric, "unit": unit, **summary, **fields}
+    print(json.dumps(measurement), flush=True)
+    return measurement
 
 
 def parse(output: str) -> list[Measurement]:

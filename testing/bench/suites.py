@@ -66,6 +66,7 @@ SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
     "s3-memory": lambda suites: suites.script("s3_memory.py"),
     "mount": lambda suites: suites.bench("mount"),
     "compare": Suites.compare,
+    "programs": lambda suites: suites.script("programs.py", suites.ashlar),
     "growth": Suites.growth,
     "tls": lambda suites: suites.script("network.py", "throughput"),
     "lost-hosts": Suites.lost_hosts,
