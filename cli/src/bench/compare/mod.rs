@@ -1,14 +1,16 @@
 //! `ashlar bench compare`: the same system calls in any directories, whatever file systems they are on.
 
+mod old_files;
 mod workloads;
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::ValueEnum as _;
 use serde::Serialize;
+use tempfile::TempDir;
 use types::ByteSize;
 
 use super::limits::Stop;
@@ -17,8 +19,9 @@ use workloads::{Workload, Workspace};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Each run works in a temporary directory inside DIR, and the directories take turns. stat-cold needs root: \
-it makes the kernel drop all cached names."
+    after_help = "Each run works in a temporary directory inside DIR, and the directories take turns. The files of the \
+workloads *-old are created first, and are measured after a pause of 12 seconds. These workloads and stat-cold need root, \
+because they drop the caches of the kernel."
 )]
 pub(super) struct CompareArgs {
     /// Directories on a mount of Ashlar, a local disk or another store
@@ -38,6 +41,9 @@ pub(super) struct CompareArgs {
     size: ByteSize,
 }
 
+/// The samples of one workload, by directory and run.
+type Samples = Vec<Vec<Sample>>;
+
 #[derive(Serialize)]
 struct Row<'a> {
     directory: &'a str,
@@ -51,14 +57,13 @@ impl CompareArgs {
         let names: Vec<_> = self.directories.iter().map(|directory| directory.display().to_string()).collect();
         let line = |start: [&str; 2], cells: &[String]| {
             let cells = cells.iter().zip(&names).map(|(cell, name)| format!("  {cell:>0$}", name.len().max(10)));
-            format!("{:<14}{:<8}{}", start[0], start[1], cells.collect::<String>())
+            format!("{:<17}{:<8}{}", start[0], start[1], cells.collect::<String>())
         };
         if !json {
             writeln!(out, "{}", line(["workload", "unit"], &names))?;
         }
-        for workload in self.workloads() {
+        let mut print = |workload: Workload, samples: Samples| {
             let (metric, unit) = workload.label();
-            let samples = self.measure(workload, stop)?;
             let measurements = samples.iter().map(|samples| Measurement::new(metric, unit, samples));
             if json {
                 for (measurement, directory) in measurements.zip(&names) {
@@ -68,6 +73,15 @@ impl CompareArgs {
                 let cells: Vec<_> = measurements.map(|found| types::thousands(found.value.round() as u64)).collect();
                 writeln!(out, "{}", line([metric, unit], &cells))?;
             }
+            anyhow::Ok(())
+        };
+        let (old, new): (Vec<_>, Vec<_>) =
+            self.workloads().into_iter().partition(|workload| workload.needs_old_files());
+        for workload in new {
+            print(workload, self.measure(workload, stop)?)?;
+        }
+        if !old.is_empty() {
+            self.measure_old(&old, stop, old_files::age, print)?;
         }
         Ok(())
     }
@@ -76,26 +90,72 @@ impl CompareArgs {
         if !self.only.is_empty() {
             return self.only.iter().copied().collect();
         }
-        let is_possible = |workload: &Workload| *workload != Workload::StatCold || rustix::process::geteuid().is_root();
+        let is_possible = |workload: &Workload| !workload.needs_root() || rustix::process::geteuid().is_root();
         Workload::value_variants().iter().copied().filter(is_possible).collect()
     }
 
-    /// Returns the samples of each directory.
-    fn measure(&self, workload: Workload, stop: &Stop) -> anyhow::Result<Vec<Vec<Sample>>> {
-        let mut samples = vec![Vec::new(); self.directories.len()];
+    /// Measures a workload on files that are created immediately before each run.
+    fn measure(&self, workload: Workload, stop: &Stop) -> anyhow::Result<Samples> {
+        self.each_run(workload, |directory| {
+            let root = self.prepare(workload, directory, stop)?;
+            let sample = self.sample(workload, &root, stop)?;
+            root.close()?;
+            Ok(sample)
+        })
+    }
+
+    /// Prepares all runs of all workloads, calls `age` once, and measures them.
+    ///
+    /// No tree is removed before the last run: that would give a mount the delegation of the directory above all trees.
+    fn measure_old(
+        &self,
+        workloads: &[Workload],
+        stop: &Stop,
+        age: impl FnOnce(&Stop) -> anyhow::Result<()>,
+        mut report: impl FnMut(Workload, Samples) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let mut roots = Vec::new();
+        for &workload in workloads {
+            self.each_run(workload, |directory| self.prepare(workload, directory, stop).map(|root| roots.push(root)))?;
+        }
+        age(stop)?;
+        let mut unused = roots.iter();
+        for &workload in workloads {
+            let run = |_: &Path| self.sample(workload, unused.next().expect("each run was prepared"), stop);
+            report(workload, self.each_run(workload, run)?)?;
+        }
+        Ok(roots.into_iter().try_for_each(TempDir::close)?)
+    }
+
+    /// Calls `run` for each run and directory, with the directories taking turns. Returns the results by directory.
+    fn each_run<T>(
+        &self,
+        workload: Workload,
+        mut run: impl FnMut(&Path) -> anyhow::Result<T>,
+    ) -> anyhow::Result<Vec<Vec<T>>> {
+        let mut results: Vec<_> = self.directories.iter().map(|_| Vec::new()).collect();
         for _ in 0..self.runs {
-            for (directory, samples) in self.directories.iter().zip(&mut samples) {
-                let run = || {
-                    let root = tempfile::Builder::new().prefix("ashlar-bench-").tempdir_in(directory)?;
-                    let value =
-                        Workspace { root: root.path(), files: self.files, size: self.size, stop }.measure(workload)?;
-                    root.close()?;
-                    anyhow::Ok(Sample { value, ..Sample::default() })
-                };
-                samples.push(run().with_context(|| format!("{} in {}", workload.label().0, directory.display()))?);
+            for (directory, results) in self.directories.iter().zip(&mut results) {
+                results.push(
+                    run(directory).with_context(|| format!("{} in {}", workload.label().0, directory.display()))?,
+                );
             }
         }
-        Ok(samples)
+        Ok(results)
+    }
+
+    fn prepare(&self, workload: Workload, directory: &Path, stop: &Stop) -> anyhow::Result<TempDir> {
+        let root = tempfile::Builder::new().prefix("ashlar-bench-").tempdir_in(directory)?;
+        self.workspace(&root, stop).prepare(workload)?;
+        Ok(root)
+    }
+
+    fn sample(&self, workload: Workload, root: &TempDir, stop: &Stop) -> anyhow::Result<Sample> {
+        Ok(Sample { value: self.workspace(root, stop).measure(workload)?, ..Sample::default() })
+    }
+
+    fn workspace<'a>(&self, root: &'a TempDir, stop: &'a Stop) -> Workspace<'a> {
+        Workspace { root: root.path(), files: self.files, size: self.size, stop }
     }
 }
 
@@ -114,7 +174,7 @@ mod tests {
             size: ByteSize::ZERO,
         };
         // Other tests rely on the names that the kernel has cached.
-        for workload in args.workloads().into_iter().filter(|workload| *workload != Workload::StatCold) {
+        for workload in args.workloads().into_iter().filter(|workload| !workload.needs_root()) {
             assert_eq!(Workload::from_str(workload.label().0, false), Ok(workload));
             assert!(args.measure(workload, &Stop::default()).expect("it runs")[0][0].value.is_normal());
         }
@@ -122,5 +182,30 @@ mod tests {
         interrupted.set();
         assert!(args.measure(Workload::Create, &interrupted).is_err());
         assert_eq!(dir.path().read_dir().expect("listed").count(), 0);
+    }
+
+    #[test]
+    fn old_files_of_all_runs_are_created_before_they_age() -> anyhow::Result<()> {
+        let dirs = [tempfile::tempdir()?, tempfile::tempdir()?];
+        let trees = || dirs.each_ref().map(|dir| dir.path().read_dir().expect("listed").count());
+        let directories = dirs.iter().map(|dir| dir.path().into()).collect();
+        let args = CompareArgs { directories, only: Vec::new(), runs: 2, files: 7, size: ByteSize::ZERO };
+        let old: Vec<_> = Workload::value_variants().iter().copied().filter(|each| each.needs_old_files()).collect();
+        let trees_when_aged = std::cell::Cell::new(None);
+        let age = |_: &Stop| {
+            trees_when_aged.set(Some(trees()));
+            Ok(())
+        };
+        let mut reported = Vec::new();
+        args.measure_old(&old, &Stop::default(), age, |workload, samples| {
+            assert_eq!(trees_when_aged.get(), Some([2 * old.len(); 2]));
+            assert_eq!(trees(), [2 * old.len(); 2]);
+            assert_eq!(Workload::from_str(workload.label().0, false), Ok(workload));
+            assert_eq!(samples.iter().flatten().filter(|sample| sample.value.is_normal()).count(), 4);
+            reported.push(workload);
+            Ok(())
+        })?;
+        assert_eq!((reported, trees()), (old, [0; 2]));
+        Ok(())
     }
 }

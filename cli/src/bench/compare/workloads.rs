@@ -12,7 +12,9 @@ use types::ByteSize;
 use crate::bench::limits::Stop;
 use crate::bench::mount::forget_names;
 
-const PAGE: usize = 4096;
+pub(super) const PAGE: usize = 4096;
+/// The page size of PostgreSQL.
+const DATABASE_PAGE: usize = 8192;
 const MIB: usize = 1 << 20;
 /// Each has a directory of its own, because the kernel changes one name of a directory at a time.
 const THREADS: u32 = 4;
@@ -37,6 +39,8 @@ pub(super) enum Workload {
     Unpack,
     /// Append 4 KiB and fsync
     AppendFsync,
+    /// Overwrite 8 KiB at a random offset of the large file and fsync
+    OverwriteFsync,
     /// Write 4 KiB at random offsets of the large file, and fsync at the end
     WriteRandom,
     /// Write the large file and fsync
@@ -45,6 +49,20 @@ pub(super) enum Workload {
     ReadLarge,
     /// Read 4 KiB at random offsets of the large file, in four threads
     ReadRandom,
+    /// Stat old files by name, in four threads
+    StatOld,
+    /// List an old tree and read its files
+    ReadOld,
+    /// Change all modes in an old tree, as chmod -R does
+    ChmodOld,
+    /// Truncate and rewrite the files of an old tree
+    RewriteOld,
+    /// Rename files in an old directory of at least 1,500 entries
+    RenameOld,
+    /// Remove an old tree, as rm -r does
+    RemoveOld,
+    /// Read an old tree, change its modes, and remove it
+    MixedOld,
 }
 
 impl Workload {
@@ -60,11 +78,38 @@ impl Workload {
             Self::Mkdir => ("mkdir", "ops/s"),
             Self::Unpack => ("unpack", "files/s"),
             Self::AppendFsync => ("append-fsync", "ops/s"),
+            Self::OverwriteFsync => ("overwrite-fsync", "ops/s"),
             Self::WriteRandom => ("write-random", "ops/s"),
             Self::WriteLarge => ("write-large", "MiB/s"),
             Self::ReadLarge => ("read-large", "MiB/s"),
             Self::ReadRandom => ("read-random", "ops/s"),
+            Self::StatOld => ("stat-old", "ops/s"),
+            Self::ReadOld => ("read-old", "files/s"),
+            Self::ChmodOld => ("chmod-old", "files/s"),
+            Self::RewriteOld => ("rewrite-old", "files/s"),
+            Self::RenameOld => ("rename-old", "ops/s"),
+            Self::RemoveOld => ("remove-old", "files/s"),
+            Self::MixedOld => ("mixed-old", "files/s"),
         }
+    }
+
+    /// Returns whether its files have to age between preparation and measurement.
+    pub(super) const fn needs_old_files(self) -> bool {
+        matches!(
+            self,
+            Self::StatOld
+                | Self::ReadOld
+                | Self::ChmodOld
+                | Self::RewriteOld
+                | Self::RenameOld
+                | Self::RemoveOld
+                | Self::MixedOld
+        )
+    }
+
+    /// Returns whether it drops the kernel's caches.
+    pub(super) const fn needs_root(self) -> bool {
+        matches!(self, Self::StatCold) || self.needs_old_files()
     }
 }
 
@@ -77,33 +122,58 @@ pub(super) struct Workspace<'a> {
 }
 
 impl Workspace<'_> {
-    /// Prepares a workload, runs it, and returns its rate.
+    /// Runs a prepared workload, and returns its rate.
     pub(super) fn measure(&self, workload: Workload) -> anyhow::Result<f64> {
-        // No store can compress it.
-        let mut content = vec![0; MIB];
-        getrandom::fill(&mut content).map_err(|error| anyhow::anyhow!("no source of randomness: {error}"))?;
-        self.prepare(workload, &mut content)?;
+        let mut content = random_content()?;
         let begun = Instant::now();
         let done = self.run(workload, &mut content)?;
+        if workload.needs_old_files() {
+            self.commit_deferred_changes()?;
+        }
         Ok(done as f64 / begun.elapsed().as_secs_f64())
     }
 
-    fn prepare(&self, workload: Workload, content: &mut [u8]) -> anyhow::Result<()> {
+    /// Creates the files that a workload needs.
+    pub(super) fn prepare(&self, workload: Workload) -> anyhow::Result<()> {
+        let content = &mut random_content()?;
         (0..THREADS).try_for_each(|thread| fs::create_dir(self.root.join(thread.to_string())))?;
         match workload {
             Workload::Create | Workload::Mkdir | Workload::Unpack | Workload::AppendFsync | Workload::WriteLarge => {}
-            Workload::WriteSmall | Workload::Open | Workload::StatCold | Workload::Rename | Workload::Unlink => {
+            Workload::WriteSmall
+            | Workload::Open
+            | Workload::StatCold
+            | Workload::StatOld
+            | Workload::Rename
+            | Workload::Unlink => {
                 self.run(Workload::Create, content)?;
             }
-            Workload::WriteRandom | Workload::ReadLarge | Workload::ReadRandom => {
+            Workload::OverwriteFsync | Workload::WriteRandom | Workload::ReadLarge | Workload::ReadRandom => {
                 self.run(Workload::WriteLarge, content)?;
                 fadvise(File::open(self.large())?, 0, None, Advice::DontNeed)?;
             }
+            Workload::ReadOld
+            | Workload::ChmodOld
+            | Workload::RewriteOld
+            | Workload::RemoveOld
+            | Workload::MixedOld => {
+                self.write_tree(content, true)?;
+            }
+            Workload::RenameOld => {
+                self.create_large_directory()?;
+            }
+        }
+        if workload.needs_old_files() {
+            self.commit_deferred_changes()?;
         }
         if workload == Workload::StatCold {
             forget_names()?;
         }
         Ok(())
+    }
+
+    /// Syncs the directory, which on a mount of Ashlar waits for all earlier changes.
+    fn commit_deferred_changes(&self) -> io::Result<()> {
+        File::open(self.root)?.sync_all()
     }
 
     /// Returns how many operations it did, or how many MiB it moved.
@@ -113,7 +183,7 @@ impl Workspace<'_> {
             Workload::Create => self.each(THREADS, |number| File::create_new(self.small(number))),
             Workload::WriteSmall => self.each(THREADS, |number| open_to_write(&self.small(number))?.write_all(page)),
             Workload::Open => self.each(THREADS, |number| File::open(self.small(number))),
-            Workload::StatCold => self.each(THREADS, |number| fs::metadata(self.small(number))),
+            Workload::StatCold | Workload::StatOld => self.each(THREADS, |number| fs::metadata(self.small(number))),
             Workload::Rename => {
                 self.each(THREADS, |number| fs::rename(self.small(number), self.small(number).with_extension("new")))
             }
@@ -124,9 +194,16 @@ impl Workspace<'_> {
                 let file = File::options().create_new(true).append(true).open(self.large())?;
                 self.each(1, |_| (&file).write_all(page).and_then(|()| file.sync_all()))
             }
+            Workload::OverwriteFsync => {
+                let file = open_to_write(&self.large())?;
+                self.each(1, |number| {
+                    file.write_all_at(&content[..DATABASE_PAGE], self.scattered(number, DATABASE_PAGE))?;
+                    file.sync_all()
+                })
+            }
             Workload::WriteRandom => {
                 let file = open_to_write(&self.large())?;
-                let done = self.each(1, |number| file.write_all_at(page, self.scattered(number)))?;
+                let done = self.each(1, |number| file.write_all_at(page, self.scattered(number, PAGE)))?;
                 Ok(file.sync_all().map(|()| done)?)
             }
             Workload::WriteLarge => {
@@ -141,12 +218,22 @@ impl Workspace<'_> {
             Workload::ReadRandom => {
                 let file = File::open(self.large())?;
                 fadvise(&file, 0, None, Advice::Random)?;
-                self.each(THREADS, |number| file.read_exact_at(&mut [0; PAGE], self.scattered(number)))
+                self.each(THREADS, |number| file.read_exact_at(&mut [0; PAGE], self.scattered(number, PAGE)))
+            }
+            Workload::ReadOld => self.read_tree(),
+            Workload::ChmodOld => self.chmod_tree(),
+            Workload::RewriteOld => self.write_tree(content, false),
+            Workload::RenameOld => self.rename_in_large_directory(),
+            Workload::RemoveOld => self.remove_tree(),
+            Workload::MixedOld => {
+                self.read_tree()?;
+                self.chmod_tree()?;
+                self.remove_tree()
             }
         }
     }
 
-    fn each<T>(&self, threads: u32, operation: impl Fn(u32) -> io::Result<T> + Sync) -> anyhow::Result<u64> {
+    pub(super) fn each<T>(&self, threads: u32, operation: impl Fn(u32) -> io::Result<T> + Sync) -> anyhow::Result<u64> {
         let work = &|first| {
             for number in (first..self.files).step_by(threads as usize) {
                 self.stop.check()?;
@@ -174,8 +261,8 @@ impl Workspace<'_> {
     }
 
     /// Returns the offset of a page. The factor is a prime, so no page comes twice before all have come.
-    fn scattered(&self, number: u32) -> u64 {
-        u64::from(number) * 2_654_435_761 % (self.mib() * (MIB / PAGE) as u64) * PAGE as u64
+    fn scattered(&self, number: u32, page: usize) -> u64 {
+        u64::from(number) * 2_654_435_761 % (self.mib() * (MIB / page) as u64) * page as u64
     }
 
     fn small(&self, number: u32) -> PathBuf {
@@ -185,6 +272,13 @@ impl Workspace<'_> {
     fn large(&self) -> PathBuf {
         self.root.join("large")
     }
+}
+
+/// Returns 1 MiB that no store can compress.
+fn random_content() -> anyhow::Result<Vec<u8>> {
+    let mut content = vec![0; MIB];
+    getrandom::fill(&mut content).map_err(|error| anyhow::anyhow!("no source of randomness: {error}"))?;
+    Ok(content)
 }
 
 fn open_to_write(path: &Path) -> io::Result<File> {

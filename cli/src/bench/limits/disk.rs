@@ -12,7 +12,7 @@ use crate::bench::cost::Meter;
 use crate::bench::report::{Sample, latencies};
 
 /// What one append adds before it is synced.
-const APPEND: usize = 4096;
+pub(super) const APPEND: usize = 4096;
 /// How long one run appends and syncs.
 const SYNC_TIME: Duration = Duration::from_secs(2);
 
@@ -50,19 +50,28 @@ pub(super) fn disk_write(ground: &BenchTarget) -> anyhow::Result<Sample> {
     Ok(Sample::of_bytes(ground.bytes.get(), cost.seconds, cost.cpu))
 }
 
-/// Appends and syncs, one after the other: what a log does that shares no sync between its writers. At most as many
-/// times as the ground has room for.
+/// Appends and syncs, one after the other, like a log that shares no sync between its writers.
 pub(super) fn fdatasync(ground: &BenchTarget) -> anyhow::Result<Sample> {
     let mut file = tempfile::tempfile_in(ground.dir)?;
-    let append = [7_u8; APPEND];
+    repeat_append(ground, |record| {
+        file.write_all(record)?;
+        Ok(file.sync_data()?)
+    })
+}
+
+/// Times calls of `append` for [`SYNC_TIME`], or until the bytes of the target are written.
+pub(super) fn repeat_append(
+    ground: &BenchTarget,
+    mut append: impl FnMut(&[u8]) -> anyhow::Result<()>,
+) -> anyhow::Result<Sample> {
+    let record = [7_u8; APPEND];
     let mut histogram = latencies();
     let most = ground.bytes.get().div_ceil(ByteSize::new(APPEND as u64).get());
     let meter = Meter::start();
-    while meter.elapsed() < SYNC_TIME && histogram.len() < most {
+    while histogram.is_empty() || (meter.elapsed() < SYNC_TIME && histogram.len() < most) {
         ground.stop.check()?;
         let began = Instant::now();
-        file.write_all(&append)?;
-        file.sync_data()?;
+        append(&record)?;
         histogram.record(began.elapsed().as_nanos() as u64)?;
     }
     let cost = meter.stop();

@@ -9,6 +9,7 @@ mod disk;
 mod encrypted;
 mod memory;
 mod network;
+mod sync_chain;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ pub(crate) const FDATASYNC: Limit = Limit { metric: "limit.fdatasync", unit: "sy
 
 pub(crate) const DISK_WRITE: Limit = Limit { metric: "limit.disk_write", unit: "MB/s", run: disk::disk_write };
 
-const ALL: [Limit; 10] = [
+const ALL: [Limit; 12] = [
     Limit { metric: "limit.memcpy", unit: "MB/s", run: memory::memcpy },
     Limit { metric: "limit.crc32", unit: "MB/s", run: memory::crc32 },
     Limit { metric: "limit.tcp", unit: "MB/s", run: network::tcp },
@@ -49,6 +50,8 @@ const ALL: [Limit; 10] = [
     FSYNC3,
     DISK_WRITE,
     FDATASYNC,
+    Limit { metric: "limit.sync_chain", unit: "syncs/s", run: sync_chain::one_hop },
+    Limit { metric: "limit.sync_chain3", unit: "syncs/s", run: sync_chain::three_hops },
 ];
 
 /// Where and with how much a limit is measured.

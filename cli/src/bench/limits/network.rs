@@ -14,7 +14,7 @@ use crate::bench::cost::Meter;
 use crate::bench::report::Sample;
 
 /// What the last reader answers when everything has arrived: the clock stops then, not when the last piece was sent.
-const ARRIVED: [u8; 1] = [1];
+pub(super) const ARRIVED: [u8; 1] = [1];
 
 pub(super) fn tcp(ground: &BenchTarget) -> anyhow::Result<Sample> {
     let piece = vec![7_u8; PIECE];
