@@ -6,6 +6,7 @@
 //! 3. Every wait has a deadline, and says what it waited for when the deadline passes.
 //! 4. A test that calls [`Cluster::finish`] fails on any ERROR in the logs that it did not expect.
 
+mod clock;
 mod cluster;
 pub mod containers;
 mod content;
@@ -28,6 +29,7 @@ mod tree;
 mod wait;
 mod wire;
 
+pub use clock::ShiftedClock;
 pub use cluster::{Cluster, Options, binary, host_address};
 pub use content::{Pattern, check_content};
 pub use disks::SmallDisks;

@@ -8,18 +8,21 @@ use integration_tests::{Cluster, Options, manual, until};
 
 use crate::snapshots::{has, names, put, refused};
 
-const ROUND: &str = "ashlar mirror --config primary.toml /data --to standby.toml:/data --verify";
+pub(crate) const ROUND: &str = "ashlar mirror --config primary.toml /data --to standby.toml:/data --verify";
 
-struct Sites {
-    primary: Cluster,
-    standby: Cluster,
+pub(crate) struct Sites {
+    pub(crate) primary: Cluster,
+    pub(crate) standby: Cluster,
 }
 
 impl Sites {
-    async fn start() -> Result<Self> {
+    pub(crate) async fn start() -> Result<Self> {
         let options =
             Options { namenodes: 1, datanodes: 1, init: vec!["--keys"], superuser: true, ..Options::default() }
                 .with("ASHLAR_NAMENODE__REPLICATION", "1")
+                .with("ASHLAR_NAMENODE__BLOCK_SIZE", "4MiB")
+                .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s")
+                .with("ASHLAR_DATANODE__RESERVE", "4MiB")
                 .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s");
         let (primary, standby) = (Cluster::start(options.clone()).await?, Cluster::start(options).await?);
         primary.shell("ashlar fs mkdir -p /data/sub")?;
@@ -27,13 +30,13 @@ impl Sites {
     }
 
     /// Replaces the file names of the manual with those of the clusters.
-    fn fill(&self, line: &str) -> String {
+    pub(crate) fn fill(&self, line: &str) -> String {
         let config = |cluster: &Cluster| cluster.root().join("client.toml").display().to_string();
         line.replace("primary.toml", &config(&self.primary)).replace("standby.toml", &config(&self.standby))
     }
 
     /// Runs a command line, and returns all that it printed.
-    fn run(&self, line: &str) -> Result<String> {
+    pub(crate) fn run(&self, line: &str) -> Result<String> {
         self.primary
             .shell(&format!("out=$({} 2>&1) && echo \"$out\" || {{ echo \"$out\" >&2; exit 1; }}", self.fill(line)))
     }
@@ -44,7 +47,7 @@ impl Sites {
             .try_for_each(|line| self.primary.shell(&self.fill(line)).map(drop))
     }
 
-    async fn finish(self) -> Result<()> {
+    pub(crate) async fn finish(self) -> Result<()> {
         self.primary.finish(&[]).await?;
         self.standby.finish(&[]).await
     }

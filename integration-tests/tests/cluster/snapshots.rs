@@ -1,10 +1,10 @@
 //! Snapshots through the command line: their content, their space, restores and schedules.
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, Pattern, until};
+use integration_tests::{Cluster, Options, Pattern, until, until_some};
 use serde_json::Value;
 
-async fn start() -> Result<Cluster> {
+pub(crate) async fn start() -> Result<Cluster> {
     let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() };
     let cluster = Cluster::start(options.fast_repair().with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     cluster.shell("ashlar fs mkdir -p /data/sub && ashlar fs snapshot allow /data --limit 4")?;
@@ -37,9 +37,10 @@ pub(crate) fn names(cluster: &Cluster, directory: &str) -> Result<Vec<String>> {
     Ok(lines.iter().filter_map(|line| line["name"].as_str().map(str::to_owned)).collect())
 }
 
-fn snapshot_bytes(cluster: &Cluster) -> Result<u64> {
+/// Returns the space that only snapshots hold, if the leader reports it in time.
+pub(crate) fn snapshot_bytes(cluster: &Cluster) -> Result<Option<u64>> {
     let status: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
-    status["occupancy"]["snapshots"].as_u64().with_context(|| format!("no snapshot space in {status}"))
+    Ok(status["occupancy"]["snapshots"].as_u64())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,9 +52,13 @@ async fn a_snapshot_keeps_removed_data_until_it_is_deleted() -> Result<()> {
     ensure!(cluster.ashlar(&["fs", "snapshot", "create", "/data", "monday"])? == "/data/.snapshot/monday\n");
     cluster.shell("ashlar fs rm -r --skip-trash /data/sub && ashlar admin reclaim --yes")?;
     put(&cluster, "/data/small", 3, 200)?;
-    until("status shows the space of the snapshot", async || Ok(snapshot_bytes(&cluster)? >= LENGTH as u64)).await?;
+    until("status shows the space of the snapshot", async || Ok(snapshot_bytes(&cluster)? >= Some(LENGTH as u64)))
+        .await?;
     let usage = cluster.ashlar(&["fs", "du", "--snapshots", "--bytes", "/"])?;
     ensure!(usage.split_whitespace().eq([&LENGTH.to_string(), "1", "/data"]), "{usage}");
+    let space = until_some("df has its figures", async || Ok(cluster.ashlar(&["fs", "df", "--json"]).ok())).await?;
+    let space: Value = serde_json::from_str(&space)?;
+    ensure!(space["snapshots"] == LENGTH && space["capacity"].as_u64() > space["free"].as_u64(), "{space}");
     let preview = cluster.ashlar(&["fs", "snapshot", "rm", "--dry-run", "/data", "monday"])?;
     ensure!(preview.contains("would free about 9.00MiB"), "{preview}");
 
@@ -66,8 +71,10 @@ async fn a_snapshot_keeps_removed_data_until_it_is_deleted() -> Result<()> {
 
     refused(&cluster, "ashlar fs snapshot rm /data monday", "add --yes")?;
     cluster.ashlar(&["fs", "snapshot", "rm", "--yes", "/data", "monday"])?;
-    until("the replica is deleted", async || Ok(snapshot_bytes(&cluster)? == 0 && cluster.replicas("dn1")?.is_empty()))
-        .await?;
+    until("the replica is deleted", async || {
+        Ok(snapshot_bytes(&cluster)? == Some(0) && cluster.replicas("dn1")?.is_empty())
+    })
+    .await?;
     cluster.finish(&[]).await
 }
 

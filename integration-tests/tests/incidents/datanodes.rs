@@ -1,9 +1,10 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, binary, until};
+use integration_tests::{Cluster, Options, ShiftedClock, binary, until};
 
 use crate::doctor::{diagnosis, well};
 
@@ -64,17 +65,9 @@ async fn clock_ahead(cluster: &mut Cluster) -> Result<()> {
 
 /// A library that puts the clock of a process an hour ahead.
 pub(crate) fn clock_library(dir: &Path) -> Result<String> {
-    let (source, library) = (dir.join("clock.c"), dir.join("clock.so"));
-    fs::write(
-        &source,
-        "#define _GNU_SOURCE\n#include <dlfcn.h>\n#include <time.h>\nint clock_gettime(clockid_t id, struct timespec *at) {\n\
-         static int (*real)(clockid_t, struct timespec *);\n\
-         if (!real) real = (int (*)(clockid_t, struct timespec *))dlsym(RTLD_NEXT, \"clock_gettime\");\n\
-         int done = real(id, at);\n if (done == 0 && id == CLOCK_REALTIME) at->tv_sec += 3600;\n return done;\n}\n",
-    )?;
-    let built = Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(&source).arg("-ldl").status()?;
-    ensure!(built.success(), "cc failed");
-    Ok(library.to_str().context("a plain name")?.to_owned())
+    let clock = ShiftedClock::build(dir)?;
+    clock.set_ahead(Duration::from_secs(3600))?;
+    Ok(clock.library)
 }
 
 async fn other_version(cluster: &mut Cluster) -> Result<()> {

@@ -68,3 +68,44 @@ async fn released_gateways_work_beside_snapshots_and_versions() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn versioning_and_snapshots_are_refused_below_level_3() -> Result<()> {
+    const LOCK: &[u8] =
+        b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
+    const LIFECYCLE: &[u8] = b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>\
+        <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
+    let archive = Archive::new(Release::V0_2, 125);
+    let (cluster, s3) = (archive.open(binary(), binary()).await?, archive.s3_client()?);
+    ensure!(s3.send("PUT", "/plain", &[], b"").await?.status == 200);
+    for (setting, document) in [("versioning", VERSIONING), ("object-lock", LOCK), ("lifecycle", LIFECYCLE)] {
+        let answer = s3.send("PUT", "/plain", &[(setting, "")], document).await?;
+        ensure!(answer.status == 501 && answer.text().contains("finalized"), "{setting}: {}", answer.text());
+    }
+    s3.put("/plain/key", b"first").await?;
+    s3.put("/plain/key", b"second").await?;
+    let (state, versions) =
+        (s3.get("/plain", &[("versioning", "")]).await?, s3.get("/plain", &[("versions", "")]).await?);
+    ensure!(state.status == 200 && !state.text().contains("<Status>"), "{}", state.text());
+    ensure!(versions.text().matches("<VersionId>null<").count() == 1, "{}", versions.text());
+    ensure!(s3.get("/plain/key", &[("versionId", "null")]).await?.text() == "second");
+    ensure!(s3.get("/plain/key", &[("versionId", "ver_7")]).await?.status == 404);
+    let allowed =
+        cluster.shell("ASHLAR_CLIENT__USER__UID=0 ASHLAR_CLIENT__USER__GID=0 ashlar fs snapshot allow /s3/plain");
+    ensure!(allowed.as_ref().is_err_and(|error| error.to_string().contains("finalized")), "{allowed:?}");
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn released_namenodes_count_as_having_no_snapshots() -> Result<()> {
+    for release in Release::ALL {
+        let options = Options { namenodes: 1, datanodes: 1, program: Some(release.binary()?), ..Options::default() };
+        let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+        let has_figure = |space: String| space.split_whitespace().nth(2) == Some("0");
+        until("df shows no snapshots", async || Ok(cluster.ashlar(&["fs", "df", "--bytes"]).is_ok_and(has_figure)))
+            .await?;
+        until("the doctor finds nothing", async || Ok(cluster.ashlar(&["admin", "doctor"]).is_ok())).await?;
+        cluster.finish(&[]).await?;
+    }
+    Ok(())
+}

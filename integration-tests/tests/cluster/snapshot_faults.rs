@@ -1,0 +1,164 @@
+//! Snapshots and restores under interruptions, quotas, full disks and the loss of nodes.
+
+use std::pin::pin;
+use std::task::Poll;
+
+use anyhow::{Context, Result, ensure};
+use client::{Client, CreateOptions, MkdirOptions, TransferProgress};
+use integration_tests::{Cluster, Options, SmallDisks, skipped, until};
+use types::Path;
+
+use crate::snapshots::{has, names, put, refused, snapshot_bytes, start};
+
+const LENGTH: usize = 300_000;
+
+pub(crate) fn skipped_without_root(what: &str) -> bool {
+    skipped(what, &[(!rustix::process::geteuid().is_root()).then_some("only root can mount a small file system")])
+}
+
+fn path(text: &str) -> Result<Path> {
+    Ok(Path::parse(text.as_bytes())?)
+}
+
+/// Removes the only present name of a file that the snapshot `kept` contains, so that the snapshot alone holds its blocks.
+async fn leave_to_snapshot(cluster: &Cluster, length: usize) -> Result<()> {
+    put(cluster, "/data/file", 1, length)?;
+    cluster.shell("ashlar fs snapshot create /data kept && ashlar fs rm --skip-trash /data/file")?;
+    cluster.shell("ashlar admin reclaim --yes")?;
+    until("only the snapshot holds the blocks", async || Ok(snapshot_bytes(cluster)? >= Some(length as u64))).await
+}
+
+/// Abandons a restore as soon as it has changed some entries, without any cleanup, as a killed process does.
+async fn interrupt_restore(client: Client, entries: u64) -> Result<()> {
+    let (snapshot, progress) = (client.snapshot(&path("/data")?, "kept").await?, TransferProgress::default());
+    {
+        let mut restore = pin!(client.restore_snapshot(&snapshot, &progress));
+        let finished = std::future::poll_fn(|context| match restore.as_mut().poll(context) {
+            Poll::Pending if progress.entries() >= entries => Poll::Ready(None),
+            polled => polled.map(Some),
+        });
+        let finished = finished.await;
+        ensure!(finished.is_none(), "the restore ended before entry {entries}: {finished:?}");
+    }
+    Ok(client.close().await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_restore_resumes() -> Result<()> {
+    const DIRECTORIES: usize = 6;
+    let cluster = start().await?;
+    let client = cluster.client().await?;
+    client.allow_snapshots(&path("/data")?, 16).await?;
+    let write = async |name: String, content: &'static str| -> Result<()> {
+        let options = CreateOptions { overwrite: true, ..CreateOptions::default() };
+        Ok(client.put(&path(&name)?, content.into(), options).await.map(drop)?)
+    };
+    for number in 0..DIRECTORIES {
+        client.mkdir(&path(&format!("/data/{number}"))?, MkdirOptions::default()).await?;
+        for name in ["unchanged", "replaced", "removed"] {
+            write(format!("/data/{number}/{name}"), name).await?;
+        }
+    }
+    client.create_snapshot(&path("/data")?, "kept").await?;
+    for number in 0..DIRECTORIES {
+        write(format!("/data/{number}/replaced"), "new content").await?;
+        write(format!("/data/{number}/added"), "added").await?;
+        client.remove_file(&path(&format!("/data/{number}/removed"))?).await?;
+        client.rename(&path(&format!("/data/{number}"))?, &path(&format!("/data/moved-{number}"))?, false).await?;
+    }
+    client.create_snapshot(&path("/data")?, "changed").await?;
+    client.close().await?;
+
+    for entries in [1, 10, 4] {
+        interrupt_restore(cluster.client().await?, entries).await?;
+    }
+    ensure!(cluster.ashlar(&["fs", "ls", "/data"])?.contains(".ashlar-staging-"));
+    let first_undo = names(&cluster, "/data")?[2].clone();
+    for (name, expected) in [("kept", "kept"), (first_undo.as_str(), "changed")] {
+        cluster.ashlar(&["fs", "snapshot", "restore", "--yes", "/data", name])?;
+        let local = tempfile::tempdir()?;
+        let get = format!("ashlar fs get -r /data present && ashlar fs get -r /data/.snapshot/{expected} expected");
+        cluster.shell(&format!("cd {} && {get} && diff -r expected present >&2", local.path().display()))?;
+    }
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_resumes_after_an_exceeded_quota() -> Result<()> {
+    const RESTORE: &str = "ashlar fs snapshot restore --yes /data kept";
+    let cluster = start().await?;
+    leave_to_snapshot(&cluster, LENGTH).await?;
+    cluster.shell("ashlar fs touch /data/added && ashlar fs quota --space 100KiB /data")?;
+    refused(&cluster, RESTORE, "quota exceeded")?;
+    refused(&cluster, RESTORE, "/data is partly restored")?;
+    cluster.shell(&format!("ashlar fs quota --space 400KiB /data && {RESTORE}"))?;
+    ensure!(has(&cluster, "/data/file", 1, LENGTH) && cluster.ashlar(&["fs", "ls", "/data"])? == "file\nsub/\n");
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_snapshots_on_a_full_disk_and_a_restore_needs_no_space() -> Result<()> {
+    const LARGE: usize = 12 << 20;
+    if skipped_without_root("snapshots on a full disk") {
+        return Ok(());
+    }
+    let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }
+        .with("ASHLAR_NAMENODE__REPLICATION", "1")
+        .with("ASHLAR_NAMENODE__BLOCK_SIZE", "4MiB")
+        .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s")
+        .with("ASHLAR_DATANODE__RESERVE", "4MiB");
+    let mut cluster = Cluster::start(options).await?;
+    let _disks = SmallDisks::of(&mut cluster, &["dn1"], "32m").await?;
+    cluster.shell("ashlar fs mkdir /data && ashlar fs snapshot allow /data")?;
+    leave_to_snapshot(&cluster, LARGE).await?;
+    std::fs::write(cluster.root().join("dn1").canonicalize()?.with_file_name("filler"), vec![1; 17 << 20])?;
+    until("the doctor names the snapshots", async || {
+        let findings = cluster.ashlar_raw(&["admin", "doctor"]).stdout;
+        Ok(String::from_utf8_lossy(&findings).contains("snapshots hold 12.0MiB"))
+    })
+    .await?;
+    ensure!(put(&cluster, "/other", 2, LARGE).is_err(), "the disk is full");
+    cluster.shell("ashlar fs snapshot restore --yes /data kept")?;
+    ensure!(has(&cluster, "/data/file", 1, LARGE));
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metadata_backup_restores_snapshots() -> Result<()> {
+    let mut cluster = start().await?;
+    leave_to_snapshot(&cluster, LENGTH).await?;
+    let (backup, config) = (cluster.root().join("metadata.backup"), cluster.config("nn1"));
+    cluster.shell(&format!("ashlar admin backup {} && ashlar fs snapshot create /data lost", backup.display()))?;
+    cluster.kill("nn1")?;
+    std::fs::remove_dir_all(cluster.root().join("nn1"))?;
+    cluster.shell(&format!("ashlar restore -c {} {}", config.display(), backup.display()))?;
+    cluster.spawn("nn1")?;
+    until("it leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
+    cluster.until_healthy().await?;
+    ensure!(names(&cluster, "/data")? == ["kept"] && has(&cluster, "/data/.snapshot/kept/file", 1, LENGTH));
+
+    put(&cluster, "/data/file", 2, LENGTH)?;
+    cluster.shell("ashlar fs snapshot create /data new && ashlar fs snapshot restore --yes /data kept")?;
+    ensure!(has(&cluster, "/data/file", 1, LENGTH) && has(&cluster, "/data/.snapshot/new/file", 2, LENGTH));
+    cluster.ashlar(&["admin", "fsck"])?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn decommission_moves_blocks_that_only_a_snapshot_holds() -> Result<()> {
+    let options = Options { namenodes: 1, datanodes: 2, superuser: true, ..Options::default() };
+    let options = options
+        .with("ASHLAR_NAMENODE__REPLICATION", "1")
+        .with("ASHLAR_NAMENODE__SCAN_INTERVAL", "500ms")
+        .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s");
+    let mut cluster = Cluster::start(options).await?;
+    cluster.shell("ashlar fs mkdir /data && ashlar fs snapshot allow /data")?;
+    leave_to_snapshot(&cluster, LENGTH).await?;
+    let has_replicas = |name: &&str| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty());
+    let holder = ["dn1", "dn2"].into_iter().find(has_replicas).context("a datanode has the block")?;
+    cluster.ashlar(&["admin", "decommission", "--yes", holder])?;
+    cluster.stop(holder).await?;
+    std::fs::remove_dir_all(cluster.root().join(holder))?;
+    ensure!(has(&cluster, "/data/.snapshot/kept/file", 1, LENGTH));
+    cluster.finish(&[]).await
+}
