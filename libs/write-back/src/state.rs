@@ -69,6 +69,8 @@ pub(crate) struct FileState {
     /// The session on which all dirty data depends that is not frozen.
     pub(crate) session: Option<SessionId>,
     pub(crate) block_map: Option<BlockMap>,
+    /// A map that newer attributes have superseded. It is used only if another client has removed the file.
+    pub(crate) superseded_map: Option<BlockMap>,
     /// Counts the invalidations of `block_map`.
     pub(crate) block_map_version: u64,
     /// The first permanent failure to store data.
@@ -93,6 +95,7 @@ impl FileState {
             clear_suid: false,
             session: None,
             block_map: None,
+            superseded_map: None,
             block_map_version: 0,
             failed: None,
             frozen_batches: 0,
@@ -148,7 +151,7 @@ impl FileState {
     }
 
     pub(crate) fn invalidate_block_map(&mut self) {
-        self.block_map = None;
+        (self.block_map, self.superseded_map) = (None, None);
         self.block_map_version += 1;
     }
 
@@ -169,7 +172,9 @@ impl FileState {
             return;
         }
         if self.attributes.length != attributes.length || self.attributes.ctime != attributes.ctime {
+            let last = self.block_map.take().or(self.superseded_map.take());
             self.invalidate_block_map();
+            self.superseded_map = last;
         }
         self.attributes = attributes;
     }

@@ -19,12 +19,13 @@ impl BufferedFile {
         let mut state = self.lock();
         state.attributes_ticket = state.attributes_ticket.max(Some(ticket));
         let Some(reader) = reader else { return };
+        let is_current = reader.attributes().ctime >= state.attributes.ctime;
+        let map = BlockMap { reader: Arc::new(reader), ticket, fetched_at: Instant::now(), is_derived: false };
         // Replies may overtake each other.
-        if state.block_map.as_ref().is_none_or(|known| known.ticket <= ticket)
-            && reader.attributes().ctime >= state.attributes.ctime
-        {
-            state.block_map =
-                Some(BlockMap { reader: Arc::new(reader), ticket, fetched_at: Instant::now(), is_derived: false });
+        if !is_current {
+            state.superseded_map.get_or_insert(map);
+        } else if state.block_map.as_ref().is_none_or(|known| known.ticket <= ticket) {
+            state.block_map = Some(map);
         }
     }
 
@@ -85,7 +86,8 @@ impl BufferedFile {
             if let Some(known) = state.block_map.as_ref().filter(|known| self.is_usable(known)) {
                 return Ok(known.clone());
             }
-            (state.block_map_version, ticket, state.block_map.clone())
+            let outdated = state.block_map.as_ref().or(state.superseded_map.as_ref()).filter(|_| !refresh);
+            (state.block_map_version, ticket, outdated.cloned())
         };
         let reader = match (self.reader().open(self.inode).await, outdated) {
             // Another client removed the file before the cluster knew that it is open here.
