@@ -16,7 +16,7 @@ use super::volume::Volume;
 use super::writing::{Writing, ZerosAhead};
 use crate::{direct, write_behind};
 
-/// How much is written before the kernel is asked to begin with it: closing then waits for the tail only.
+/// The bytes after which write-out is started, so that closing waits only for the tail.
 const WRITE_BEHIND: u64 = 8 << 20;
 
 impl Volume {

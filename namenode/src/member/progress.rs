@@ -1,4 +1,4 @@
-//! Numbers that the threads of a namenode tell each other. Each number has one writer and only grows.
+//! Counters that the threads of a namenode share. Each has one writer and only grows.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
