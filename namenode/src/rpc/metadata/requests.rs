@@ -374,7 +374,8 @@ impl Client {
     }
 }
 
-/// Readers need locks and handles. Deferred changes and the records of journals are acknowledged already.
+/// Readers need locks and handles. Deferred changes and the records of journals are acknowledged already, and a file is
+/// unreadable until the recovery of its journal ends.
 const fn is_allowed_in_safe_mode(command: &Command) -> bool {
     match command {
         Command::OpenHandle(open) => open.create.is_none() && !open.rights.write,
@@ -382,7 +383,8 @@ const fn is_allowed_in_safe_mode(command: &Command) -> bool {
         | Command::SetLock(_)
         | Command::ReleaseLocks(_)
         | Command::CommitDeferred(_)
-        | Command::CloseJournal(_) => true,
+        | Command::CloseJournal(_)
+        | Command::AcceptJournalLoss(_) => true,
         _ => false,
     }
 }
