@@ -26,6 +26,7 @@ mod full_disk;
 mod half_put;
 mod inline_limit;
 mod inventories;
+mod journal_faults;
 mod leader_loss;
 mod leader_pause;
 mod lifecycle;

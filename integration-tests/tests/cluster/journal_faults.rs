@@ -1,0 +1,229 @@
+//! Write journals under power cuts, damaged replicas, a drain and a restore.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use client::{Client, ContentOptions, CreateOptions, Edit, FileJournal};
+use integration_tests::{Cluster, Options, Pattern, journal_counts, no_disks_here, skipped, until};
+use types::{Path, Timestamp};
+
+const LENGTH: usize = 64 << 10;
+/// Not a multiple of the chunk size, so that each sync rewrites the last chunk.
+const RECORD: usize = 1500;
+/// Enough syncs for the datanodes to write zeros ahead.
+const RECORDS: u64 = 20;
+const NODES: [&str; 4] = ["nn1", "dn1", "dn2", "dn3"];
+
+/// The steps of a journal, in their order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Opened,
+    Synced,
+    BlockStored,
+    Checkpointed,
+    SyncedAgain,
+    HandedOver,
+    Closed,
+}
+
+/// A file with a journal, and the content that was acknowledged.
+struct JournaledFile {
+    client: Client,
+    path: Path,
+    journal: FileJournal,
+    content: Vec<u8>,
+}
+
+impl JournaledFile {
+    async fn create(client: &Client, name: &str) -> Result<Self> {
+        let (path, content) = (Path::parse(format!("/{name}").as_bytes())?, Pattern(0).bytes(0, LENGTH));
+        client.put(&path, content.clone(), CreateOptions::default()).await?;
+        let journal = client.open_journal(client.stat(&path).await?.inode).await?;
+        Ok(Self { client: client.clone(), path, journal, content: content.to_vec() })
+    }
+
+    /// Syncs records that overlap each other and those of other rounds.
+    async fn write(&mut self, round: u64) -> Result<()> {
+        for number in 0..RECORDS {
+            let (offset, data) = (number * 1000 + round, record(round, number));
+            self.content[offset as usize..][..RECORD].copy_from_slice(&data);
+            let end = self.journal.append(&[(offset, data)], Timestamp::EPOCH).context("the journal has room")?;
+            ensure!(self.journal.wait_until_durable(end).await);
+        }
+        Ok(())
+    }
+
+    /// Stores the whole content as a block, and optionally commits it with a checkpoint.
+    async fn store(&self, commits: bool) -> Result<()> {
+        let copies = self.client.stat(&self.path).await?.copies();
+        let block = self.client.store_block(self.content.clone().into(), copies, None).await?;
+        if commits {
+            let edits = [Edit::Block { offset: 0, length: LENGTH as u64, block: 0, block_offset: 0 }];
+            let checkpoint = self.journal.length();
+            self.journal.commit(&self.client, (vec![block], &edits), checkpoint, ContentOptions::default()).await?;
+        }
+        Ok(())
+    }
+
+    async fn advance_to(&mut self, last: Step) -> Result<()> {
+        if last >= Step::Synced {
+            self.write(1).await?;
+        }
+        if last >= Step::BlockStored {
+            self.store(last >= Step::Checkpointed).await?;
+        }
+        if last >= Step::SyncedAgain {
+            self.write(2).await?;
+        }
+        if last == Step::HandedOver {
+            self.journal.hand_over().await?;
+        }
+        if last == Step::Closed {
+            self.store(true).await?;
+            self.journal.close().await?;
+        }
+        Ok(())
+    }
+
+    fn check(&self, cluster: &Cluster) -> Result<()> {
+        let output = cluster.ashlar_raw(&["fs", "cat", &self.path.to_string()]);
+        ensure!(output.stdout == self.content, "{}: {}", self.path, String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    }
+}
+
+fn record(round: u64, number: u64) -> Bytes {
+    Pattern(round << 32 | number).bytes(0, RECORD)
+}
+
+fn options() -> Options {
+    Options { namenodes: 1, superuser: true, ..Options::default() }
+        .fast_repair()
+        .with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
+}
+
+fn cut_power_and_restart(cluster: &mut Cluster) -> Result<()> {
+    NODES.into_iter().try_for_each(|name| cluster.disk(name)?.cut_power())?;
+    cluster.kill_all()?;
+    NODES.into_iter().try_for_each(|name| cluster.disk(name)?.remount().and_then(|()| cluster.spawn(name)))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn power_cut_after_each_step_keeps_acknowledged_records() -> Result<()> {
+    if skipped("power_cut_after_each_step_keeps_acknowledged_records", &[no_disks_here()]) {
+        return Ok(());
+    }
+    let options = options().with("ASHLAR_DATANODE__RESERVE", "4MiB").with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB");
+    let mut cluster =
+        Cluster::start(NODES.into_iter().fold(options, |options, name| options.on_disk(name, 192))).await?;
+    let (client, mut files) = (cluster.client().await?, Vec::new());
+    cluster.ashlar(&["admin", "job", "pause", "recovery"])?;
+    let steps = [Step::Opened, Step::Synced, Step::BlockStored, Step::Checkpointed, Step::SyncedAgain];
+    for step in steps.into_iter().chain([Step::HandedOver, Step::Closed]) {
+        let mut file = JournaledFile::create(&client, &format!("{step:?}")).await?;
+        file.advance_to(step).await?;
+        files.push(file);
+    }
+    ensure!(journal_counts(&cluster).await? == (5, 1));
+    cut_power_and_restart(&mut cluster)?;
+    until("recovery runs", async || Ok(cluster.ashlar(&["admin", "job", "resume", "recovery"]).is_ok())).await?;
+    // This cut interrupts the recovery, and the next one follows it.
+    for file in &files {
+        file.journal.hand_over().await?;
+    }
+    for _ in 0..2 {
+        cut_power_and_restart(&mut cluster)?;
+        cluster.until_healthy().await?;
+        files.iter().try_for_each(|file| file.check(&cluster))?;
+    }
+    ensure!(journal_counts(&cluster).await? == (0, 0));
+    // A process may notice the failure of its disk before it is killed.
+    cluster.finish(&["Input/output error", "Read-only file system"]).await
+}
+
+/// Flips a bit of a record in the only unfinished replica of a datanode.
+fn damage_record(cluster: &Cluster, datanode: &str, record: &[u8]) -> Result<()> {
+    let path = fs::read_dir(cluster.root().join(datanode).join("writing"))?.next().context("a replica")??.path();
+    let at = fs::read(&path)?.windows(record.len()).position(|bytes| bytes == record).context("the record")?;
+    Ok(File::options().write(true).open(path)?.write_all_at(&[record[0] ^ 1], at as u64)?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_waits_for_the_only_intact_replica() -> Result<()> {
+    let mut cluster = Cluster::start(options()).await?;
+    let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
+    file.advance_to(Step::Synced).await?;
+    cluster.kill("dn3")?;
+    // One datanode finds the damage while it runs, and the other at its start.
+    damage_record(&cluster, "dn1", &record(1, 3))?;
+    cluster.kill("dn2")?;
+    damage_record(&cluster, "dn2", &record(1, 9))?;
+    cluster.spawn("dn2")?;
+    file.journal.hand_over().await?;
+    until("doctor reports the journal", async || {
+        Ok(String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?.contains("--accept-loss"))
+    })
+    .await?;
+    cluster.spawn("dn3")?;
+    file.check(&cluster)?;
+    until("the block is repaired", async || Ok(cluster.is_whole())).await?;
+    cluster.kill("dn3")?;
+    file.check(&cluster)?;
+    cluster.finish(&["damaged", "checksum"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn loss_can_be_accepted_in_safe_mode() -> Result<()> {
+    let mut cluster = Cluster::start(Options { datanodes: 1, ..options() }).await?;
+    let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
+    file.advance_to(Step::Synced).await?;
+    cluster.kill("dn1")?;
+    file.journal.hand_over().await?;
+    cluster.ashlar(&["admin", "safemode", "enter"])?;
+    cluster.ashlar(&["fs", "recover", "--accept-loss", "/file"])?;
+    ensure!(journal_counts(&cluster).await? == (0, 0));
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drain_waits_for_a_journal_and_keeps_its_records() -> Result<()> {
+    let mut cluster = Cluster::start(options().with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
+    file.advance_to(Step::Synced).await?;
+    let is_writing = |name: &&str| {
+        fs::read_dir(cluster.root().join(name).join("writing")).is_ok_and(|mut replicas| replicas.next().is_some())
+    };
+    let holder = NODES.into_iter().find(is_writing).context("a datanode has the journal")?;
+    cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", holder])?;
+    until("the job names the file", async || {
+        let job = cluster.ashlar(&["admin", "job", "show", "1"])?;
+        Ok(job.contains("/file (blk_") && job.contains("being written"))
+    })
+    .await?;
+    file.write(2).await?;
+    file.journal.hand_over().await?;
+    until("the drain ends", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("decommissioned"))).await?;
+    cluster.kill(holder)?;
+    file.check(&cluster)?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_returns_a_journaled_file_to_its_checkpoint() -> Result<()> {
+    let mut cluster = Cluster::start(options()).await?;
+    let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
+    file.advance_to(Step::Checkpointed).await?;
+    let checkpointed = file.content.clone();
+    file.write(2).await?;
+    cluster.shell(&format!("ashlar admin backup {}/backup", cluster.root().display()))?;
+    cluster.kill("nn1")?;
+    fs::remove_dir_all(cluster.root().join("nn1"))?;
+    cluster.shell(&format!("ashlar restore -c {0}/node-nn1.toml {0}/backup", cluster.root().display()))?;
+    cluster.spawn("nn1")?;
+    file.content = checkpointed;
+    until("the datanodes are back", async || Ok(file.check(&cluster).is_ok())).await?;
+    ensure!(journal_counts(&cluster).await? == (0, 0));
+    cluster.finish(&[]).await
+}
