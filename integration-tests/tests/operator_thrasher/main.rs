@@ -49,6 +49,7 @@ episodes! {
     operations::drain_volume,
     operations::excessive_policy,
     operations::restore_snapshot,
+    operations::hold_version,
     writers::safe_mode,
     writers::fill_quota,
     writers::fill_cluster,

@@ -1,7 +1,11 @@
 //! Episodes in which an operator gives up redundancy or moves replicas.
 
+use std::fs;
+
 use anyhow::{Context, Result};
+use client::objects::{ObjectLock, PutOptions, Versioning};
 use integration_tests::Pattern;
+use types::Path;
 
 use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
 use crate::world::{SECOND_VOLUME, World};
@@ -150,12 +154,43 @@ pub(crate) async fn restore_snapshot(world: &mut World) -> Result<()> {
     Ok(())
 }
 
+/// A replaced version with a legal hold outlives all attempts to remove it, and the reclaiming of space.
+pub(crate) async fn hold_version(world: &mut World) -> Result<()> {
+    let (directory, content) = (world.new_path(), Pattern(world.rng.next()).bytes(0, 1_500_000));
+    let (client, bucket) = (world.cluster.client().await?, format!("bucket-{}", &directory[1..]));
+    let (objects, object) = (client.objects(), (bucket.as_str(), b"key".as_slice()));
+    objects.create_bucket(&bucket, &Path::parse(directory.as_bytes())?, 0o755).await?;
+    objects.set_versioning(&bucket, Versioning::Enabled).await?;
+    objects.set_versioning(&bucket, Versioning::Locking { default: None }).await?;
+    let mut writer = objects.writer(&bucket, object.1, None).await?;
+    writer.write(content.clone()).await?;
+    let lock = ObjectLock { retention: None, legal_hold: Some(true) };
+    let held = writer.finish_version(PutOptions::default(), lock).await?.version.context("a version")?.id;
+    let marker = objects.delete_current(&bucket, object.1, None).await?.context("a delete marker")?.id;
+    anyhow::ensure!(world.remove(&directory).is_err(), "a directory with a held version was removed");
+    anyhow::ensure!(objects.delete_version(object, held, None, true).await.is_err(), "a held version was deleted");
+    world.cluster.ashlar(&["admin", "reclaim", "--yes"])?;
+    objects.delete_version(object, marker, None, false).await?;
+    let file = format!("{directory}/key");
+    world.stored.insert(file.clone(), content.to_vec());
+    anyhow::ensure!(fs::remove_file(world.on_mount(1, &file)).is_err(), "a mount removed a held version");
+    let datanode = world.any_datanode();
+    world.cluster.stop(datanode).await?;
+    is_usable(world).await?;
+    world.cluster.spawn(datanode)?;
+    world.stored.remove(&file);
+    objects.set_legal_hold(object, Some(held), false).await?;
+    objects.delete_version(object, held, None, false).await?;
+    objects.delete_bucket(&bucket).await?;
+    Ok(client.close().await?)
+}
+
 /// All namenodes are lost after a backup. One is restored, so no episode can follow.
 pub(crate) async fn restore(world: &mut World) -> Result<()> {
     let (backup, config) = (world.cluster.root().join("backup"), world.cluster.config("nn1"));
     world.cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
     ["nn1", "nn2", "nn3"].into_iter().try_for_each(|namenode| world.cluster.kill(namenode))?;
-    std::fs::remove_dir_all(world.cluster.root().join("nn1"))?;
+    fs::remove_dir_all(world.cluster.root().join("nn1"))?;
     world.cluster.shell(&format!("ashlar restore -c {} {}", config.display(), backup.display()))?;
     world.cluster.spawn("nn1")?;
     let commands = first_finding(world, "safe-mode", "ashlar restore").await?;

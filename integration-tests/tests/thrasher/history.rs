@@ -101,7 +101,7 @@ impl History {
     async fn digests(&self, snapshot: &Snapshot) -> Result<Digests, Error> {
         let (mut listing, mut digests) = (self.client.list(snapshot.root).await?, Digests::new());
         while let Some(entries) = listing.next_page().await? {
-            for entry in entries {
+            for entry in entries.iter().filter(|entry| !entry.attributes.is_directory()) {
                 let mut hasher = DefaultHasher::new();
                 read_whole(&self.client, &format!("/.snapshot/{}/{}", snapshot.name, entry.name))
                     .await?

@@ -9,6 +9,7 @@ mod disks;
 mod history;
 mod journal;
 mod trouble;
+mod versions;
 mod worker;
 mod world;
 mod writing;
@@ -23,6 +24,7 @@ use integration_tests::{Cluster, Options};
 
 use history::History;
 use journal::JournalWriter;
+use versions::VersionWriter;
 use worker::Worker;
 use world::World;
 
@@ -88,9 +90,12 @@ async fn thrash(cluster: &mut Cluster, world: &Arc<World>, seed: u64, duration: 
     let superuser = Config { namenodes, user: User { uid: 0, gid: 0, groups: Vec::new() }, ..Config::default() };
     let journal = Client::connect(superuser.clone()).await?;
     let journal = JournalWriter::new(journal, Arc::clone(world), dice.child(u64::MAX - 1)).await?;
+    let versions = Client::connect(superuser.clone()).await?;
+    let versions = VersionWriter::new(versions, Arc::clone(world), dice.child(u64::MAX - 2)).await?;
     let history = History::new(Client::connect(superuser).await?, &standby.client().await?, Arc::clone(world)).await?;
     let history = tokio::spawn(history.run());
     let journal = tokio::spawn(journal.run());
+    let versions = tokio::spawn(versions.run());
     let troubled = trouble::make(cluster, world, plan(seed, duration), dice.child(u64::MAX)).await;
     world.end();
     for worker in workers {
@@ -99,8 +104,10 @@ async fn thrash(cluster: &mut Cluster, world: &Arc<World>, seed: u64, duration: 
     troubled?;
     let history = tokio::time::timeout(END, history).await.context("a snapshot or a mirror round hangs")??;
     let journal = tokio::time::timeout(END, journal).await.context("the recovery of a journal hangs")???;
+    let versions = tokio::time::timeout(END, versions).await.context("a request for a version hangs")??;
     cluster.until_healthy().await?;
     journal.finish().await?;
+    versions.finish().await?;
     history.finish().await?;
     standby.finish(&[]).await?;
     let wrong = world.violations();

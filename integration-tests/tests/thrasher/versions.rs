@@ -1,0 +1,112 @@
+//! Replaces one object of a bucket with object lock, and checks that its held versions can be read and cannot be deleted.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use client::objects::{ListKeys, ObjectLock, PutOptions, Versioning};
+use client::{Client, Error};
+use integration_tests::Pattern;
+use integration_tests::thrasher::SeededRng;
+use types::{Code, VersionId};
+
+use crate::worker::path;
+use crate::world::World;
+
+const BUCKET: &str = "versions";
+const DIRECTORY: &str = "/versions";
+const KEY: &[u8] = b"object";
+/// Versions are inline or have a block.
+const MAX_LENGTH: u64 = 64 << 10;
+const KEPT: usize = 4;
+/// Leaves most of the processor time to the workers.
+const PACE: Duration = Duration::from_secs(3);
+
+pub(crate) struct VersionWriter {
+    client: Client,
+    world: Arc<World>,
+    rng: SeededRng,
+    /// The acknowledged versions that have a legal hold, oldest first.
+    held: VecDeque<(VersionId, Vec<u8>)>,
+}
+
+impl VersionWriter {
+    pub(crate) async fn new(client: Client, world: Arc<World>, rng: SeededRng) -> Result<Self> {
+        client.objects().create_bucket(BUCKET, &path(DIRECTORY), 0o755).await?;
+        client.objects().set_versioning(BUCKET, Versioning::Enabled).await?;
+        client.objects().set_versioning(BUCKET, Versioning::Locking { default: None }).await?;
+        Ok(Self { client, world, rng, held: VecDeque::new() })
+    }
+
+    pub(crate) async fn run(mut self) -> Self {
+        let mut ticks = tokio::time::interval(PACE);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        while !self.world.is_over() {
+            let result = self.replace_and_check().await;
+            self.world.count("version", &result);
+            ticks.tick().await;
+        }
+        self
+    }
+
+    /// Checks the held versions in the healed cluster, and removes the bucket, which the ledger does not know.
+    pub(crate) async fn finish(self) -> Result<()> {
+        self.check_held().await?;
+        let objects = self.client.objects();
+        let all = ListKeys { prefix: Vec::new(), delimiter: Vec::new(), after: Vec::new(), max: 1000 };
+        // A request that has failed may have left a version.
+        for version in objects.list_versions(BUCKET, all, None).await?.items.iter().filter_map(|item| item.version) {
+            self.release_and_delete(version.id).await?;
+        }
+        objects.delete_bucket(BUCKET).await?;
+        Ok(self.client.close().await?)
+    }
+
+    async fn replace_and_check(&mut self) -> Result<(), Error> {
+        let content = Pattern(self.rng.next()).bytes(0, self.rng.between(1, MAX_LENGTH) as usize);
+        let mut writer = self.client.objects().writer(BUCKET, KEY, None).await?;
+        writer.write(content.clone()).await?;
+        let lock = ObjectLock { retention: None, legal_hold: Some(true) };
+        let stored = writer.finish_version(PutOptions::default(), lock).await?;
+        self.held.push_back((stored.version.expect("the bucket has versioning").id, content.to_vec()));
+        while self.held.len() > KEPT {
+            let (oldest, _) = self.held.pop_front().expect("there are several");
+            self.release_and_delete(oldest).await?;
+        }
+        self.check_held().await
+    }
+
+    async fn release_and_delete(&self, version: VersionId) -> Result<(), Error> {
+        let objects = self.client.objects();
+        objects.set_legal_hold((BUCKET, KEY), Some(version), false).await?;
+        objects.delete_version((BUCKET, KEY), version, None, false).await.map(drop)
+    }
+
+    async fn check_held(&self) -> Result<(), Error> {
+        if !self.held.is_empty() && self.client.delete(&path(DIRECTORY), true).await.is_ok() {
+            self.world.violation("root has removed a directory with held versions");
+        }
+        for (version, content) in &self.held {
+            if self.client.objects().delete_version((BUCKET, KEY), *version, None, true).await.is_ok() {
+                self.world.violation(format!("root has deleted the held version {version}"));
+            }
+            if self.read(*version).await?.as_ref() != Some(content) {
+                self.world.violation(format!("the held version {version} is missing or has changed"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&self, version: VersionId) -> Result<Option<Vec<u8>>, Error> {
+        let reader = match self.client.objects().open_version(BUCKET, KEY, Some(version), false).await {
+            Err(error) if error.code() == Code::NotFound => None,
+            opened => opened?.value,
+        };
+        let (Some(mut reader), mut content) = (reader, Vec::new()) else { return Ok(None) };
+        while let Some(chunk) = reader.next_chunk().await? {
+            content.extend_from_slice(&chunk);
+        }
+        Ok(Some(content))
+    }
+}
