@@ -37,6 +37,12 @@ from_conda() {
     fi
 }
 
+# conda_environment DIRECTORY PACKAGE...: needs micromamba.
+conda_environment() {
+    rm -rf "${tools:?}/$1"
+    micromamba create --quiet --yes --prefix "$tools/$1" --override-channels --channel conda-forge "${@:2}" >/dev/null
+}
+
 # from_pypi DIRECTORY PACKAGE...
 from_pypi() {
     python3 -m venv --clear "$tools/$1" && "$tools/$1/bin/pip" install --quiet --disable-pip-version-check "${@:2}"
@@ -126,7 +132,8 @@ install_s3() {
 install_web() { optional scripts/packages.sh chromium chromium-driver fonts-dejavu-core; }
 
 install_bench() {
-    scripts/packages.sh git iproute2 libfuse3-3 postgresql
+    scripts/packages.sh curl git iproute2 libfuse3-3 postgresql
+    once conda_environment minio minio-server=2025.01.20.14.49.07
     once from_debian moosefs moosefs-master moosefs-chunkserver moosefs-client
 }
 

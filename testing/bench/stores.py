@@ -1,4 +1,4 @@
-"""Mounts the file systems that `ashlar bench compare` measures. Needs root and a network namespace of its own."""
+"""Starts and mounts the stores that the benchmarks compare. Needs root and a network namespace of its own."""
 
 import os
 import subprocess
@@ -8,7 +8,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TypeVar
 
-MOOSEFS = Path.home() / ".cache/ashlar/tools/moosefs"
+TOOLS = Path.home() / ".cache/ashlar/tools"
+MOOSEFS = TOOLS / "moosefs"
 # MooseFS refuses loopback addresses. This one exists only in the benchmark's namespace.
 MOOSEFS_ADDRESS = "10.77.1.1"
 START_TIMEOUT = 60
@@ -51,11 +52,16 @@ class Stores(ExitStack):
         self.callback(lambda: subprocess.run(["umount", point], check=True))
         return point
 
-    def mount_ashlar(self, name: str, nodes: int, durability: str) -> Path:
-        """Starts a cluster with `nodes` namenodes and as many datanodes, and mounts it."""
-        cluster, point = self.root / f"{name}-cluster", self.directory(name)
-        log = self.start(f"{name}-cluster", self.ashlar, "quickstart", f"--dir={cluster}", f"--namenodes={nodes}", f"--datanodes={nodes}")
+    def start_ashlar(self, name: str, nodes: int, *options: str) -> Path:
+        """Starts a cluster with `nodes` namenodes and as many datanodes, and returns its directory."""
+        cluster = self.root / f"{name}-cluster"
+        log = self.start(cluster.name, self.ashlar, "quickstart", f"--dir={cluster}", f"--namenodes={nodes}", f"--datanodes={nodes}", *options)
         wait_until(f"the cluster {name} is ready", lambda: "ashlar is ready" in log.read_text())
+        return cluster
+
+    def mount_ashlar(self, name: str, nodes: int, durability: str) -> Path:
+        """Starts a cluster, and mounts it."""
+        cluster, point = self.start_ashlar(name, nodes), self.directory(name)
         self.start(name, self.ashlar, "mount", "--foreground", f"--config={cluster}/client.toml", "-o", f"durability={durability}", point)
         return self.mounted(point)
 

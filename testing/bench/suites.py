@@ -63,6 +63,7 @@ SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
     "repair": lambda suites: suites.bench("repair --size=4GiB --files=32"),
     "s3": lambda suites: suites.bench("s3"),
     "s3-without-md5": Suites.s3_without_md5,
+    "s3-peers": lambda suites: suites.script("s3_peers.py", suites.ashlar),
     "s3-memory": lambda suites: suites.script("s3_memory.py"),
     "mount": lambda suites: suites.bench("mount"),
     "compare": Suites.compare,
