@@ -343,7 +343,7 @@ impl Connection {
         let now = Instant::now();
         let mut behind = false;
         if let Some((lead, changes)) = self.lead.as_ref().zip(batch.changes) {
-            lead.watching.told(changes);
+            lead.watching.handle_changes(changes);
         }
         for reply in batch.replies {
             match self.operations.reply(reply, now) {

@@ -247,8 +247,8 @@ impl Watching {
         self.state().watchers.values_mut().for_each(WatchedInodes::doubt);
     }
 
-    /// What the leader tells.
-    pub(crate) fn told(&self, mut changes: v1::Changes) {
+    /// Handles a message of the leader about changes and recalls.
+    pub(crate) fn handle_changes(&self, mut changes: v1::Changes) {
         changes.recalled.retain(|inode| !self.journals.recall(InodeId::new(*inode)));
         self.recalled.add(changes.recalled);
         self.wanted.add(changes.wanted);

@@ -9,7 +9,7 @@ fn watching(inodes: &[u64]) -> (Watching, u64) {
 
 fn tell(watching: &Watching, changes: Vec<(u64, Option<What>)>) {
     let changes = changes.into_iter().map(|(inode, what)| v1::Change { inode, what }).collect();
-    watching.told(v1::Changes { changes, everything: false, ..Default::default() });
+    watching.handle_changes(v1::Changes { changes, everything: false, ..Default::default() });
 }
 
 fn name(text: &str) -> Option<What> {
