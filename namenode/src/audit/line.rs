@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use namespace::audit::AuditSubject;
 use namespace::query;
+use namespace::view::{View, ViewError};
 use proto::v1;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -20,16 +21,26 @@ use crate::state::store::Store;
 pub(super) struct Paths(HashMap<InodeId, Option<Arc<[u8]>>>);
 
 impl Paths {
-    /// Where an inode is now; none if it has no name any more.
+    /// Returns the current path of an inode, or `None` if it has no name.
     fn find(&mut self, store: &Store, inode: InodeId) -> Option<Arc<[u8]>> {
-        let look = || match query::path(&store.state().snapshot(), inode) {
-            Ok(path) => path.map(Arc::from),
-            Err(error) => {
-                warn!(%inode, %error, "cannot read the path of an audited inode");
-                None
-            }
-        };
-        self.0.entry(inode).or_insert_with(look).clone()
+        if let Some(known) = self.0.get(&inode) {
+            return known.clone();
+        }
+        let path = self.read(&store.state().snapshot(), inode).unwrap_or_else(|error| {
+            warn!(%inode, %error, "cannot read the path of an audited inode");
+            None
+        });
+        self.0.entry(inode).or_insert(path.map(Arc::from)).clone()
+    }
+
+    fn read(&self, view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>>, ViewError> {
+        // An earlier entry usually names the parent, which spares the walk to the root.
+        if let Some((parent, name)) = query::parent(view, inode)?
+            && let Some(Some(base)) = self.0.get(&parent)
+        {
+            return Ok(Some(joined(base, &name)));
+        }
+        query::path(view, inode)
     }
 }
 

@@ -258,6 +258,11 @@ pub fn path(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>>, ViewErr
     resolve::path_to(view, inode)
 }
 
+/// Returns the directory and the first name of an inode, without checking that the directory is still in the tree.
+pub fn parent(view: &impl View, inode: InodeId) -> Result<Option<(InodeId, Vec<u8>)>, ViewError> {
+    Ok(resolve::first_slot(view, inode)?.map(|slot| (slot.directory, slot.name)))
+}
+
 pub(crate) fn find(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<InodeRow, QueryError> {
     let row = resolve::find_inode(view, caller, place).map(|(_, row)| row);
     if matches!(row, Err(QueryError::Refused(Error::NotFound { .. }))) && view.system()?.is_none() {

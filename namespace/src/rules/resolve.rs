@@ -115,15 +115,19 @@ pub(crate) fn base_directory(view: &impl View, caller: Caller<'_>, base: InodeId
     })
 }
 
+/// Returns the entry of a directory, or the first entry of another inode.
+pub(crate) fn first_slot(view: &impl View, inode: InodeId) -> Result<Option<EntryRef>, ViewError> {
+    Ok(match view.link(inode)? {
+        Some(link) => Some(EntryRef { directory: link.parent, name: link.name }),
+        None => view.directory(inode)?.map(|row| EntryRef { directory: row.parent, name: row.name }),
+    })
+}
+
 fn slot_of_inode(view: &impl View, caller: Caller<'_>, inode: InodeId) -> Outcome<EntryRef> {
     if inode == InodeId::ROOT {
         return Ok(EntryRef::root());
     }
-    let slot = match view.link(inode)? {
-        Some(link) => Some(EntryRef { directory: link.parent, name: link.name }),
-        None => view.directory(inode)?.map(|row| EntryRef { directory: row.parent, name: row.name }),
-    };
-    let Some(slot) = slot else { return Err(Error::NotFound { place: inode.to_string() }.into()) };
+    let Some(slot) = first_slot(view, inode)? else { return Err(Error::NotFound { place: inode.to_string() }.into()) };
     let first = match is_attached(view, slot.directory)? {
         true => caller.check_way(view, slot.directory).map(|()| slot),
         false => Err(Error::NotFound { place: inode.to_string() }.into()),
