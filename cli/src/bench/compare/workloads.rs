@@ -45,7 +45,9 @@ pub(super) enum Workload {
     WriteRandom,
     /// Write the large file and fsync
     WriteLarge,
-    /// Read the large file, which is not in the page cache
+    /// Read the large file for the first time after it was written
+    ReadFirst,
+    /// Read the large file again; it is in the caches of servers, but not in that of the directory
     ReadLarge,
     /// Read 4 KiB at random offsets of the large file, in four threads
     ReadRandom,
@@ -81,6 +83,7 @@ impl Workload {
             Self::OverwriteFsync => ("overwrite-fsync", "ops/s"),
             Self::WriteRandom => ("write-random", "ops/s"),
             Self::WriteLarge => ("write-large", "MiB/s"),
+            Self::ReadFirst => ("read-first", "MiB/s"),
             Self::ReadLarge => ("read-large", "MiB/s"),
             Self::ReadRandom => ("read-random", "ops/s"),
             Self::StatOld => ("stat-old", "ops/s"),
@@ -147,9 +150,18 @@ impl Workspace<'_> {
             | Workload::Unlink => {
                 self.run(Workload::Create, content)?;
             }
-            Workload::OverwriteFsync | Workload::WriteRandom | Workload::ReadLarge | Workload::ReadRandom => {
+            Workload::OverwriteFsync
+            | Workload::WriteRandom
+            | Workload::ReadFirst
+            | Workload::ReadLarge
+            | Workload::ReadRandom => {
                 self.run(Workload::WriteLarge, content)?;
-                fadvise(File::open(self.large())?, 0, None, Advice::DontNeed)?;
+                if matches!(workload, Workload::ReadLarge | Workload::ReadRandom) {
+                    // A store may have written past the page cache of its servers.
+                    self.evict_large_file()?;
+                    self.run(Workload::ReadLarge, content)?;
+                }
+                self.evict_large_file()?;
             }
             Workload::ReadOld
             | Workload::ChmodOld
@@ -169,6 +181,11 @@ impl Workspace<'_> {
             forget_names()?;
         }
         Ok(())
+    }
+
+    /// Drops the large file from the page cache of the file system that is measured.
+    fn evict_large_file(&self) -> io::Result<()> {
+        Ok(fadvise(File::open(self.large())?, 0, None, Advice::DontNeed)?)
     }
 
     /// Syncs the directory, which on a mount of Ashlar waits for all earlier changes.
@@ -211,7 +228,7 @@ impl Workspace<'_> {
                 let done = self.each_mib(|offset| file.write_all_at(content, offset))?;
                 Ok(file.sync_all().map(|()| done)?)
             }
-            Workload::ReadLarge => {
+            Workload::ReadFirst | Workload::ReadLarge => {
                 let file = File::open(self.large())?;
                 self.each_mib(|offset| file.read_exact_at(content, offset))
             }
