@@ -75,6 +75,11 @@ impl FileReader {
         &self.file.attributes
     }
 
+    /// Returns whether the reader has the whole content in memory, so that reading needs no request.
+    pub fn is_inline(&self) -> bool {
+        self.file.inline().is_some()
+    }
+
     /// Returns a reader for the file after a successful [`Client::commit`], without sending a request.
     ///
     /// `attributes` are those that the commit returned, and `written` must cover all bytes that it changed. The new reader starts at

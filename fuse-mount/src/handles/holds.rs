@@ -1,8 +1,8 @@
-//! Files that are open here, as the cluster knows them: a file that loses its last name lives on until it is closed.
+//! Registers open files with the cluster, so that a file that loses its last name exists until it is closed.
 //!
-//! Opening does not wait for that to be known: the request is on its way when the program goes on. What takes names away through this mount
-//! waits until everything is known that was opened before ([`Holds::settle`]). Closing is said some time later, many files at once: a program
-//! that opens a file again finds it held. If the file changes, or loses its name, that ends soon.
+//! `open` does not wait for the registration. An operation that removes a name through this mount first waits for the registrations of
+//! all earlier opens ([`Holds::settle`]). Closes are reported later and in batches, so that reopening a file needs no request. A file that
+//! changes or loses its name is reported soon.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -19,6 +19,7 @@ use types::{Code, InodeId, SessionId};
 use write_back::{Actor, AttributeCache as _};
 
 use crate::coherence::{Coherence, Ticket};
+use crate::handles::scan::ScanDetector;
 
 /// Files closed within this time are told of at once.
 const GATHER: Duration = Duration::from_millis(100);
@@ -37,6 +38,8 @@ pub(crate) struct Holds {
     state: Mutex<State>,
     closed: Notify,
     turns: Semaphore,
+    /// Ends the delay of postponed registrations.
+    settling: Notify,
     /// Everything below this number in [`State::next`] has been said.
     said: watch::Sender<u64>,
 }
@@ -53,6 +56,7 @@ struct State {
     /// The numbers of opened files that are being said, and that of the next.
     unsaid: BTreeSet<u64>,
     next: u64,
+    scan: ScanDetector,
 }
 
 /// How often a file is open here, and under which session the cluster knows it.
@@ -68,8 +72,8 @@ struct OpenCount {
 impl Holds {
     pub(crate) fn new(client: Client, coherence: Arc<Coherence>) -> Arc<Self> {
         let said = watch::Sender::new(0);
-        let (closed, turns) = (Notify::new(), Semaphore::new(AT_ONCE));
-        let holds = Arc::new(Self { client, coherence, state: Mutex::default(), closed, turns, said });
+        let (closed, settling, turns) = (Notify::new(), Notify::new(), Semaphore::new(AT_ONCE));
+        let holds = Arc::new(Self { client, coherence, state: Mutex::default(), closed, turns, settling, said });
         let closed = Arc::downgrade(&holds);
         tokio::spawn(async move {
             while let Some(holds) = closed.upgrade() {
@@ -89,13 +93,23 @@ impl Holds {
 
     /// A file is opened here; `known` if the cluster has been told by what opened it.
     pub(crate) fn open(self: &Arc<Self>, inode: InodeId, known: Option<SessionId>, actor: &Actor) {
+        self.count_open(inode, known, actor, false);
+    }
+
+    /// Counts a read-only open of a file whose whole content is in memory. During a scan its registration is postponed: the descriptor
+    /// stays readable even if another machine removes the file first.
+    pub(crate) fn open_cached(self: &Arc<Self>, inode: InodeId, actor: &Actor) {
+        self.count_open(inode, None, actor, true);
+    }
+
+    fn count_open(self: &Arc<Self>, inode: InodeId, known: Option<SessionId>, actor: &Actor, is_cached: bool) {
         // A handle does not keep a snapshot from being deleted.
         if client::is_in_snapshot(inode) {
             return;
         }
         let mut state = self.lock();
         known.iter().for_each(|session| self.watch(&mut state, *session));
-        let State { held, lingering, closed, .. } = &mut *state;
+        let State { held, lingering, closed, scan, .. } = &mut *state;
         let held = held.entry(inode).or_default();
         held.count += 1;
         held.actor = actor.clone();
@@ -109,9 +123,12 @@ impl Holds {
             }
             Some(session) => held.known = Some(session),
             None if is_new => {
+                let due = is_cached.then(|| scan.count_open(Instant::now())).flatten();
                 drop(state);
-                self.tell_opened(inode);
+                self.start_registration(inode, due.map(|due| (due, actor.clone())));
             }
+            // The registration of the first handle may be postponed, and this one is not covered by the cached content.
+            None if !is_cached && held.known.is_none() => self.settling.notify_waiters(),
             None => {}
         }
     }
@@ -155,12 +172,13 @@ impl Holds {
             lost.push(*inode);
         }
         drop(state);
-        lost.into_iter().for_each(|inode| self.tell_opened(inode));
+        lost.into_iter().for_each(|inode| self.start_registration(inode, None));
     }
 
     /// Waits until the cluster knows of every file that was opened here before.
     pub(crate) async fn settle(&self) {
         let next = self.lock().next;
+        self.settling.notify_waiters();
         let mut said = self.said.subscribe();
         said.wait_for(|below| *below >= next).await.expect("the sender is in this");
     }
@@ -238,8 +256,9 @@ impl Holds {
         });
     }
 
-    /// Says that a file is open. The request is on its way when this returns, so that whoever hears of the open file from a program is later.
-    fn tell_opened(self: &Arc<Self>, inode: InodeId) {
+    /// Registers an open file. Unless it is postponed, the request is sent before this returns, so that it precedes any removal that the
+    /// program causes on another machine.
+    fn start_registration(self: &Arc<Self>, inode: InodeId, postponed: Option<(Instant, Actor)>) {
         let number = {
             let mut state = self.lock();
             let number = state.next;
@@ -249,7 +268,10 @@ impl Holds {
         };
         let holds = self.clone();
         let mut saying = Box::pin(async move {
-            holds.say_opened(inode).await;
+            if let Some((due, _)) = &postponed {
+                let _ = tokio::time::timeout_at((*due).into(), holds.settling.notified()).await;
+            }
+            holds.register(inode, postponed.map(|(_, actor)| actor)).await;
             let mut state = holds.lock();
             state.unsaid.remove(&number);
             holds.said.send_replace(state.unsaid.first().copied().unwrap_or(state.next));
@@ -259,10 +281,16 @@ impl Holds {
         }
     }
 
-    async fn say_opened(self: &Arc<Self>, inode: InodeId) {
+    /// With `opener`, a file that is already closed is registered too, so that the next scan needs no request.
+    async fn register(self: &Arc<Self>, inode: InodeId, opener: Option<Actor>) {
         let _turn = self.turns.acquire().await.expect("the semaphore is never closed");
-        // What was closed again need not be known, nor what another told meanwhile.
-        let actor = self.lock().held.get(&inode).filter(|held| held.known.is_none()).map(|held| held.actor.clone());
+        let actor = {
+            let state = self.lock();
+            match state.held.get(&inode) {
+                Some(held) => held.known.is_none().then(|| held.actor.clone()),
+                None => opener.filter(|_| self.may_linger(&state, inode).is_some()),
+            }
+        };
         let Some(actor) = actor else { return };
         match actor.client(&self.client).open_handle(inode, HandleOptions::default()).await {
             Ok((_, session)) => self.known(inode, session, actor),

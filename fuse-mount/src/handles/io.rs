@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 
-use client::{Attributes, Client, ContentOptions, HandleOptions, NewHandleFile};
+use client::{Attributes, Client, ContentOptions, FileReader, HandleOptions, NewHandleFile};
 use fuser::{Errno, FileHandle, LockOwner};
 use types::{Code, InodeId, MAX_FILE, Name};
 use write_back::{Actor, AttributeCache as _, WriteOrigin};
@@ -97,7 +97,11 @@ impl Files {
         {
             return Err(error.into());
         }
-        self.holds.open(inode, None, &actor);
+        if !flags.writes() && known.0.as_ref().is_some_and(FileReader::is_inline) {
+            self.holds.open_cached(inode, &actor);
+        } else {
+            self.holds.open(inode, None, &actor);
+        }
         Ok(self.open(attributes, known, flags, inode, actor))
     }
 

@@ -7,3 +7,4 @@ pub(crate) mod files;
 pub(crate) mod holds;
 pub(crate) mod io;
 pub(crate) mod locks;
+mod scan;

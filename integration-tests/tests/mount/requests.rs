@@ -151,3 +151,32 @@ async fn a_file_that_was_read_is_opened_again_without_a_request() -> Result<()> 
     }
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_opened_in_a_scan_stay_readable_after_removal() -> Result<()> {
+    if crate::skipped("files_opened_in_a_scan_stay_readable_after_removal") {
+        return Ok(());
+    }
+    const FILES: u64 = 200;
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let client = cluster.client().await?;
+    let mount = Mounted::start(&cluster, &[])?;
+    for (name, is_local) in [("here", true), ("there", false)] {
+        make_files(&client, &format!("/{name}"), FILES).await?;
+        let directory = mount.path().join(name);
+        let files = (0..FILES).map(|number| File::open(directory.join(number.to_string())));
+        let files = files.collect::<std::io::Result<Vec<_>>>()?;
+        if is_local {
+            fs::remove_dir_all(&directory)?;
+        } else {
+            client.delete(Path::parse(b"/there")?, true).await?;
+        }
+        for (number, mut file) in (0..FILES).zip(files) {
+            let mut content = Vec::new();
+            file.read_to_end(&mut content).with_context(|| format!("{name}/{number}"))?;
+            ensure!(content.len() as u64 == number % 7 && file.metadata()?.len() == number % 7, "{name}/{number}");
+        }
+    }
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
