@@ -33,6 +33,8 @@ pub(crate) struct OpenFile {
     pub(crate) notes: bool,
     /// Opened for reading and writing, as a writable shared mapping requires.
     mappable: bool,
+    /// Opened by execve(2). The handle stays open while the program runs.
+    executes: bool,
     /// The directories whose quotas limit what is written through it.
     pub(crate) bounds: Vec<InodeId>,
 }
@@ -127,6 +129,12 @@ impl Files {
         self.mappable().contains_key(&inode)
     }
 
+    /// Returns whether a process runs the file through this mount. Visits every open handle.
+    pub(crate) fn is_executing(&self, inode: InodeId) -> bool {
+        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        open.values().any(|open| open.executes && open.file.inode == inode)
+    }
+
     pub(crate) fn has_mappable_files(&self) -> bool {
         !self.mappable().is_empty()
     }
@@ -209,7 +217,8 @@ impl Files {
         if mappable {
             *self.mappable().entry(inode).or_default() += 1;
         }
-        let open = Arc::new(OpenFile { file, actor, direct, synchronous, notes, mappable, bounds });
+        let executes = flags.executes();
+        let open = Arc::new(OpenFile { file, actor, direct, synchronous, notes, mappable, executes, bounds });
         self.open.lock().unwrap_or_else(PoisonError::into_inner).insert(handle, open);
         FileHandle(handle)
     }

@@ -60,6 +60,9 @@ impl Files {
                 return Err(Errno::EROFS.into());
             }
             self.admission.check_writable().await?;
+        } else if flags.truncate() && self.is_executing(inode) {
+            // With `O_RDONLY | O_TRUNC`, the kernel makes this check only after the reply, when the content would already be lost.
+            return Err(Errno::ETXTBSY.into());
         }
         self.settle(inode).await?;
         let client = actor.client(&self.client);

@@ -1,5 +1,8 @@
 //! The flags of open(2).
 
+/// `__FMODE_EXEC` of Linux: execve(2) opens the file.
+const EXECUTE: i32 = 0o40;
+
 /// Flags of open(2), as the kernel passes them on.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Flags(pub(crate) i32);
@@ -26,6 +29,10 @@ impl Flags {
 
     pub(crate) fn truncate(self) -> bool {
         self.has(libc::O_TRUNC)
+    }
+
+    pub(crate) fn executes(self) -> bool {
+        self.has(EXECUTE)
     }
 
     pub(crate) fn reads(self) -> bool {

@@ -5,6 +5,7 @@ mod coherence;
 mod cold_lookups;
 mod delegations;
 mod differential;
+mod executables;
 mod journal;
 mod life;
 mod locks;
