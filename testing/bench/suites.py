@@ -68,6 +68,8 @@ SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
     "mount": lambda suites: suites.bench("mount"),
     "compare": Suites.compare,
     "programs": lambda suites: suites.script("programs.py", suites.ashlar),
+    "costs-1": lambda suites: suites.script("costs.py", suites.ashlar, "--nodes=1"),
+    "costs-3": lambda suites: suites.script("costs.py", suites.ashlar, "--nodes=3"),
     "growth": Suites.growth,
     "tls": lambda suites: suites.script("network.py", "throughput"),
     "lost-hosts": Suites.lost_hosts,

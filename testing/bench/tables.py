@@ -65,8 +65,8 @@ def comparison(results: list[Measurement]) -> str:
     columns = list(dict.fromkeys(found["column"] for found in results))
     values = {(found["metric"], found["column"]): number(found["value"]) for found in results}
     units = {found["metric"]: found["unit"] for found in results}
-    rows = [[f"`{metric}`", unit, *(values[metric, column] for column in columns)] for metric, unit in units.items()]
-    return table(["workload", "unit", *columns], rows)
+    rows = [[f"`{metric}`", unit, *(values.get((metric, column), "") for column in columns)] for metric, unit in units.items()]
+    return table(["metric", "unit", *columns], rows)
 
 
 def headline(results: dict[str, list[Measurement]]) -> str:

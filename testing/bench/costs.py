@@ -1,0 +1,205 @@
+#!/usr/bin/env python3
+"""Profiles workloads on a mount: requests, commits, context switches and the CPU time of each role, for one operation. Needs root.
+
+Prints one JSON object per line, and a table on standard error."""
+
+import argparse
+import os
+import random
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+from functools import partial
+from pathlib import Path
+
+import tables
+from cluster import MOUNT, Cluster, role_of
+from programs import Programs
+from results import Measurement, parse, report
+
+SYNCS = 3000
+COMMITS = 500
+OLD_FILES = 1600
+# Delegations and holds on closed files expire within this time.
+AGING_SECONDS = 12
+LARGE_MIB = 512
+UNITS = {
+    "time": "us",
+    "time on the local disk": "us",
+    "FUSE requests": "",
+    "commits": "",
+    "context switches": "",
+    "mount CPU": "us",
+    "datanode CPU": "us",
+    "namenode CPU": "us",
+    "CPU in the kernel": "%",
+}
+
+# Measures a block that performs the given number of operations.
+Meter = Callable[[int], AbstractContextManager[None]]
+
+
+def counters(cluster: Cluster) -> Counter[str]:
+    """Returns the totals since the start of the processes."""
+    totals = Counter({"commits": cluster.status()["commit"]})
+    for name, process in cluster.processes.items():
+        # Fields 14 and 15 of proc_pid_stat(5). Unlike the sums over threads, they include threads that have ended.
+        user, kernel = map(int, Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[11:13])
+        tick = 1_000_000 // os.sysconf("SC_CLK_TCK")
+        totals.update({f"{role_of(name)} CPU": (user + kernel) * tick, "all CPU": (user + kernel) * tick, "kernel CPU": kernel * tick})
+        for thread in Path(f"/proc/{process.pid}/task").iterdir():
+            with suppress(FileNotFoundError, ProcessLookupError):
+                totals["context switches"] += int((thread / "schedstat").read_text().split()[2])
+                # These threads read only from /dev/fuse, one request at a time.
+                if name == MOUNT and (thread / "comm").read_text().startswith("fuse"):
+                    totals["FUSE requests"] += int(re.findall(r"syscr: (\d+)", (thread / "io").read_text())[0])
+    return totals
+
+
+def sync(directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY)
+    os.fsync(descriptor)
+    os.close(descriptor)
+
+
+def round_trip(directory: Path, meter: Meter) -> None:
+    """The mount answers the `fsync` of an unchanged file from memory."""
+    with (directory / "file").open("wb", buffering=0) as file:
+        os.fsync(file)
+        with meter(10 * SYNCS):
+            for _ in range(10 * SYNCS):
+                os.fsync(file)
+
+
+def commit(directory: Path, meter: Meter) -> None:
+    with meter(COMMITS):
+        for number in range(COMMITS):
+            (directory / str(number)).mkdir()
+            sync(directory)
+
+
+def append_fsync(directory: Path, meter: Meter) -> None:
+    content = os.urandom(4096)
+    with (directory / "file").open("ab", buffering=0) as file, meter(SYNCS):
+        for _ in range(SYNCS):
+            file.write(content)
+            os.fsync(file)
+
+
+def overwrite_fsync(directory: Path, meter: Meter) -> None:
+    content, size, offsets = os.urandom(8192), 64 << 20, random.Random(1)
+    with (directory / "file").open("w+b", buffering=0) as file:
+        file.write(os.urandom(size))
+        os.fsync(file)
+        with meter(SYNCS):
+            for _ in range(SYNCS):
+                os.pwrite(file.fileno(), content, offsets.randrange(0, size, len(content)))
+                os.fsync(file)
+
+
+def mixed_old(directory: Path, meter: Meter) -> None:
+    tree = directory / "tree"
+    for number in range(OLD_FILES):
+        parent = tree / str(number // 256) / str(number // 16 % 16)
+        parent.mkdir(parents=True, exist_ok=True)
+        (parent / str(number)).write_bytes(bytes(4096 if number % 8 else 32768))
+    sync(directory)
+    time.sleep(AGING_SECONDS)
+    Path("/proc/sys/vm/drop_caches").write_text("3")
+    with meter(OLD_FILES):
+        subprocess.run(["find", tree, "-type", "f", "-exec", "cat", "{}", "+"], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(["chmod", "-R", "g+w", tree], check=True)
+        subprocess.run(["rm", "-r", tree], check=True)
+
+
+def write_large(directory: Path, meter: Meter) -> None:
+    content = os.urandom(1 << 20)
+    with (directory / "file").open("wb", buffering=0) as file, meter(LARGE_MIB):
+        for _ in range(LARGE_MIB):
+            file.write(content)
+        os.fsync(file)
+
+
+def source_tree(archive: Path, command: list[str | Path], directory: Path, meter: Meter) -> None:
+    """Runs a command that creates the files of the archive in its working directory."""
+    entries = subprocess.run(["tar", "-tf", archive], check=True, stdout=subprocess.PIPE).stdout.count(b"\n")
+    with meter(entries):
+        subprocess.run(command, cwd=directory, check=True)
+
+
+def profile(cluster: Cluster, workload: Callable[[Path, Meter], None], mounted: Path, local: Path) -> dict[str, float]:
+    costs: dict[str, float] = {}
+
+    @contextmanager
+    def timed(metric: str, directory: Path, operations: int) -> Iterator[None]:
+        begun = time.monotonic()
+        yield
+        sync(directory)
+        costs[metric] = (time.monotonic() - begun) * 1e6 / operations
+
+    @contextmanager
+    def counted(operations: int) -> Iterator[None]:
+        sync(mounted)
+        before = counters(cluster)
+        with timed("time", mounted, operations):
+            yield
+        used = counters(cluster) - before
+        costs.update({metric: round(used[metric] / operations, 2) for metric in UNITS.keys() - costs.keys()})
+        costs["CPU in the kernel"] = used["kernel CPU"] / used["all CPU"] * 100
+
+    mounted.mkdir()
+    workload(mounted, counted)
+    local.mkdir()
+    workload(local, partial(timed, "time on the local disk", local))
+    shutil.rmtree(local)
+    return costs
+
+
+def bare_pipeline(ashlar: str, nodes: int, scratch: Path) -> Measurement:
+    """Measures a synced append without FUSE, checksums and a namenode."""
+    command = [ashlar, "bench", "limits", "--json", "--runs=3", "--size=64MiB", f"--dir={scratch}"]
+    limits = {found["metric"]: found["value"] for found in parse(subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout)}
+    metric = "limit.sync_chain" if nodes == 1 else "limit.sync_chain3"
+    return report(metric, "us", [1e6 / limits[metric]], column="append-fsync")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("ashlar", help="the binary to measure")
+    parser.add_argument("--nodes", type=int, choices=[1, 3], default=1, help="the number of namenodes, and of datanodes")
+    parser.add_argument("--dir", help="a directory on the disk to measure")
+    arguments = parser.parse_args()
+
+    with tempfile.TemporaryDirectory(prefix="ashlar-costs-", dir=arguments.dir) as name:
+        scratch = Path(name).resolve()
+        sources = Programs(scratch, seconds=0)
+        workloads: dict[str, Callable[[Path, Meter], None]] = {
+            "round-trip": round_trip,
+            "commit": commit,
+            "append-fsync": append_fsync,
+            "overwrite-fsync": overwrite_fsync,
+            "tar-x": partial(source_tree, sources.archive, ["tar", "-xf", sources.archive]),
+            "git-clone": partial(source_tree, sources.archive, ["git", "clone", "--quiet", "--no-hardlinks", sources.origin, "."]),
+            "mixed-old": mixed_old,
+            "write-large": write_large,
+        }
+        results: list[Measurement] = []
+        with Cluster(arguments.ashlar, scratch / "cluster", arguments.nodes) as cluster:
+            cluster.start()
+            point = cluster.mount()
+            for column, workload in workloads.items():
+                os.sync()
+                costs = profile(cluster, workload, point / column, scratch / column)
+                results += [report(metric, unit, [costs[metric]], column=column) for metric, unit in UNITS.items()]
+        results.append(bare_pipeline(arguments.ashlar, arguments.nodes, scratch))
+    print(tables.comparison(results), end="", file=sys.stderr)
+
+
+if __name__ == "__main__":
+    main()
