@@ -73,7 +73,8 @@ def main() -> None:
                 for column, endpoint in endpoints.items():
                     prefix = f"{run}-{streams}"
                     samples[f"PUT, {streams} at a time", column].append(endpoint.rate(prefix, streams, "--upload-file", source))
-                    samples[f"GET, {streams} at a time", column].append(endpoint.rate(prefix, streams))
+                    for read in ("first GET", "GET"):
+                        samples[f"{read}, {streams} at a time", column].append(endpoint.rate(prefix, streams))
         results = [report(metric, "MiB/s", rates, column=column) for (metric, column), rates in samples.items()]
     print(tables.comparison(results), end="", file=sys.stderr)
 

@@ -116,7 +116,11 @@ impl<'a> Bench<'a> {
         let (mut limits, mut samples) = (vec![Vec::new(); 2], vec![Vec::new(); 5]);
         // Not counted: it makes the machine touch the memory that the objects will take.
         self.large(&Method::PUT, None).await?;
+        let mut first_gets = Vec::new();
         for _ in 0..self.args.runs {
+            // Datanodes write large objects past the page cache, so the first GET reads from the disk.
+            self.testbed.settle().await?;
+            first_gets.push(self.large(&Method::GET, None).await?);
             for (at, method) in [Method::GET, Method::PUT].iter().enumerate() {
                 self.testbed.settle().await?;
                 limits[at].push(self.large(method, Some(&bare)).await?);
@@ -135,6 +139,7 @@ impl<'a> Bench<'a> {
             reporter.print(limit)?;
             reporter.print(&Measurement::new(metric, "MB/s", samples).against(limit))?;
         }
+        reporter.print(&Measurement::new("s3.first_get", "MB/s", &first_gets))?;
         reporter.print(&Measurement::new("s3.small_put", "ops/s", &samples[2]))?;
         reporter.print(&Measurement::new("s3.small_get", "ops/s", &samples[3]))?;
         reporter.print(&Measurement::new("s3.list", "keys/s", &samples[4]))

@@ -128,6 +128,8 @@ impl Work {
                 if !ground.is_written() {
                     write(ground)?;
                 }
+                // Datanodes write large files past the page cache, while the limit has its file cached.
+                read(ground)?;
                 // Of this file only: what serves it keeps what it has.
                 fadvise(File::open(ground.large())?, 0, None, Advice::DontNeed)?;
             }
