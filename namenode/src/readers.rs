@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use namespace::ancestry::AncestryCache;
 use namespace::command::Principal;
 use namespace::delegation::{Delegation, DelegationGuard};
+use namespace::view::CachingView;
 use namespace::{Caller, QueryError};
 use proto::v1;
 use types::SessionId;
@@ -97,13 +99,14 @@ impl Reader {
             let applied = self.progress.applied.get();
             let state = self.store.state();
             let snapshot = Recent::new(state.snapshot());
-            let mut results = QueryResults::default();
+            let (mut results, ancestry) = (QueryResults::default(), AncestryCache::default());
             for (tag, query, principal) in queries {
                 let principal = principal.as_deref();
                 let caller = Caller::of_query(&snapshot, principal).map_err(|error| error.to_string())?;
                 let (datanodes, watches) = (&*self.datanodes, &*self.watches);
                 let guard = DelegationGuard::new(&snapshot).map_err(|error| error.to_string())?;
-                let ctx = Context { state: &guard, committed: &snapshot, caller, stream, session, datanodes, watches };
+                let state = &CachingView { view: &guard, ancestry: &ancestry };
+                let ctx = Context { state, committed: &snapshot, caller, stream, session, datanodes, watches };
                 let result = match query.answer(&ctx) {
                     Ok(answer) => answer,
                     Err(QueryError::Refused(error)) => v1::reply::Result::Error(wire::refusal(&error)),
@@ -113,6 +116,8 @@ impl Reader {
                 if delegations.is_empty() {
                     results.replies.push(v1::Reply { tag, applied, result: Some(result) });
                 } else {
+                    // The next query must read these directories again to find the conflict.
+                    ancestry.clear();
                     results.blocked.push((tag, delegations));
                 }
             }

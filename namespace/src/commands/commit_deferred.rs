@@ -15,11 +15,11 @@ use crate::commands::symlink::Symlink;
 use crate::commands::truncate::Truncate;
 use crate::commands::write_extents::WriteExtents;
 use crate::model::{
-    AuditedOperation, ContentTerms, DelegationRow, Error, HolderRow, NewOpenFile, Outcome, Principal, QueryError,
-    Reply, Rows, View, Where, key,
+    AncestryCache, AuditedOperation, CachingView, ContentTerms, DelegationRow, Error, HolderRow, NewOpenFile, Outcome,
+    Principal, QueryError, Reply, Rows, UsageChange, View, Where, key,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{delegations, protection, quota};
+use crate::rules::{accounting, delegations, protection, quota};
 
 /// Applies changes that the holder of delegations has already acknowledged, in their order, up to the first one that is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -81,6 +81,14 @@ struct Coverage {
     inside: BTreeSet<InodeId>,
 }
 
+/// The work that the changes of one command share, so that a change does not cost time in proportion to its depth.
+#[derive(Default)]
+struct SharedWalks {
+    ancestry: AncestryCache,
+    /// Changes of sums that have not reached these directories and the ones above them.
+    unsettled: Vec<(InodeId, UsageChange)>,
+}
+
 impl Operation for CommitDeferred {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::internal("CommitDeferred")
@@ -91,8 +99,9 @@ impl Operation for CommitDeferred {
         let mut holder = delegations::of_session(&txn.rows, session)?;
         holder.skip_to(self.next_inode);
         let (mut used, mut applied, mut refusal) = (BTreeMap::new(), 0, None);
+        let mut walks = SharedWalks::default();
         for change in &self.changes {
-            match change.apply(txn, &mut holder, &mut used) {
+            match change.apply(txn, &mut holder, &mut used, &mut walks) {
                 Ok(()) => applied += 1,
                 Err(QueryError::Refused(error)) => {
                     refusal = Some(error);
@@ -101,6 +110,7 @@ impl Operation for CommitDeferred {
                 Err(error) => return Err(error),
             }
         }
+        accounting::settle(txn, walks.unsettled)?;
         for directory in self.returned.iter().filter(|_| refusal.is_none()) {
             delegations::remove(txn, &mut holder, *directory)?;
         }
@@ -120,6 +130,7 @@ impl DeferredChange {
         txn: &mut Transaction<'_, V>,
         holder: &mut HolderRow,
         used: &mut BTreeMap<InodeId, Coverage>,
+        walks: &mut SharedWalks,
     ) -> Outcome<()> {
         let directory = self.directory;
         if !holder.directories.contains(&directory) {
@@ -143,11 +154,26 @@ impl DeferredChange {
             holder.skip_to(inode.next());
         }
         let time = self.time.max(coverage.row.granted).min(txn.now);
-        let mut step = Transaction::at(&txn.rows, txn.system.clone(), time, txn.session, Some(&self.principal));
+        let moves_tree = self.command.may_move_tree();
+        if moves_tree {
+            accounting::settle(txn, walks.unsettled.drain(..))?;
+        }
+        let view = CachingView { view: &txn.rows, ancestry: &walks.ancestry };
+        let mut step = Transaction::at(&view, txn.system.clone(), time, txn.session, Some(&self.principal));
         step.reserved_inode = self.inode;
+        step.unsettled = (!moves_tree).then(Vec::new);
         self.command.apply(&mut step, &coverage.row)?;
         protection::check_writes(&step)?;
         quota::check_all(&step)?;
+        walks.unsettled.extend(step.unsettled.take().unwrap_or_default());
+        if moves_tree {
+            walks.ancestry.clear();
+        } else if matches!(self.command, DeferredCommand::SetAttr(_)) {
+            walks.ancestry.forget_rights();
+        }
+        for (removed, _) in step.rows.writes_of(b'd').filter(|(_, value)| value.is_none()) {
+            walks.ancestry.forget_directory(key::owner_of(removed)?);
+        }
         let step = step.into_step();
         txn.absorb(step);
         Ok(())
@@ -183,6 +209,11 @@ impl DeferredCommand {
             | Self::OpenHandle(OpenHandle { place, .. })
             | Self::SoftDelete(SoftDelete { place, .. }) => [place, place],
         }
+    }
+
+    /// Returns whether the command may move or remove a directory that has entries, for which it needs exact sums.
+    const fn may_move_tree(&self) -> bool {
+        matches!(self, Self::Rename(_) | Self::SoftDelete(SoftDelete { recursive: true, .. }))
     }
 
     /// Applies the command with the settings of the grant.

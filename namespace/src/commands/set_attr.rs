@@ -7,13 +7,12 @@ use crate::commands::operation::Operation;
 use crate::model::limits::MAX_BLOCKS_CHANGED;
 use crate::model::{
     AttrChange, AuditedOperation, BlockRow, BlockState, Body, DirectoryRow, Effect, Error, ExtentRow, InodeRow,
-    Outcome, Reply, Rows, TimeKind, View, Where, codec, key, path,
+    Outcome, Reply, Rows, TimeKind, UsageChange, View, Where, codec, key, path,
 };
-use crate::rules::accounting::{self, UsageChange};
 use crate::rules::home::InodeLocation;
 use crate::rules::snapshots::holders;
 use crate::rules::transaction::Transaction;
-use crate::rules::{access, resolve, tree, xattr};
+use crate::rules::{access, accounting, resolve, tree, xattr};
 
 /// Changes attributes; absent ones stay as they are.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]

@@ -2,6 +2,7 @@
 //! this crate.
 
 pub mod access_key;
+pub mod ancestry;
 pub(crate) mod arguments;
 pub mod audit;
 pub mod background_task;
@@ -42,11 +43,13 @@ pub(crate) mod trash;
 pub(crate) mod ttl;
 pub(crate) mod upload;
 pub(crate) mod usage;
+pub(crate) mod usage_change;
 pub mod user;
 pub(crate) mod version;
 pub mod view;
 
 pub(crate) use access_key::AccessKeyRow;
+pub(crate) use ancestry::{AncestryCache, AncestryProperty, holds_for_ancestry};
 pub(crate) use arguments::{
     AttrChange, BlockDone, ClosedHandles, ContentTerms, DeletedReplica, Destination, Edit, HandleRights, Holder,
     JoinedExtent, Layout, NewOpenFile, NotedRead, OrphanReplica, Ownership, TimeKind, Where, XattrMode,
@@ -91,6 +94,7 @@ pub(crate) use trash::{SOFT_DELETED_UID, TrashRow};
 pub(crate) use ttl::ExpiredFile;
 pub(crate) use upload::{Completion, NewPart, PartContent, PartName, PartRow, UploadName, UploadRow};
 pub(crate) use usage::{Quota, QuotaKind, Totals, Usage};
+pub(crate) use usage_change::UsageChange;
 pub(crate) use user::{UserOrder, UserRow};
 pub(crate) use version::{ExpiredObject, FileVersion, LifecycleRow, LockChange, ObjectVersion, VersionRow};
-pub(crate) use view::{Page, Row, View, ViewError, Write};
+pub(crate) use view::{CachingView, Page, Row, View, ViewError, Write};

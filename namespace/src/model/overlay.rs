@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use crate::model::ancestry::AncestryCache;
 use crate::model::view::{Page, Row, View, ViewError, Write};
 
 /// A view of `base` as it will be once the writes taken in are stored.
@@ -121,6 +122,10 @@ impl<V: View> View for Overlay<'_, V> {
             }
         }
         Ok(None)
+    }
+
+    fn ancestry(&self) -> Option<&AncestryCache> {
+        self.base.ancestry().filter(|_| self.writes.is_empty())
     }
 }
 

@@ -1,5 +1,7 @@
 //! The state as `apply` and the queries see it: an ordered map of bytes.
 
+use crate::model::ancestry::AncestryCache;
+
 /// The store could not answer. The caller stops the process: a state machine that guesses is worse than none.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ViewError {
@@ -26,6 +28,11 @@ pub trait View {
 
     /// The last row with `from <= key < to`.
     fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError>;
+
+    /// Returns a cache that is valid for this state.
+    fn ancestry(&self) -> Option<&AncestryCache> {
+        None
+    }
 }
 
 /// One change of the state: a value, or nothing for a removal.
@@ -46,5 +53,30 @@ impl View for &dyn View {
 
     fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {
         (**self).last(from, to)
+    }
+}
+
+/// A state with a cache of the walks to its root.
+#[derive(Debug)]
+pub struct CachingView<'a, V> {
+    pub view: &'a V,
+    pub ancestry: &'a AncestryCache,
+}
+
+impl<V: View> View for CachingView<'_, V> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
+        self.view.get(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Page, ViewError> {
+        self.view.scan(from, to, limit)
+    }
+
+    fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {
+        self.view.last(from, to)
+    }
+
+    fn ancestry(&self) -> Option<&AncestryCache> {
+        Some(self.ancestry)
     }
 }

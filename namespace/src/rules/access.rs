@@ -10,7 +10,8 @@ use types::acl::Permissions;
 
 use crate::model::limits::MAX_CHECKED;
 use crate::model::{
-    AttrChange, Body, DirectoryRow, Error, InodeRow, Outcome, Ownership, Principal, Right, Rows, View, ViewError, key,
+    AncestryProperty, AttrChange, Body, DirectoryRow, Error, InodeRow, Outcome, Ownership, Principal, Right, Rows,
+    View, ViewError, holds_for_ancestry, key,
 };
 use crate::rules::acl;
 
@@ -101,16 +102,14 @@ impl<'a> Caller<'a> {
     /// Refuses unless every directory from `directory` up to the root lets the caller through (invariant 2). The
     /// directory must hang below the root.
     pub(crate) fn check_way(self, view: &impl View, directory: InodeId) -> Outcome<()> {
-        if self.limited().is_none() {
-            return Ok(());
-        }
-        let mut at = directory;
-        while at != InodeId::NONE {
+        let Some(principal) = self.limited() else { return Ok(()) };
+        let property = || AncestryProperty::SearchableBy(principal.clone());
+        let search = |at| -> Outcome<_> {
             let (row, parent) = directory_entry(view, at)?;
             self.check(&row, Right::Search, || show(at))?;
-            at = parent;
-        }
-        Ok(())
+            Ok(Some(parent))
+        };
+        holds_for_ancestry(view.ancestry(), property, directory, search).map(drop)
     }
 
     /// Uid and gid of who asks; the system counts as the superuser.

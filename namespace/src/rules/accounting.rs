@@ -1,85 +1,11 @@
 //! The sums that every directory keeps over what lies below it (invariant 3).
 
-use types::{ByteSize, InodeId};
+use std::collections::BTreeMap;
 
-use crate::model::{Body, DirectoryRow, FileBody, Rows, View, ViewError, key};
+use types::InodeId;
+
+use crate::model::{AncestryProperty, Body, DirectoryRow, Rows, UsageChange, View, ViewError, holds_for_ancestry, key};
 use crate::rules::transaction::Transaction;
-
-/// What a change adds to the sums of every directory above it; taken away by [`UsageChange::negated`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct UsageChange {
-    files: i64,
-    directories: i64,
-    bytes: i64,
-    raw_bytes: i64,
-    /// Of `DirectoryProtection::guarded`.
-    guarded: i64,
-}
-
-impl UsageChange {
-    pub(crate) fn file(file: &FileBody) -> Self {
-        let raw = raw_bytes(file.length, file.replication);
-        Self { files: 1, directories: 0, bytes: signed(file.length.get()), raw_bytes: signed(raw), guarded: 0 }
-    }
-
-    /// What is no directory, by its counting name.
-    pub(crate) fn of_one(body: &Body) -> Self {
-        match body {
-            Body::File(file) => Self::file(file),
-            Body::Symlink(_) | Body::Special(_) => Self { files: 1, ..Self::default() },
-            Body::Directory => Self::default(),
-        }
-    }
-
-    /// A directory and everything below it.
-    pub(crate) fn directory(row: &DirectoryRow) -> Self {
-        let usage = row.usage;
-        Self {
-            files: signed(usage.files),
-            directories: signed(usage.directories) + 1,
-            bytes: signed(usage.bytes),
-            raw_bytes: signed(usage.raw_bytes),
-            guarded: signed(row.protection().guarded),
-        }
-    }
-
-    /// A file whose length or wanted replicas change.
-    pub(crate) const fn between(before: Self, after: Self) -> Self {
-        after.plus(before.negated())
-    }
-
-    pub(crate) const fn negated(self) -> Self {
-        Self {
-            files: -self.files,
-            directories: -self.directories,
-            bytes: -self.bytes,
-            raw_bytes: -self.raw_bytes,
-            guarded: -self.guarded,
-        }
-    }
-
-    pub(crate) const fn plus(self, other: Self) -> Self {
-        Self {
-            files: self.files + other.files,
-            directories: self.directories + other.directories,
-            bytes: self.bytes + other.bytes,
-            raw_bytes: self.raw_bytes + other.raw_bytes,
-            guarded: self.guarded + other.guarded,
-        }
-    }
-
-    fn is_nothing(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
-fn signed(count: u64) -> i64 {
-    i64::try_from(count).expect("limits keep every sum below 2^63")
-}
-
-fn raw_bytes(length: ByteSize, replication: u8) -> u64 {
-    length.get() * u64::from(replication)
-}
 
 /// A change of one directory's own entries.
 #[derive(Debug, Clone, Copy)]
@@ -117,45 +43,100 @@ pub(crate) fn account<V: View>(
     entries: EntryCountChange,
     delta: UsageChange,
 ) -> Result<(), ViewError> {
-    let mut at = directory;
-    let mut entries = entries;
-    // Stands in for what an old row does not count.
-    let mut unknown = u64::from(u32::MAX);
-    while at != InodeId::NONE {
-        let Some(mut row) = txn.rows.directory(at)? else { return Ok(()) };
-        if entries.touched {
-            row.mtime = txn.now;
-            row.ctime = txn.now;
-        } else if delta.is_nothing() {
-            return Ok(());
-        }
-        let mut protection = row.protection();
-        let usage = &mut row.usage;
-        let sums = [
-            (row.subdirectories.as_mut().unwrap_or(&mut unknown), entries.subdirectories),
-            (&mut usage.entries, entries.number),
-            (&mut usage.files, delta.files),
-            (&mut usage.directories, delta.directories),
-            (&mut usage.bytes, delta.bytes),
-            (&mut usage.raw_bytes, delta.raw_bytes),
-            (&mut protection.guarded, delta.guarded),
-        ];
-        for (sum, change) in sums {
-            let changed = sum.checked_add_signed(change).filter(|sum| i64::try_from(*sum).is_ok());
-            *sum = changed.ok_or_else(|| ViewError::Row {
-                key: key::show(&key::directory(at)),
-                reason: format!("its sum {sum} cannot change by {change}"),
-            })?;
-        }
-        row.set_protection(protection);
-        if row.quota.is_some() {
-            txn.watch_quota(at);
-        }
-        txn.put_directory(at, &row);
-        entries = EntryCountChange::SAME;
-        at = row.parent;
+    if !entries.touched && delta.is_nothing() {
+        return Ok(());
+    }
+    let Some(row) = txn.rows.directory(directory)? else { return Ok(()) };
+    let mut at = add(txn, directory, row, entries, delta)?;
+    if delta.is_nothing() {
+        return Ok(());
+    }
+    if let Some(unsettled) = &mut txn.unsettled
+        && is_without_quota(txn.rows.base(), directory)?
+    {
+        unsettled.push((at, delta));
+        return Ok(());
+    }
+    while at != InodeId::NONE
+        && let Some(row) = txn.rows.directory(at)?
+    {
+        at = add(txn, at, row, EntryCountChange::SAME, delta)?;
     }
     Ok(())
+}
+
+/// Returns whether a directory exists, and has no quota at or above it.
+fn is_without_quota(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
+    let parent = |at| Ok(view.directory(at)?.filter(|row| row.quota.is_none()).map(|row| row.parent));
+    holds_for_ancestry(view.ancestry(), || AncestryProperty::WithoutQuota, directory, parent)
+}
+
+/// Applies each change to its directory and to all above, and writes each of these rows once.
+///
+/// A change of a directory that no longer exists is dropped: the removal of that directory subtracted sums that lacked it.
+pub(crate) fn settle<V: View>(
+    txn: &mut Transaction<'_, V>,
+    unsettled: impl IntoIterator<Item = (InodeId, UsageChange)>,
+) -> Result<(), ViewError> {
+    let mut totals: BTreeMap<InodeId, UsageChange> = BTreeMap::new();
+    let mut parents_first = Vec::new();
+    for (directory, delta) in unsettled {
+        let (first, mut at) = (parents_first.len(), directory);
+        while !totals.contains_key(&at)
+            && let Some(row) = txn.rows.directory(at)?
+        {
+            totals.insert(at, UsageChange::default());
+            parents_first.push((std::mem::replace(&mut at, row.parent), row));
+        }
+        parents_first[first..].reverse();
+        totals.entry(directory).and_modify(|total| *total = total.plus(delta));
+    }
+    for (directory, row) in parents_first.into_iter().rev() {
+        let delta = totals[&directory];
+        let parent = add(txn, directory, row, EntryCountChange::SAME, delta)?;
+        totals.entry(parent).and_modify(|total| *total = total.plus(delta));
+    }
+    Ok(())
+}
+
+/// Changes the sums of one directory, and returns its parent.
+fn add<V: View>(
+    txn: &mut Transaction<'_, V>,
+    directory: InodeId,
+    mut row: DirectoryRow,
+    entries: EntryCountChange,
+    delta: UsageChange,
+) -> Result<InodeId, ViewError> {
+    if entries.touched {
+        row.mtime = txn.now;
+        row.ctime = txn.now;
+    }
+    // Stands in for what an old row does not count.
+    let mut unknown = u64::from(u32::MAX);
+    let mut protection = row.protection();
+    let usage = &mut row.usage;
+    let sums = [
+        (row.subdirectories.as_mut().unwrap_or(&mut unknown), entries.subdirectories),
+        (&mut usage.entries, entries.number),
+        (&mut usage.files, delta.files),
+        (&mut usage.directories, delta.directories),
+        (&mut usage.bytes, delta.bytes),
+        (&mut usage.raw_bytes, delta.raw_bytes),
+        (&mut protection.guarded, delta.guarded),
+    ];
+    for (sum, change) in sums {
+        let changed = sum.checked_add_signed(change).filter(|sum| i64::try_from(*sum).is_ok());
+        *sum = changed.ok_or_else(|| ViewError::Row {
+            key: key::show(&key::directory(directory)),
+            reason: format!("its sum {sum} cannot change by {change}"),
+        })?;
+    }
+    row.set_protection(protection);
+    if row.quota.is_some() {
+        txn.watch_quota(directory);
+    }
+    txn.put_directory(directory, &row);
+    Ok(row.parent)
 }
 
 /// A file below `directory` got longer, or wants another number of replicas.

@@ -16,13 +16,13 @@ use types::{ByteSize, InodeId};
 
 use crate::model::limits::{MAX_EXTENTS, MAX_FILE, MAX_INLINE};
 use crate::model::{
-    Body, ContentTerms, Data, Error, FileBody, InodeRow, LeaseRow, Outcome, Reply, Right, Rows, View, Where, key, path,
+    Body, ContentTerms, Data, Error, FileBody, InodeRow, LeaseRow, Outcome, Reply, Right, Rows, UsageChange, View,
+    Where, key, path,
 };
-use crate::rules::accounting::{self, UsageChange};
 use crate::rules::extents::Splice;
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{access, resolve, xattr};
+use crate::rules::{access, accounting, resolve, xattr};
 
 impl ContentTerms {
     pub(crate) fn inline_max(&self) -> ByteSize {

@@ -8,11 +8,10 @@
 use types::InodeId;
 
 use crate::model::limits::MAX_LINKS;
-use crate::model::{Body, EntryRef, Error, InodeRow, Outcome, Rows, View, ViewError, key, rows};
-use crate::rules::accounting::{self, UsageChange};
+use crate::model::{Body, EntryRef, Error, InodeRow, Outcome, Rows, UsageChange, View, ViewError, key, rows};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{handles, resolve, xattr};
+use crate::rules::{accounting, handles, resolve, xattr};
 
 /// Gives what is in the tree under `first` another name. The slot is empty, and the sums of its directory are the
 /// caller's.

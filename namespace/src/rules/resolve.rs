@@ -4,7 +4,8 @@
 use types::{InodeId, Path};
 
 use crate::model::{
-    Body, EntryRef, Error, InodeRow, Outcome, QueryError, Right, Rows, View, ViewError, Where, key, path, rows,
+    AncestryProperty, Body, EntryRef, Error, InodeRow, Outcome, QueryError, Right, Rows, View, ViewError, Where,
+    holds_for_ancestry, key, path, rows,
 };
 use crate::rules::access::{self, Caller};
 use crate::rules::home::InodeLocation;
@@ -174,7 +175,12 @@ pub(crate) fn path_to(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>
 
 /// Whether a directory hangs below the root, rather than in a removed tree.
 pub(crate) fn is_attached(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
-    lies_in(view, directory, InodeId::ROOT)
+    let parent = |at| match at {
+        InodeId::ROOT => Ok(Some(InodeId::NONE)),
+        _ => Ok(view.directory(at)?.map(|row| row.parent).filter(|parent| *parent != InodeId::NONE)),
+    };
+    Ok(directory != InodeId::NONE
+        && holds_for_ancestry::<ViewError>(view.ancestry(), || AncestryProperty::Attached, directory, parent)?)
 }
 
 /// Returns whether `directory` is `ancestor` or below it.

@@ -9,7 +9,7 @@ use crate::model::codec::{self, EMPTY};
 use crate::model::limits::FIRST_DATANODE;
 use crate::model::{
     Applied, BlockLocation, BlockRow, DeletedReplica, DirectoryRow, Effect, Error, InodeRow, LeaseRow, LinkRow,
-    Outcome, Overlay, Principal, RemovalRow, Reply, Rows, SystemRow, View, ViewError, Write, key,
+    Outcome, Overlay, Principal, RemovalRow, Reply, Rows, SystemRow, UsageChange, View, ViewError, Write, key,
 };
 use crate::rules::access::Caller;
 
@@ -27,6 +27,9 @@ pub(crate) struct Transaction<'a, V> {
     pub(crate) reserved_inode: Option<InodeId>,
     /// Exempts the command from the immutability of versions. Only module `versions` sets it, after its own checks.
     pub(crate) changes_versions: bool,
+    /// If set, collects the changes of sums above the changed directories, unless a quota needs them at once. See
+    /// `accounting::settle`.
+    pub(crate) unsettled: Option<Vec<(InodeId, UsageChange)>>,
     effects: Vec<Effect>,
     /// Blocks that are dropped at the end unless a snapshot needs them, and the times at which their replicas are deleted.
     released: BTreeMap<BlockId, Timestamp>,
@@ -88,6 +91,7 @@ impl<'a, V: View> Transaction<'a, V> {
             system,
             session,
             changes_versions: false,
+            unsettled: None,
             effects: Vec::new(),
             released: BTreeMap::new(),
             quotas: BTreeSet::new(),

@@ -4,9 +4,9 @@ use types::{ByteSize, InodeId, Timestamp};
 
 use crate::model::{
     Body, Data, Destination, DirectoryRow, EntryRef, Error, FileBody, GarbageRow, InodeRow, Layout, Outcome, Ownership,
-    Right, Rows, Usage, View, ViewError, Where, key, limits, path,
+    Right, Rows, Usage, UsageChange, View, ViewError, Where, key, limits, path,
 };
-use crate::rules::accounting::{self, EntryCountChange, UsageChange};
+use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
 use crate::rules::{directory_settings, garbage, names, protection, resolve, xattr};

@@ -7,12 +7,11 @@ use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, SessionId};
 use crate::model::limits::{MAX_FILE, MAX_REPLICATION};
 use crate::model::{
     BlockDone, BlockLocation, BlockRow, BlockState, Data, DeletedReplica, Effect, Error, ExtentRow, FileBody, Holder,
-    InodeRow, LeaseRow, NewBlock, Outcome, Rows, ShortBlock, View, ViewError, Where, key, path, rows,
+    InodeRow, LeaseRow, NewBlock, Outcome, Rows, ShortBlock, UsageChange, View, ViewError, Where, key, path, rows,
 };
-use crate::rules::accounting::{self, UsageChange};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{garbage, xattr};
+use crate::rules::{accounting, garbage, xattr};
 
 pub(crate) struct OpenFile {
     pub(crate) row: InodeRow,

@@ -7,9 +7,9 @@ use types::{InodeId, VersionId};
 
 use crate::model::{
     Body, BucketRow, Data, DirectoryProtection, DirectoryRow, EntryRef, Error, FileVersion, InodeRow, LockChange,
-    ObjectVersion, Outcome, QueryError, Rows, VersionError, VersionRow, View, ViewError, key,
+    ObjectVersion, Outcome, QueryError, Rows, UsageChange, VersionError, VersionRow, View, ViewError, key,
 };
-use crate::rules::accounting::{self, EntryCountChange, UsageChange};
+use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions, StoredVersion, lock, noncurrent_slot};

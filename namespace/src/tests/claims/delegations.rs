@@ -1,3 +1,5 @@
+mod batches;
+
 use types::Timestamp;
 
 use super::*;

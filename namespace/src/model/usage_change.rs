@@ -1,0 +1,82 @@
+//! Changes of the sums that directories keep.
+
+use types::ByteSize;
+
+use crate::model::directory::DirectoryRow;
+use crate::model::inode::{Body, FileBody};
+
+/// What a change adds to the sums of every directory above it; taken away by [`UsageChange::negated`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct UsageChange {
+    pub(crate) files: i64,
+    pub(crate) directories: i64,
+    pub(crate) bytes: i64,
+    pub(crate) raw_bytes: i64,
+    /// Of `DirectoryProtection::guarded`.
+    pub(crate) guarded: i64,
+}
+
+impl UsageChange {
+    pub(crate) fn file(file: &FileBody) -> Self {
+        let raw = raw_bytes(file.length, file.replication);
+        Self { files: 1, directories: 0, bytes: signed(file.length.get()), raw_bytes: signed(raw), guarded: 0 }
+    }
+
+    /// What is no directory, by its counting name.
+    pub(crate) fn of_one(body: &Body) -> Self {
+        match body {
+            Body::File(file) => Self::file(file),
+            Body::Symlink(_) | Body::Special(_) => Self { files: 1, ..Self::default() },
+            Body::Directory => Self::default(),
+        }
+    }
+
+    /// A directory and everything below it.
+    pub(crate) fn directory(row: &DirectoryRow) -> Self {
+        let usage = row.usage;
+        Self {
+            files: signed(usage.files),
+            directories: signed(usage.directories) + 1,
+            bytes: signed(usage.bytes),
+            raw_bytes: signed(usage.raw_bytes),
+            guarded: signed(row.protection().guarded),
+        }
+    }
+
+    /// A file whose length or wanted replicas change.
+    pub(crate) const fn between(before: Self, after: Self) -> Self {
+        after.plus(before.negated())
+    }
+
+    pub(crate) const fn negated(self) -> Self {
+        Self {
+            files: -self.files,
+            directories: -self.directories,
+            bytes: -self.bytes,
+            raw_bytes: -self.raw_bytes,
+            guarded: -self.guarded,
+        }
+    }
+
+    pub(crate) const fn plus(self, other: Self) -> Self {
+        Self {
+            files: self.files + other.files,
+            directories: self.directories + other.directories,
+            bytes: self.bytes + other.bytes,
+            raw_bytes: self.raw_bytes + other.raw_bytes,
+            guarded: self.guarded + other.guarded,
+        }
+    }
+
+    pub(crate) fn is_nothing(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+fn signed(count: u64) -> i64 {
+    i64::try_from(count).expect("limits keep every sum below 2^63")
+}
+
+fn raw_bytes(length: ByteSize, replication: u8) -> u64 {
+    length.get() * u64::from(replication)
+}
