@@ -12,7 +12,7 @@ from stores import wait_until
 
 # The name of the mount among the processes, beside nn1, dn1 and s3.
 MOUNT = "mount"
-ROLES = {"nn": "namenode", "dn": "datanode", "s3": "gateway", MOUNT: "mount"}
+ROLES = {"nn": "namenode", "dn": "datanode", "s3": "gateway", "hd": "gateway", MOUNT: "mount"}
 # Long runs would otherwise fill the disk with the replicas of deleted and overwritten data.
 SETTINGS = {"ASHLAR_NAMENODE__DELETE_GRACE": "1s", "ASHLAR_NAMENODE__DELETE_HOLDOFF": "1s"}
 
@@ -24,7 +24,7 @@ def role_of(name: str) -> str:
 class Cluster(ExitStack):
     """`nodes` namenodes and as many datanodes in a new directory. All processes are killed at the end of the `with` block."""
 
-    def __init__(self, ashlar: str, root: Path, nodes: int, durability: str = "fsync") -> None:
+    def __init__(self, ashlar: str, root: Path, nodes: int, durability: str = "fsync", keys: bool = False) -> None:
         super().__init__()
         self.ashlar = ashlar
         self.root = root
@@ -32,7 +32,8 @@ class Cluster(ExitStack):
         self.point = root / "mount"
         self.servers = [f"{prefix}{number + 1}" for prefix in ("nn", "dn") for number in range(nodes)]
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        subprocess.run([ashlar, "init", root, f"--namenodes={nodes}", f"--datanodes={nodes}"], check=True, stdout=subprocess.DEVNULL)
+        options = [f"--namenodes={nodes}", f"--datanodes={nodes}", *(["--keys"] if keys else [])]
+        subprocess.run([ashlar, "init", root, *options], check=True, stdout=subprocess.DEVNULL)
         # Other users reach the mount through this directory.
         root.chmod(0o755)
         self.point.mkdir()
@@ -41,7 +42,10 @@ class Cluster(ExitStack):
     def run(self, *arguments: str | Path, **environment: str) -> str:
         """Runs a client command, and returns its output."""
         environment = {**os.environ, "ASHLAR_CONFIG": f"{self.root}/client.toml", **environment}
-        return subprocess.run([self.ashlar, *arguments], env=environment, check=True, stdout=subprocess.PIPE, text=True).stdout
+        done = subprocess.run([self.ashlar, *arguments], env=environment, check=False, capture_output=True, text=True)
+        if done.returncode != 0:
+            raise RuntimeError(f"{done.args} ended with status {done.returncode}:\n{done.stderr}")
+        return done.stdout
 
     def status(self) -> dict[str, Any]:
         """Returns the output of `admin status`, whose exit code is not 0 for a degraded cluster."""
@@ -110,14 +114,18 @@ class Cluster(ExitStack):
             if process.poll() is not None:
                 raise RuntimeError(f"{name} ended with status {process.returncode}:\n{self.log(name).read_text()[-4000:]}")
 
-    def cpu_seconds(self, role: str | None = None) -> float:
-        """Returns the CPU time that the running processes of a role, or of all roles, have used."""
-        ticks = 0
+    def cpu_times(self, role: str | None = None) -> tuple[float, float]:
+        """Returns the seconds that the running processes of a role, or of all roles, have used in user mode and in the kernel."""
+        user = kernel = 0
         for name, process in self.processes.items():
             if role in (None, role_of(name)):
                 # Fields 14 and 15 of proc_pid_stat(5); the program's name in field 2 can contain spaces.
-                ticks += sum(map(int, Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[11:13]))
-        return ticks / os.sysconf("SC_CLK_TCK")
+                fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
+                user, kernel = user + int(fields[11]), kernel + int(fields[12])
+        return user / os.sysconf("SC_CLK_TCK"), kernel / os.sysconf("SC_CLK_TCK")
+
+    def cpu_seconds(self, role: str | None = None) -> float:
+        return sum(self.cpu_times(role))
 
     def memory_mib(self, field: str = "RssAnon") -> dict[str, float]:
         """Returns a field of proc_pid_status(5) for the largest process of each role."""

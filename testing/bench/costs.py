@@ -19,13 +19,17 @@ from functools import partial
 from pathlib import Path
 
 import tables
-from cluster import MOUNT, Cluster, role_of
-from programs import Programs
+from cluster import MOUNT, Cluster
+from postgres import Postgres
+from programs import PGBENCH_CLIENTS, PGBENCH_SCALE, Programs
 from results import Measurement, parse, report
 
 SYNCS = 3000
 COMMITS = 500
+# Of each client of pgbench.
+TRANSACTIONS = 2000
 OLD_FILES = 1600
+STAT_FILES = 10_000
 # Delegations and holds on closed files expire within this time.
 AGING_SECONDS = 12
 LARGE_MIB = 512
@@ -47,12 +51,10 @@ Meter = Callable[[int], AbstractContextManager[None]]
 
 def counters(cluster: Cluster) -> Counter[str]:
     """Returns the totals since the start of the processes."""
-    totals = Counter({"commits": cluster.status()["commit"]})
+    totals = Counter({"commits": cluster.status()["commit"], "kernel CPU": round(cluster.cpu_times()[1] * 1e6)})
+    for role in (None, "mount", "datanode", "namenode"):
+        totals[f"{role or 'all'} CPU"] = round(cluster.cpu_seconds(role) * 1e6)
     for name, process in cluster.processes.items():
-        # Fields 14 and 15 of proc_pid_stat(5). Unlike the sums over threads, they include threads that have ended.
-        user, kernel = map(int, Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[11:13])
-        tick = 1_000_000 // os.sysconf("SC_CLK_TCK")
-        totals.update({f"{role_of(name)} CPU": (user + kernel) * tick, "all CPU": (user + kernel) * tick, "kernel CPU": kernel * tick})
         for thread in Path(f"/proc/{process.pid}/task").iterdir():
             with suppress(FileNotFoundError, ProcessLookupError):
                 totals["context switches"] += int((thread / "schedstat").read_text().split()[2])
@@ -103,15 +105,31 @@ def overwrite_fsync(directory: Path, meter: Meter) -> None:
                 os.fsync(file)
 
 
+def age(directory: Path) -> None:
+    """Waits until neither the kernel nor the mount remembers the files."""
+    sync(directory)
+    time.sleep(AGING_SECONDS)
+    Path("/proc/sys/vm/drop_caches").write_text("3")
+
+
+def stat_old(directory: Path, meter: Meter) -> None:
+    paths = [directory / str(number % 4) / str(number) for number in range(STAT_FILES)]
+    for path in paths:
+        path.parent.mkdir(exist_ok=True)
+        path.open("x").close()
+    age(directory)
+    with meter(STAT_FILES):
+        for path in paths:
+            path.stat()
+
+
 def mixed_old(directory: Path, meter: Meter) -> None:
     tree = directory / "tree"
     for number in range(OLD_FILES):
         parent = tree / str(number // 256) / str(number // 16 % 16)
         parent.mkdir(parents=True, exist_ok=True)
         (parent / str(number)).write_bytes(bytes(4096 if number % 8 else 32768))
-    sync(directory)
-    time.sleep(AGING_SECONDS)
-    Path("/proc/sys/vm/drop_caches").write_text("3")
+    age(directory)
     with meter(OLD_FILES):
         subprocess.run(["find", tree, "-type", "f", "-exec", "cat", "{}", "+"], check=True, stdout=subprocess.DEVNULL)
         subprocess.run(["chmod", "-R", "g+w", tree], check=True)
@@ -124,6 +142,19 @@ def write_large(directory: Path, meter: Meter) -> None:
         for _ in range(LARGE_MIB):
             file.write(content)
         os.fsync(file)
+
+
+def pgbench(directory: Path, meter: Meter) -> None:
+    with tempfile.TemporaryDirectory(prefix="ashlar-postgres-") as runtime:
+        Path(runtime).chmod(0o755)
+        server = Postgres(directory / "data", Path(runtime) / "postgres", [])
+        try:
+            server.create(PGBENCH_SCALE)
+            server.query("checkpoint")
+            with meter(PGBENCH_CLIENTS * TRANSACTIONS):
+                server.run("pgbench", "--no-vacuum", f"--client={PGBENCH_CLIENTS}", "--jobs=2", f"--transactions={TRANSACTIONS}")
+        finally:
+            server.abort()
 
 
 def source_tree(archive: Path, command: list[str | Path], directory: Path, meter: Meter) -> None:
@@ -176,16 +207,20 @@ def main() -> None:
     parser.add_argument("--dir", help="a directory on the disk to measure")
     arguments = parser.parse_args()
 
+    os.umask(0o022)
     with tempfile.TemporaryDirectory(prefix="ashlar-costs-", dir=arguments.dir) as name:
         scratch = Path(name).resolve()
+        scratch.chmod(0o755)
         sources = Programs(scratch, seconds=0)
         workloads: dict[str, Callable[[Path, Meter], None]] = {
             "round-trip": round_trip,
             "commit": commit,
             "append-fsync": append_fsync,
             "overwrite-fsync": overwrite_fsync,
+            "pgbench": pgbench,
             "tar-x": partial(source_tree, sources.archive, ["tar", "-xf", sources.archive]),
             "git-clone": partial(source_tree, sources.archive, ["git", "clone", "--quiet", "--no-hardlinks", sources.origin, "."]),
+            "stat-old": stat_old,
             "mixed-old": mixed_old,
             "write-large": write_large,
         }
