@@ -7,6 +7,7 @@ use bytes::Bytes;
 use proto::v1;
 use proto::v1::intended_path::Kind as IntendedPath;
 use proto::v1::op::Kind as Op;
+use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
 use types::{ByteSize, Code, InodeId, Timestamp};
 
@@ -87,8 +88,28 @@ impl Client {
         copies: Copies,
         durability: Option<Durability>,
     ) -> Result<StoredBlock, Error> {
-        let stored = store(self, data, copies, level(self, durability)).await;
+        self.store_block_from(vec![data], copies, durability).await
+    }
+
+    /// Stores the concatenation of `pieces` like [`Self::store_block`], without copying them.
+    pub async fn store_block_from(
+        &self,
+        pieces: Vec<Bytes>,
+        copies: Copies,
+        durability: Option<Durability>,
+    ) -> Result<StoredBlock, Error> {
+        let stored = store(self, pieces, copies, level(self, durability)).await;
         stored.map_err(|fault| Error::new("store", "a block", fault))
+    }
+
+    /// Copies bytes that are about to be written. Copies of up to 1 MiB reuse memory, which saves page faults.
+    pub fn copy_to_buffer(&self, data: &[u8]) -> Bytes {
+        if !(MAX_DATA / 2 + 1..=MAX_DATA).contains(&data.len()) {
+            return Bytes::copy_from_slice(data);
+        }
+        let mut buffer = self.0.buffers.take();
+        buffer.bytes_mut().extend_from_slice(data);
+        buffer.freeze()
     }
 
     /// Atomically applies edits that overwrite or extend the content of a file.
@@ -417,7 +438,7 @@ impl Client {
             let piece = data.split_to(data.len().min(longest));
             let length = piece.len() as u64;
             edits.push(Edit::Block { offset, length, block: blocks.len(), block_offset: 0 });
-            blocks.push(store(self, piece, file.copies(), level(self, options.durability)).await?);
+            blocks.push(store(self, vec![piece], file.copies(), level(self, options.durability)).await?);
             offset = offset.saturating_add(length);
         }
         Ok((blocks, edits))

@@ -2,6 +2,7 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 
+use bytes::Bytes;
 use client::{Attributes, Client, ContentOptions, FileReader, HandleOptions, NewHandleFile};
 use fuser::{Errno, FileHandle, LockOwner};
 use types::{Code, InodeId, MAX_FILE, Name};
@@ -181,7 +182,7 @@ impl Files {
         &self,
         handle: FileHandle,
         offset: u64,
-        data: &[u8],
+        data: &Bytes,
         terms: WriteTerms,
     ) -> Result<u32, Failure> {
         let open = self.handle(handle)?;
@@ -189,7 +190,7 @@ impl Files {
         if room == 0 && !data.is_empty() {
             return Err(Errno::EFBIG.into());
         }
-        let data = &data[..data.len().min(room)];
+        let data = &data.slice(..data.len().min(room));
         // No program gets the result of writing mapped pages.
         if terms.from_pages {
             self.accept(handle, offset, data, terms).await?;
@@ -202,7 +203,7 @@ impl Files {
     }
 
     /// Takes in the data of a write, and stores it if it may not wait in memory.
-    async fn accept(&self, handle: FileHandle, offset: u64, data: &[u8], terms: WriteTerms) -> Result<(), Failure> {
+    async fn accept(&self, handle: FileHandle, offset: u64, data: &Bytes, terms: WriteTerms) -> Result<(), Failure> {
         let open = self.handle(handle)?;
         let session = self.locks.check(open.file.inode, handle.0).await?;
         let origin = WriteOrigin { clear_suid: terms.clear_suid, session };
@@ -380,7 +381,7 @@ impl Files {
         if from.file.length() <= self.client.defaults().inline_max.get() && !to.synchronous {
             let data = self.read(from_handle, offset, copied).await?;
             let terms = WriteTerms { flags: Flags(0), from_pages: false, clear_suid };
-            return self.write(to_handle, to_offset, &data, terms).await;
+            return self.write(to_handle, to_offset, &data.into(), terms).await;
         }
         to.file.clone_from(&from.file, (offset, length), to_offset, clear_suid).await?;
         Ok(copied)

@@ -412,7 +412,7 @@ impl fuser::Filesystem for Mounted {
         reply: ReplyWrite,
     ) {
         // The kernel's buffer is used again when this returns.
-        let (files, data) = (self.files.clone(), data.to_vec());
+        let (files, data) = (self.files.clone(), self.files.client.copy_to_buffer(data));
         let terms = WriteTerms {
             flags: Flags(flags.0),
             from_pages: write_flags.contains(WriteFlags::FUSE_WRITE_CACHE),

@@ -1,6 +1,6 @@
 //! Bytes of one file that are not in the cluster yet.
 //!
-//! What programs write gathers in *runs*: ranges that do not touch each other. To be stored, runs are frozen into a *batch*,
+//! What programs write gathers in *runs*: ranges that do not overlap. To be stored, runs are frozen into a *batch*,
 //! and what is written after that lies above it. Batches are stored side by side, and committed in their order.
 //!
 //! Invariants, cited by tests:
@@ -8,10 +8,14 @@
 //! 2. A batch never changes. It is let go when the cluster has it, and not before.
 //! 3. What is held is counted exactly: each byte of a run or batch once.
 
+mod run;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
+
+use run::Run;
 
 /// A run of this length gets room for the longest. What is not written of that is not memory yet.
 const GROWN: usize = 1 << 20;
@@ -19,8 +23,8 @@ const GROWN: usize = 1 << 20;
 /// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Dirty {
-    /// By offset. None overlap or touch, unless the two together would be longer than a run may be.
-    runs: BTreeMap<u64, BytesMut>,
+    /// By offset. Copied runs touch only if the two together would be too long. Adopted ones that touch count as one run.
+    runs: BTreeMap<u64, Run>,
     /// No run is longer. Spares each small write a search for runs to freeze.
     longest_run: usize,
     /// Oldest first.
@@ -33,7 +37,7 @@ pub(crate) struct Dirty {
 #[derive(Debug, Clone)]
 pub(crate) struct Batch {
     pub(crate) id: u64,
-    /// By offset, apart.
+    /// By offset, without overlaps.
     pub(crate) runs: Vec<(u64, Bytes)>,
 }
 
@@ -86,7 +90,7 @@ impl Dirty {
         self.bytes += data.len() as u64;
         let before = self.runs.range_mut(..offset).next_back();
         let at = match before {
-            Some((start, run)) if end_of(*start, run) == offset && run.len() + data.len() <= longest => {
+            Some((start, Run::Copied(run))) if end_of(*start, run) == offset && run.len() + data.len() <= longest => {
                 // A run that got so far is one of a long file: it grows to the end without being copied again and again.
                 if run.len() >= GROWN && run.capacity() - run.len() < data.len() {
                     run.reserve(longest - run.len());
@@ -95,18 +99,32 @@ impl Dirty {
                 *start
             }
             _ => {
-                self.runs.insert(offset, BytesMut::from(data));
+                self.runs.insert(offset, Run::Copied(BytesMut::from(data)));
                 offset
             }
         };
         let joined = self.runs[&at].len();
-        if let Some(next) = self.runs.get(&end).map(BytesMut::len)
-            && joined + next <= longest
+        if matches!(self.runs.get(&end), Some(Run::Copied(next)) if joined + next.len() <= longest)
+            && let (Some(next), Some(Run::Copied(run))) = (self.runs.remove(&end), self.runs.get_mut(&at))
         {
-            let next = self.runs.remove(&end).expect("just seen");
-            self.runs.get_mut(&at).expect("just written").extend_from_slice(&next);
+            run.extend_from_slice(&next);
         }
         self.longest_run = self.longest_run.max(self.runs[&at].len());
+    }
+
+    /// Takes in written bytes without copying them.
+    pub(crate) fn adopt(&mut self, offset: u64, data: Bytes) {
+        let (mut start, end) = (offset, end_of(offset, &data));
+        self.cut(offset, end);
+        for (at, run) in self.runs.range(..offset).rev() {
+            match run {
+                Run::Adopted(run) if end_of(*at, run) == start => start = *at,
+                _ => break,
+            }
+        }
+        self.bytes += data.len() as u64;
+        self.longest_run = self.longest_run.max(index(end - start));
+        self.runs.insert(offset, Run::Adopted(data));
     }
 
     /// Takes `[from, to)` out of the runs.
@@ -122,8 +140,7 @@ impl Dirty {
                 self.runs.insert(to, run.split_off(index(to - start)));
             }
             if start < from {
-                run.truncate(index(from - start));
-                self.runs.insert(start, run);
+                self.runs.insert(start, run.truncated(index(from - start)));
             }
         }
     }
@@ -189,7 +206,12 @@ impl Dirty {
             return None;
         }
         self.longest_run = shortest.saturating_sub(1);
-        let taken: Vec<u64> = self.runs.iter().filter(|(_, run)| run.len() >= shortest).map(|(at, _)| *at).collect();
+        let runs: Vec<_> = self.runs.iter().collect();
+        let groups = runs.chunk_by(|(at, run), (next_at, next)| {
+            matches!((run, next), (Run::Adopted(run), Run::Adopted(_)) if end_of(**at, run) == **next_at)
+        });
+        let long = groups.filter(|group| group.iter().map(|(_, run)| run.len()).sum::<usize>() >= shortest);
+        let taken: Vec<u64> = long.flatten().map(|(at, _)| **at).collect();
         if taken.is_empty() {
             return None;
         }

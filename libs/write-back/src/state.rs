@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
+use bytes::Bytes;
 use client::{Attributes, FileJournal, FileReader};
 use types::{ByteSize, SessionId, Timestamp};
 
@@ -12,6 +13,7 @@ use crate::cache::Ticket;
 use crate::dirty::{Batch, Dirty};
 use crate::error::Cause;
 use crate::ledger::{BatchWrites, JournalLedger};
+use crate::store::is_sent_as_is;
 use crate::sync_rate::SyncRate;
 
 /// The maximum length of a run. A full run is stored at once, so this is also the block size of a large file.
@@ -118,13 +120,16 @@ impl FileState {
     pub(crate) fn write(
         &mut self,
         offset: Option<u64>,
-        data: &[u8],
+        data: &Bytes,
         origin: WriteOrigin,
     ) -> (u64, [Option<FrozenBatch>; 2]) {
         let of_other_session = if self.session == origin.session { None } else { self.freeze(0) };
         self.session = origin.session;
         let (before, start) = (self.dirty.bytes(), offset.unwrap_or_else(|| self.end_of_runs()));
-        self.dirty.write(start, data, MAX_RUN);
+        match is_sent_as_is(data) {
+            true => self.dirty.adopt(start, data.clone()),
+            false => self.dirty.write(start, data, MAX_RUN),
+        }
         if let Some(open) = &mut self.journal {
             open.ledger.record_write(start..start + data.len() as u64, offset.is_none());
         }

@@ -11,8 +11,10 @@ use crate::state::JournalCheckpoint;
 
 /// Edits of one commit; the namenode takes as many.
 const EDITS: usize = 1024;
-/// Short runs share a block of up to so many bytes.
-const SHARED: usize = 16 << 20;
+/// Runs share a block of up to so many bytes: the longest run, and the write that may have taken it beyond that.
+const SHARED: usize = 17 << 20;
+const LARGE_WRITE: usize = 512 << 10;
+const PAGE: usize = 4096;
 
 /// The file that a batch is for.
 #[derive(Debug, Clone, Copy)]
@@ -62,48 +64,65 @@ async fn store(
 ) -> Result<Vec<(Vec<StoredBlock>, Vec<Edit>)>, Error> {
     let commits = runs.chunks(EDITS).map(async |runs| {
         let packed = pack(runs, SHARED.min(target.block_size));
-        let blocks = packed.blocks.into_iter().map(|data| client.store_block(data, target.copies, None));
+        let blocks = packed.blocks.into_iter().map(|pieces| client.store_block_from(pieces, target.copies, None));
         Ok::<_, Error>((try_join_all(blocks).await?, packed.edits))
     });
     try_join_all(commits).await
 }
 
+/// Returns whether bytes are worth packets of their own, which datanodes can write directly.
+pub(crate) fn is_sent_as_is(data: &[u8]) -> bool {
+    data.len() > LARGE_WRITE && data.len().is_multiple_of(PAGE)
+}
+
 /// Runs as blocks.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default)]
 struct Packed {
-    blocks: Vec<Bytes>,
+    /// The pieces of each block.
+    blocks: Vec<Vec<Bytes>>,
     edits: Vec<Edit>,
 }
 
-/// Puts short runs together into blocks of up to `longest` bytes; a run that fills one goes as it is. What is longer
-/// becomes several.
+/// Puts runs together into blocks of up to `longest` bytes, and copies only short ones. What is longer becomes several.
 fn pack(runs: &[(u64, Bytes)], longest: usize) -> Packed {
-    let longest = longest.max(1);
-    let (mut blocks, mut edits): (Vec<Bytes>, Vec<Edit>) = (Vec::new(), Vec::new());
-    let mut open = BytesMut::new();
-    for (offset, data) in runs {
-        let mut offset = *offset;
-        let mut data = data.clone();
+    let (longest, mut packed) = (longest.max(1), Packed::default());
+    let (mut pieces, mut copied, mut filled) = (Vec::new(), BytesMut::new(), 0);
+    let end_copy = |pieces: &mut Vec<Bytes>, copied: &mut BytesMut| {
+        pieces.extend(Some(copied.split().freeze()).filter(|piece| !piece.is_empty()));
+    };
+    for (mut offset, mut data) in runs.iter().cloned() {
         while !data.is_empty() {
             let piece = data.split_to(data.len().min(longest));
-            if open.len() + piece.len() > longest {
-                blocks.push(open.split().freeze());
+            if filled + piece.len() > longest {
+                end_copy(&mut pieces, &mut copied);
+                packed.blocks.push(std::mem::take(&mut pieces));
+                filled = 0;
             }
-            // The open block comes next.
-            let (length, block, block_offset) = (piece.len() as u64, blocks.len(), open.len() as u64);
-            edits.push(Edit::Block { offset, length, block, block_offset });
-            if open.is_empty() && (piece.len() == longest || runs.len() == 1) {
-                blocks.push(piece);
+            let added = piece.len() as u64;
+            match packed.edits.last_mut() {
+                Some(Edit::Block { offset: start, length, .. }) if filled > 0 && *start + *length == offset => {
+                    *length += added
+                }
+                _ => packed.edits.push(Edit::Block {
+                    offset,
+                    length: added,
+                    block: packed.blocks.len(),
+                    block_offset: filled as u64,
+                }),
+            }
+            let is_shared = runs.len() == 1 || (filled.is_multiple_of(PAGE) && is_sent_as_is(&piece));
+            (offset, filled) = (offset + added, filled + piece.len());
+            if is_shared {
+                end_copy(&mut pieces, &mut copied);
+                pieces.push(piece);
             } else {
-                open.extend_from_slice(&piece);
+                copied.extend_from_slice(&piece);
             }
-            offset += length;
         }
     }
-    if !open.is_empty() {
-        blocks.push(open.freeze());
-    }
-    Packed { blocks, edits }
+    end_copy(&mut pieces, &mut copied);
+    packed.blocks.extend(Some(pieces).filter(|pieces| !pieces.is_empty()));
+    packed
 }
 
 pub(crate) async fn commit(
@@ -163,6 +182,14 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn large_writes_become_one_extent_without_a_copy() {
+        let data = Bytes::from(vec![7; 1 << 20]);
+        let Packed { blocks, edits } = pack(&[0, 1, 2].map(|index| (index << 20, data.clone())), SHARED);
+        assert_eq!(edits, [Edit::Block { offset: 0, length: 3 << 20, block: 0, block_offset: 0 }]);
+        assert_eq!(blocks.concat().iter().map(|piece| piece.as_ptr()).collect::<Vec<_>>(), [data.as_ptr(); 3]);
+    }
+
     proptest! {
         /// The oracle: the file, written byte by byte.
         #[test]
@@ -182,6 +209,7 @@ mod tests {
                 at += length as u64;
             }
             let Packed { blocks, edits } = pack(&runs, longest);
+            let blocks: Vec<_> = blocks.iter().map(|pieces| pieces.concat()).collect();
             prop_assert!(blocks.iter().all(|block| !block.is_empty() && block.len() <= longest));
             let mut found = Vec::new();
             let mut used = std::collections::BTreeSet::new();

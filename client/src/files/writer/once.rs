@@ -48,9 +48,14 @@ impl StoredBlock {
 }
 
 /// Writes a block of these bytes, at least one and at most [`MAX_BLOCK`].
-pub(crate) async fn store(client: &Client, data: Bytes, copies: Copies, level: Level) -> Result<StoredBlock, Fault> {
-    if data.is_empty() || data.len() as u64 > MAX_BLOCK.get() {
-        let length = data.len();
+pub(crate) async fn store(
+    client: &Client,
+    data: Vec<Bytes>,
+    copies: Copies,
+    level: Level,
+) -> Result<StoredBlock, Fault> {
+    let length = data.iter().map(|piece| piece.len() as u64).sum::<u64>();
+    if !(1..=MAX_BLOCK.get()).contains(&length) {
         return Err(Fault::Broken(format!("invalid block length {length}: a block holds from 1 byte to {MAX_BLOCK}")));
     }
     let min_replicas = usize::from(client.defaults().min_replicas.min(copies.replication).max(1));
@@ -109,7 +114,8 @@ pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), Str
         once: true,
         slow_hop: None,
     };
-    match write(Pipeline::start(client.clone(), facts, taken.new.clone()), vec![PROBE_BYTE; PROBE_LENGTH].into()).await
+    match write(Pipeline::start(client.clone(), facts, taken.new.clone()), vec![vec![PROBE_BYTE; PROBE_LENGTH].into()])
+        .await
     {
         Ok(_) => read_back(client, &taken.new).await.map_err(|reason| format!("it cannot be read back: {reason}")),
         Err(PipelineError::Fault(fault)) => Err(fault.to_string()),
@@ -136,13 +142,15 @@ async fn read_back(client: &Client, written: &wire::NewBlock) -> Result<(), Stri
     if content == vec![PROBE_BYTE; PROBE_LENGTH] { Ok(()) } else { Err("its content differs".to_owned()) }
 }
 
-async fn write(pipeline: Result<Pipeline, PipelineError>, mut data: Bytes) -> Result<FinishedBlock, PipelineError> {
+async fn write(pipeline: Result<Pipeline, PipelineError>, pieces: Vec<Bytes>) -> Result<FinishedBlock, PipelineError> {
     let mut pipeline = pipeline?;
-    while !data.is_empty() {
-        while !pipeline.has_room() {
-            pipeline.turn().await?;
+    for mut data in pieces {
+        while !data.is_empty() {
+            while !pipeline.has_room() {
+                pipeline.turn().await?;
+            }
+            pipeline.write(data.split_to(data.len().min(MAX_DATA)))?;
         }
-        pipeline.write(data.split_to(data.len().min(MAX_DATA)))?;
     }
     pipeline.finish().await
 }

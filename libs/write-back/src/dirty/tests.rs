@@ -11,6 +11,7 @@ enum Step {
     Write {
         offset: u64,
         data: Vec<u8>,
+        is_adopted: bool,
     },
     Freeze {
         shortest: usize,
@@ -22,9 +23,9 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let write = (0..SPACE, proptest::collection::vec(1_u8.., 0..60));
+    let write = (0..SPACE, proptest::collection::vec(1_u8.., 0..60), any::<bool>());
     prop_oneof![
-        6 => write.prop_map(|(offset, data)| Step::Write { offset, data }),
+        6 => write.prop_map(|(offset, data, is_adopted)| Step::Write { offset, data, is_adopted }),
         1 => (0_usize..40).prop_map(|shortest| Step::Freeze { shortest }),
         1 => any::<usize>().prop_map(|which| Step::Release { which }),
     ]
@@ -62,8 +63,11 @@ proptest! {
         let mut model = Model { runs: vec![None; 300], batches: Vec::new() };
         for step in steps {
             match step {
-                Step::Write { offset, data } => {
-                    dirty.write(offset, &data, LONGEST);
+                Step::Write { offset, data, is_adopted } => {
+                    match is_adopted && !data.is_empty() {
+                        true => dirty.adopt(offset, data.clone().into()),
+                        false => dirty.write(offset, &data, LONGEST),
+                    }
                     for (at, byte) in data.into_iter().enumerate() {
                         model.runs[offset as usize + at] = Some(byte);
                     }
@@ -71,8 +75,10 @@ proptest! {
                 Step::Freeze { shortest } => {
                     if let Some(batch) = dirty.freeze(shortest) {
                         let mut layer = vec![None; 300];
+                        for touching in batch.runs.chunk_by(|(at, run), (next, _)| end_of(*at, run) == *next) {
+                            prop_assert!(touching.iter().map(|(_, run)| run.len()).sum::<usize>() >= shortest);
+                        }
                         for (offset, data) in &batch.runs {
-                            prop_assert!(data.len() >= shortest);
                             for (at, byte) in data.iter().enumerate() {
                                 layer[*offset as usize + at] = model.runs[*offset as usize + at].take();
                                 prop_assert_eq!(layer[*offset as usize + at], Some(*byte));
@@ -111,4 +117,15 @@ fn sequential_writes_make_one_run_up_to_its_longest() {
     }
     let lengths: Vec<_> = dirty.runs.iter().map(|(at, run)| (*at, run.len())).collect();
     assert_eq!(lengths, [(0, 50), (50, 50)]);
+}
+
+#[test]
+fn adopted_writes_are_frozen_together_without_a_copy() {
+    let (mut dirty, data) = (Dirty::default(), Bytes::from(vec![7; 10]));
+    for at in 0..5 {
+        assert!(dirty.freeze(LONGEST).is_none());
+        dirty.adopt(at * 10, data.clone());
+    }
+    let batch = dirty.freeze(LONGEST).expect("long enough");
+    assert_eq!(batch.runs.iter().map(|(_, run)| run.as_ptr()).collect::<Vec<_>>(), [data.as_ptr(); 5]);
 }

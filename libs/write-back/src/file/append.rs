@@ -28,7 +28,7 @@ const MAX_SEARCH: usize = 64 << 20;
 
 impl BufferedFile {
     /// Buffers an append. Waits for memory.
-    pub async fn append(self: &Arc<Self>, data: &[u8], origin: WriteOrigin) -> Result<(), Error> {
+    pub async fn append(self: &Arc<Self>, data: &Bytes, origin: WriteOrigin) -> Result<(), Error> {
         // While the file is stalled, only the memory budget limits the buffer.
         if self.lock().appends.is_full() && self.progress.borrow().stalled.is_none() {
             // A permanent failure is reported below.

@@ -18,6 +18,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use bytes::Bytes;
 use client::{Attributes, Client, ContentOptions};
 use futures::FutureExt as _;
 use tokio::sync::{Notify, watch};
@@ -214,7 +215,7 @@ impl BufferedFile {
     }
 
     /// Buffers a write. Waits for memory, and until earlier appends are stored.
-    pub async fn write(self: &Arc<Self>, offset: u64, data: &[u8], origin: WriteOrigin) -> Result<(), Error> {
+    pub async fn write(self: &Arc<Self>, offset: u64, data: &Bytes, origin: WriteOrigin) -> Result<(), Error> {
         self.flush_appends().await?;
         self.context.reserve(data.len()).await?;
         self.buffer(self.lock(), Some(offset), data, origin)
@@ -225,7 +226,7 @@ impl BufferedFile {
         self: &Arc<Self>,
         mut state: MutexGuard<'_, FileState>,
         offset: Option<u64>,
-        data: &[u8],
+        data: &Bytes,
         origin: WriteOrigin,
     ) -> Result<(), Error> {
         if let Some(cause) = state.failed {
