@@ -17,6 +17,7 @@ fn main() -> std::io::Result<()> {
         "space",
         "identities",
         "health",
+        "relay",
         "sessions",
         "snapshots",
         "versions",

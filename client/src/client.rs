@@ -154,6 +154,11 @@ impl Client {
         self.sharing(metadata, Config { user, ..self.0.config.clone() })
     }
 
+    /// The same connection and session, for the updates of a gateway's client.
+    pub(crate) fn relaying(&self, relay: Option<proto::v1::Relay>) -> Self {
+        self.sharing(self.0.metadata.relaying(relay), self.0.config.clone())
+    }
+
     /// Returns a client that shares this connection and session but uses a different [`Config::op_timeout`].
     pub fn with_op_timeout(&self, op_timeout: Duration) -> Self {
         let metadata = self.0.metadata.with_op_timeout(op_timeout);

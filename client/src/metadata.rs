@@ -68,6 +68,7 @@ pub(crate) struct Request {
     scope: Scope,
     /// On whose behalf, if not that of the stream.
     principal: Option<Arc<v1::Principal>>,
+    relay: Option<v1::Relay>,
     deadline: Instant,
     answer: oneshot::Sender<Result<Answer, Fault>>,
 }
@@ -89,6 +90,7 @@ pub(crate) struct Metadata {
     principal: Option<Arc<v1::Principal>>,
     /// Changes are made under this session or not at all.
     session: Option<SessionId>,
+    relay: Option<Arc<v1::Relay>>,
     watching: Arc<Watching>,
     deferral: Arc<OnceLock<Arc<Deferral>>>,
     connector: NamenodeConnector,
@@ -133,6 +135,7 @@ impl Metadata {
             tasks,
             principal,
             session: None,
+            relay: None,
             watching,
             deferral: Arc::default(),
             connector,
@@ -153,6 +156,31 @@ impl Metadata {
     /// The same task, for changes that are to be made under this session or not at all.
     pub(crate) fn under_session(&self, session: SessionId) -> Self {
         Self { session: Some(session), ..self.clone() }
+    }
+
+    /// The same task, for the updates of a gateway's client.
+    pub(crate) fn relaying(&self, relay: Option<v1::Relay>) -> Self {
+        Self { relay: relay.map(Arc::new), ..self.clone() }
+    }
+
+    /// Returns the relay of an operation. Updates that may be repeated, such as the steps of a truncation, have no call.
+    fn relay_of(&self, op: &v1::op::Kind, scope: Scope) -> Option<v1::Relay> {
+        use v1::op::Kind as Op;
+        let relay = self.relay.as_deref().filter(|_| scope != Scope::Read)?;
+        let has_call = matches!(
+            op,
+            Op::Create(_)
+                | Op::Append(_)
+                | Op::Rename(_)
+                | Op::Delete(_)
+                | Op::Concat(_)
+                | Op::MakeSymlink(_)
+                | Op::SetXattr(_)
+                | Op::RemoveXattr(_)
+                | Op::CreateSnapshot(_)
+                | Op::DeleteSnapshot(_)
+        );
+        Some(v1::Relay { writer: relay.writer.clone(), call: relay.call.clone().filter(|_| has_call) })
     }
 
     /// Has all handles defer changes from now on. `principal` is that of the stream.
@@ -290,7 +318,8 @@ impl Metadata {
     async fn send_to(&self, requests: &mpsc::Sender<Request>, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
         let deadline = Instant::now() + self.op_timeout;
         let (answer, answered) = oneshot::channel();
-        let request = Request { op, scope, principal: self.principal.clone(), deadline, answer };
+        let relay = self.relay_of(&op, scope);
+        let request = Request { op, scope, principal: self.principal.clone(), relay, deadline, answer };
         match tokio::time::timeout_at(deadline, requests.send(request)).await {
             Ok(Ok(())) => answered.await.unwrap_or(Err(Fault::Closed)),
             Ok(Err(_)) => Err(Fault::Closed),
@@ -308,6 +337,7 @@ impl Metadata {
             scope: Scope::Wait,
             deadline: Instant::now() + NO_DEADLINE,
             principal: self.principal.clone(),
+            relay: None,
             answer,
         };
         self.requests.send(request).await.map_err(|_| Fault::Closed)?;
@@ -360,6 +390,7 @@ impl Metadata {
             v1::reply::Result::Difference(_) => "difference",
             v1::reply::Result::SnapshotSpace(_) => "snapshot space",
             v1::reply::Result::Path(_) => "path",
+            v1::reply::Result::Leases(_) => "leases",
             v1::reply::Result::VersionPage(_) => "version page",
         };
         Fault::Protocol { peer: "the namenode".to_owned(), problem: format!("unexpected reply of kind {name:?}") }

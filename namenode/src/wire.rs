@@ -10,6 +10,7 @@ mod inherited;
 mod inventory;
 mod journals;
 mod keys;
+pub(crate) mod relay;
 mod reply;
 mod sessions;
 pub(crate) mod snapshots;
@@ -21,7 +22,7 @@ pub(crate) mod versions;
 use namespace::command::{
     Abandon, AbandonBlock, AddBlock, Append, AttrChange, Command, Complete, Create, Exchange, Extend, Link, Mkdir,
     Mknod, NextGeneration, Principal, PutInline, RecoverLease, RemoveXattr, Rename, SetAttr, SetDirectoryPolicy,
-    SetQuota, SetSupergroup, SetTtl, SetXattr, Symlink, TimeKind, XattrMode,
+    SetQuota, SetSupergroup, SetTtl, SetXattr, Symlink, TakeLease, TimeKind, XattrMode,
 };
 use namespace::directory_policy::DirectorySetting;
 use namespace::lock::{LockKind, LockRequest};
@@ -185,6 +186,8 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         Kind::CheckpointJournal(wire) => journals::checkpoint(wire, settings)?,
         Kind::CloseJournal(wire) => journals::close(wire)?,
         Kind::AcceptJournalLoss(wire) => journals::accept_loss(wire)?,
+        Kind::TakeLease(take) => TakeLease { inode: inode(take.inode, "TakeLease.inode")? }.into(),
+        Kind::RecordCall(wire) => relay::record_call(wire)?,
         Kind::Delegate(wire) => delegations::delegate(wire, settings)?,
         // That of a stream is read by `commit_deferred`.
         Kind::CommitDeferred(_) => return Err(wrong("DeferredChange.op", "cannot be deferred").into()),

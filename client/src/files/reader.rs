@@ -63,8 +63,8 @@ impl FileReader {
         Self { file: Arc::new(file), position: 0, end, rest: Bytes::new(), ahead: None }
     }
 
-    /// Reads end at `end`, or where the file does.
-    pub(crate) fn limit(&mut self, end: u64) {
+    /// Ends sequential reads, and their read-ahead, at the offset `end` or at the end of the file.
+    pub fn limit(&mut self, end: u64) {
         self.end = end.min(self.file.length());
         self.rest = Bytes::new();
         self.ahead = None;

@@ -29,7 +29,7 @@ use crate::model::place::Place;
 use crate::model::placement::Copies;
 use crate::model::wire;
 
-pub(crate) use append::recover;
+pub(crate) use append::{recover, start_recovery};
 pub(crate) use file::Closed;
 pub use file::StoredPart;
 pub use journal::FileJournal;
@@ -119,13 +119,22 @@ impl FileWriter {
     }
 
     pub(crate) async fn append(client: Client, place: Place, options: AppendOptions) -> Result<Self, Error> {
-        match append::start(&client, &place, options).await {
-            Ok((running, position)) => {
-                let (state, options, shown) = (State::Running(running), CreateOptions::default(), place.to_string());
-                Ok(Self { client, place: Some(place), meant_for: None, shown, options, state, position })
-            }
-            Err(fault) => Err(Error::new("append to", &place, fault)),
-        }
+        let append = Op::Append(v1::Append { place: Some(wire::place(&place)) });
+        Self::at_end(&client, &client.0.metadata, append, place, options).await
+    }
+
+    /// Continues a file whose lease `op` gives to the session.
+    pub(crate) async fn at_end(
+        client: &Client,
+        metadata: &Metadata,
+        op: Op,
+        place: Place,
+        options: AppendOptions,
+    ) -> Result<Self, Error> {
+        let started = append::start(client, metadata, op, options).await;
+        let (running, position) = started.map_err(|fault| Error::new("append to", &place, fault))?;
+        let (state, options, shown) = (State::Running(running), CreateOptions::default(), place.to_string());
+        Ok(Self { client: client.clone(), place: Some(place), meant_for: None, shown, options, state, position })
     }
 
     /// Returns the offset in the file at which the next byte is written.
@@ -374,7 +383,7 @@ pub(crate) async fn put_block(
     let default = Copies { replication: client.defaults().replication, spread: None };
     let expected = client.0.remembered.at(place).unwrap_or(default);
     let copies = Copies { replication: options.replication.unwrap_or(expected.replication), ..expected };
-    let block = store(client, content, copies, level(client, options.durability)).await?;
+    let block = store(client, vec![content], copies, level(client, options.durability)).await?;
     let put = v1::PutBlocks {
         destination: Some(wire::destination(place, options)),
         ownership: Some(wire::file_ownership(&client.0.config.user, options)),

@@ -131,7 +131,10 @@ impl Assessment {
         for (gateway, problem) in
             gateways.into_iter().filter_map(|(gateway, problem)| Some((gateway, problem.as_ref()?)))
         {
-            let way_out = "copy secrets.key from a namenode or another gateway, and restart it";
+            let way_out = match gateway.contains("HDFS gateway") {
+                true => "start the peer with the hdfs.key of the others, or remove it from `peers` in [hdfs]",
+                false => "copy secrets.key from a namenode or another gateway, and restart it",
+            };
             found.push(HealthFinding::degraded(Cause::BrokenGateway, format!("{gateway}: {problem}"), way_out));
         }
     }

@@ -94,7 +94,7 @@ pub(super) async fn call_once(
     op: v1::op::Kind,
 ) -> Option<v1::reply::Result> {
     let mut live = attempt(connector, address, hello).await.ok()?;
-    let ops = vec![v1::Op { tag: 1, sequence: 0, principal: None, kind: Some(op) }];
+    let ops = vec![v1::Op { tag: 1, sequence: 0, principal: None, kind: Some(op), relay: None }];
     live.to.send(v1::OpBatch { hello: None, ops }).await.ok()?;
     loop {
         if let Some(reply) = live.from.message().await.ok()??.replies.pop() {

@@ -34,6 +34,7 @@ struct Pending {
     op: Op,
     scope: Scope,
     principal: Option<Arc<v1::Principal>>,
+    relay: Option<v1::Relay>,
     deadline: Instant,
     since: Instant,
     answer: oneshot::Sender<Result<Answer, Fault>>,
@@ -147,11 +148,12 @@ impl Operations {
 
     /// Takes in an operation.
     pub(super) fn queue(&mut self, request: Request, now: Instant) {
-        let Request { op, scope, principal, deadline, answer } = request;
+        let Request { op, scope, principal, relay, deadline, answer } = request;
         let pending = Pending {
             op,
             scope,
             principal,
+            relay,
             deadline,
             since: now,
             answer,
@@ -195,7 +197,7 @@ impl Operations {
             self.opening = Some(tag);
             self.session = SessionState::Opening;
             let open = v1::OpenSession { client: describe() };
-            ops.push(v1::Op { tag, sequence: 0, principal: None, kind: Some(Op::OpenSession(open)) });
+            ops.push(v1::Op { tag, sequence: 0, principal: None, kind: Some(Op::OpenSession(open)), relay: None });
         }
         while ops.len() < BATCH_OPS && bytes < BATCH_BYTES {
             let Some(pending) = self.next_sendable() else { break };
@@ -242,7 +244,7 @@ impl Operations {
         pending.applied = self.newest.get();
         let tag = self.tag();
         let principal = pending.principal.as_deref().cloned();
-        let op = v1::Op { tag, sequence, principal, kind: Some(pending.op.clone()) };
+        let op = v1::Op { tag, sequence, principal, relay: pending.relay.clone(), kind: Some(pending.op.clone()) };
         self.sent.insert(tag, pending);
         Some(op)
     }
@@ -257,7 +259,7 @@ impl Operations {
         self.session()?;
         let tag = self.tag();
         self.keeping_alive = Some(tag);
-        Some(v1::Op { tag, sequence: 0, principal: None, kind: Some(Op::KeepAlive(v1::KeepAlive {})) })
+        Some(v1::Op { tag, sequence: 0, principal: None, kind: Some(Op::KeepAlive(v1::KeepAlive {})), relay: None })
     }
 
     /// Applies one reply.

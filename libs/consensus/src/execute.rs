@@ -168,7 +168,8 @@ mod tests {
         let mut index = 0;
         let mut changed = |command| {
             index += 1;
-            let request = Request { time: Timestamp::from_nanos(index), origin: None, command, principal: None };
+            let request =
+                Request { time: Timestamp::from_nanos(index), origin: None, command, principal: None, relay: None };
             let data = Batch { requests: vec![request] }.encode().into();
             let entry = Entry { index, data, ..Entry::default() };
             let entries = vec![Committed::<()> { entry, waiters: vec![], group: None }];
@@ -205,6 +206,7 @@ mod tests {
                 origin: None,
                 command: SetLevel { level: ClusterLevel::new(*level) }.into(),
                 principal: None,
+                relay: None,
             };
             let format = Format { cluster: ClusterId::from_bytes([7; 16]), owner: None }.into();
             let mut requests = vec![Request { command: format, ..request(&1) }];

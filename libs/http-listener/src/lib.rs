@@ -113,7 +113,7 @@ impl Connections {
 }
 
 /// Hands connections to `serve` until `stop`, and waits for what it does with them.
-async fn accept<F>(
+pub async fn accept<F>(
     listener: TcpListener,
     limits: Limits,
     counted: Connections,

@@ -119,7 +119,10 @@ impl Context {
         }
         let (sender, receiver) = bounded(1);
         let time = wall_clock();
-        let requests = commands.into_iter().map(|command| Request { time, origin, command, principal: None }).collect();
+        let requests = commands
+            .into_iter()
+            .map(|command| Request { time, origin, command, principal: None, relay: None })
+            .collect();
         self.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
         match receiver.recv_timeout(PROPOSAL_TIMEOUT) {
             Ok(Ok(answers)) => answers.outcomes,

@@ -174,7 +174,7 @@ impl Handle {
     /// What the level of the cluster does not cover is refused: older members would stop at it.
     pub(crate) fn propose(&self, requests: Vec<Request>, answered: ProposalCallback) {
         let level = self.progress.level.get();
-        if requests.iter().any(|request| request.command.since() > level) {
+        if requests.iter().any(|request| request.since() > level) {
             return answered(Err(Refusal::NotFinalized));
         }
         match self.inputs.try_send(Input::Proposal(Proposal { requests, ticket: answered })) {

@@ -103,7 +103,7 @@ impl Client {
     /// Reads on behalf of another user than that of the stream.
     pub(crate) async fn read_as(&mut self, principal: v1::Principal, kind: Kind) -> Answer {
         self.tag += 1;
-        let op = v1::Op { tag: self.tag, sequence: 0, principal: Some(principal), kind: Some(kind) };
+        let op = v1::Op { tag: self.tag, sequence: 0, principal: Some(principal), kind: Some(kind), relay: None };
         self.ops.send(v1::OpBatch { hello: None, ops: vec![op] }).await.expect("the stream is open");
         self.answer_of(self.tag).await.expect("the stream goes on")
     }
@@ -116,7 +116,7 @@ impl Client {
     /// Sends without waiting; the tag of the answer.
     pub(crate) async fn send(&mut self, sequence: u64, kind: Kind) -> u64 {
         self.tag += 1;
-        let op = v1::Op { tag: self.tag, sequence, principal: None, kind: Some(kind) };
+        let op = v1::Op { tag: self.tag, sequence, principal: None, kind: Some(kind), relay: None };
         self.ops.send(v1::OpBatch { hello: None, ops: vec![op] }).await.expect("the stream is open");
         self.tag
     }
@@ -128,7 +128,7 @@ impl Client {
 
     /// Asks for reads in one batch, and waits for all their answers.
     pub(crate) async fn read_all(&mut self, kinds: Vec<Kind>) -> Vec<Answer> {
-        let op = |(tag, kind)| v1::Op { tag, sequence: 0, principal: None, kind: Some(kind) };
+        let op = |(tag, kind)| v1::Op { tag, sequence: 0, principal: None, kind: Some(kind), relay: None };
         let ops: Vec<v1::Op> = (self.tag + 1..).zip(kinds).map(op).collect();
         let count = ops.len();
         self.tag += count as u64;

@@ -40,6 +40,8 @@ struct Rows {
     /// Scheduled again after they were found on a disk: only for blocks that are gone.
     removed_twice: BTreeSet<BlockId>,
     results_of: BTreeSet<SessionId>,
+    writers: BTreeMap<SessionId, SessionRow>,
+    writer_names: BTreeMap<Vec<u8>, SessionId>,
     long_xattrs: BTreeSet<(InodeId, Vec<u8>)>,
     handles: BTreeMap<(InodeId, SessionId), HandlesRow>,
     opened_inodes: BTreeSet<(SessionId, InodeId)>,
@@ -106,6 +108,7 @@ fn read(state: &MemoryView) -> Rows {
             b's' => {
                 let row: SessionRow = get(key, value);
                 rows.sessions.insert(SessionId::new(number(key)));
+                rows.writers.extend(row.writer.map(|_| (SessionId::new(number(key)), row.clone())));
                 if let Some(SessionOwner::Key(owner)) = row.owner {
                     rows.sessions_with_keys.insert((owner, SessionId::new(number(key))));
                 }
@@ -195,6 +198,8 @@ fn read(state: &MemoryView) -> Rows {
             b'X' => drop(get::<crate::model::incident::IncidentsRow>(key, value)),
             b'R' => drop(get::<crate::model::backup::BackupsRow>(key, value)),
             b'c' => assert_eq!(*key, key::aborted_upload(get::<crate::model::upload::AbortedUploadRow>(key, value).id)),
+            b'Q' => drop(rows.writer_names.insert(key.clone(), get(key, value))),
+            b'@' => drop(get::<crate::model::Reply>(key, value)),
             b'W' => drop(key::storage_of(key).expect("a key")),
             b'j' => drop(get::<crate::model::background_task::PausedTasksRow>(key, value)),
             b'J' => drop(get::<crate::model::job::JobRow>(key, value)),
@@ -436,8 +441,14 @@ fn check_files(rows: &Rows) {
     let ends = |inode| rows.leases.contains_key(inode) || open.contains(inode);
     let nameless = rows.unnamed.values().filter(|row| row.links() == 0);
     assert!(nameless.into_iter().all(|row| ends(&row.inode)), "a file nobody can name or end");
-    assert_eq!(rows.open_files, written);
     assert_eq!(rows.leases.len(), written.len(), "a lease on nothing");
+    written.extend(rows.leases.iter().filter_map(|(inode, lease)| Some((lease.writer?, *inode))));
+    assert_eq!(rows.open_files, written);
+    let writers: BTreeSet<_> = rows.leases.values().filter_map(|lease| lease.writer).collect();
+    assert!(writers.iter().eq(rows.writers.keys()), "exactly the writers with leases have sessions");
+    let named = rows.writers.iter().filter(|(_, row)| !row.ending);
+    let names = named.filter_map(|(session, row)| Some((key::writer(row.writer?, &row.client), *session)));
+    assert_eq!(rows.writer_names, names.collect());
 }
 
 /// The invariants of module `upload`: a part belongs to an upload, is no file, and its extents are whole.

@@ -1,7 +1,7 @@
 //! Any row, whatever it holds.
 
 use minicbor::{Decode, Encode};
-use types::{SnapshotId, VersionId};
+use types::{SessionId, SnapshotId, VersionId};
 
 use crate::model::background_task::PausedTasksRow;
 use crate::model::backup::BackupsRow;
@@ -13,8 +13,8 @@ use crate::model::upload::AbortedUploadRow;
 use crate::model::{
     AccessKeyRow, BlockRow, BucketRow, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow,
     HolderRow, HoldersRow, InodeRow, JobRow, JournalRow, LeaseRow, LifecycleRow, LinkRow, LocksRow, NodeRow, PartRow,
-    PolicyRow, PreservedRow, RemovalRow, ResultRow, SessionRow, SnapshotRow, SnapshotSettings, SystemRow, TokenKeysRow,
-    TrashRow, UploadRow, UserRow, VersionRow, ViewError, XattrRow,
+    PolicyRow, PreservedRow, RemovalRow, Reply, ResultRow, SessionRow, SnapshotRow, SnapshotSettings, SystemRow,
+    TokenKeysRow, TrashRow, UploadRow, UserRow, VersionRow, ViewError, XattrRow,
 };
 
 /// Reads a row and returns its value as this version writes it.
@@ -50,6 +50,8 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
         Some(b'l') => rewrite::<LeaseRow>,
         Some(b's') => rewrite::<SessionRow>,
         Some(b'q') => rewrite::<ResultRow>,
+        Some(b'Q') => rewrite::<SessionId>,
+        Some(b'@') => rewrite::<Reply>,
         Some(b'g') => rewrite::<GarbageRow>,
         Some(b'x') => rewrite::<XattrRow>,
         Some(b'k') => {

@@ -2,9 +2,7 @@ use minicbor::{Decode, Encode};
 use types::ByteSize;
 
 use crate::commands::operation::Operation;
-use crate::model::{
-    AuditedOperation, Body, Data, Error, Holder, LeaseRow, Outcome, Reply, Right, Rows, View, Where, key, path,
-};
+use crate::model::{AuditedOperation, Body, Data, Error, Holder, Outcome, Reply, Right, Rows, View, Where, key, path};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::{self, OpenFile};
@@ -49,7 +47,7 @@ impl Operation for Append {
                 return Ok(Reply::Lease { recovering: true });
             }
         }
-        let mut open = OpenFile::load(txn, inode, LeaseRow::new(session))?;
+        let mut open = OpenFile::load(txn, inode, txn.new_lease()?)?;
         open.row.need_file_mut()?.writing = true;
         let attributes = open.row.attributes(None);
         txn.mark(key::open_file(session, inode));

@@ -6,7 +6,8 @@ use crate::model::{AuditedOperation, BlockDone, Error, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::OpenFile;
 
-/// Ends a block as the attempt to recover it found it, and closes the file. Issued by the leader.
+/// Ends a block as the attempt to recover it found it, and closes the file or returns it to its named writer.
+/// Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CommitRecovery {
     /// Its replicas are complete under the generation of the attempt, all with this length. Without any bytes the block is
@@ -34,7 +35,10 @@ impl Operation for CommitRecovery {
         } else {
             open.finish_recovered(txn, &self.recovered, row)?;
         }
-        open.close(txn)?;
+        match open.lease.writer {
+            Some(_) => drop(open.release(txn)?),
+            None => open.close(txn)?,
+        }
         Ok(Reply::Done)
     }
 }

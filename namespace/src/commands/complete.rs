@@ -8,6 +8,8 @@ use crate::rules::tree;
 use crate::rules::writer::OpenFile;
 
 /// Closes a file: commits its last block, gives up the lease, and names a file that had no name.
+///
+/// A gateway that has taken the lease of a named writer returns it instead, and the file stays open.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Complete {
     #[n(0)]
@@ -37,6 +39,10 @@ impl Operation for Complete {
         let inode = self.inode;
         let mut open = OpenFile::of_session(txn, inode)?;
         open.finish_content(txn, self.last.as_ref(), self.min_replicas)?;
+        if let Some(writer) = open.lease.writer.filter(|writer| *writer != open.lease.session) {
+            open.row.need_file_mut()?.writing = true;
+            open.move_lease(txn, writer);
+        }
         if let Some(mtime) = self.mtime {
             open.row.need_file_mut()?.mtime = mtime;
         }

@@ -2,12 +2,12 @@ use minicbor::{Decode, Encode};
 use types::{InodeId, SessionId};
 
 use crate::commands::operation::Operation;
-use crate::model::identity::{PublicKey, SessionOwner};
+use crate::model::identity::PublicKey;
 use crate::model::limits::{MAX_STEP, RESULT_SLOTS, REVOKED_LEASES, REVOKED_SESSIONS};
-use crate::model::{AuditedOperation, LeaseRow, Outcome, Reply, Rows, SessionRow, View, ViewError, key, rows};
+use crate::model::{AuditedOperation, LeaseRow, Outcome, Reply, Rows, View, ViewError, key, rows};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::OpenFile;
-use crate::rules::{delegations, handles, journals, locks, pending};
+use crate::rules::{delegations, handles, journals, locks, pending, sessions};
 
 /// Ends what is left of a silent session: releases at most `limit` leases, owners of locks, open files and blocks
 /// allocated in advance. The session can do nothing from the first step on, and is removed with the last. Issued by the
@@ -33,26 +33,20 @@ impl Operation for ExpireSession {
         let limit = limit.clamp(1, MAX_STEP) as usize;
         let open_files = txn.rows.page(&key::open_files(session), limit + 1)?;
         for (key, _) in open_files.iter().take(limit) {
-            release(txn, key::inode_of_session(key)?)?;
+            release(txn, session, key::inode_of_session(key)?)?;
         }
         let mut budget = limit - open_files.len().min(limit);
         let unlocked = locks::release_session(txn, session, &mut budget)?;
         let closed = handles::close_session(txn, session, &mut budget)?;
         let freed = pending::free_session(txn, session, &mut budget)?;
         if open_files.len() > limit || !unlocked || !closed || !freed {
-            if !row.ending {
-                txn.put(key::session(session), &SessionRow { ending: true, ..row });
-            }
+            sessions::begin_ending(txn, session, row);
             return Ok(Reply::Step { more: true });
         }
         for (key, _) in txn.rows.page(&key::results(session), RESULT_SLOTS as usize)? {
             txn.remove(key);
         }
-        if let Some(SessionOwner::Key(key)) = &row.owner {
-            txn.remove(key::session_of_key(key, session));
-        }
-        txn.remove(key::session(session));
-        txn.system.sessions -= 1;
+        sessions::remove(txn, session, &row);
         Ok(Reply::Step { more: false })
     }
 }
@@ -71,10 +65,14 @@ pub(super) fn end_sessions_of<V: View>(txn: &mut Transaction<'_, V>, key: &Publi
     Ok(())
 }
 
-/// Closes a file; one with an open block is left to recovery first. A file without a name goes.
-fn release<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId) -> Result<(), ViewError> {
+/// Closes a file; one with an open block is left to recovery first. A file without a name goes. The file of a
+/// gateway returns to its named writer.
+fn release<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, inode: InodeId) -> Result<(), ViewError> {
     let lease: LeaseRow = txn.rows.need(&key::lease(inode))?;
     let open = OpenFile::load(txn, inode, lease)?;
+    if open.lease.owner() != session {
+        return open.release(txn).map(drop);
+    }
     if !open.has_name() && !rows::is_open(&txn.rows, inode)? {
         return open.abandon(txn);
     }

@@ -4,9 +4,9 @@ use types::ClusterLevel;
 use crate::commands::operation::Operation;
 use crate::model::identity::SessionOwner;
 use crate::model::limits::MAX_TEXT;
-use crate::model::{AuditedOperation, Error, Outcome, Reply, SessionRow, View, key};
-use crate::rules::identities;
+use crate::model::{AuditedOperation, Error, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
+use crate::rules::{identities, sessions};
 
 /// Opens a session. A retry opens another one; the first is never used and expires.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -40,21 +40,6 @@ impl Operation for OpenSession {
         {
             return Err(Error::KeyRevoked.into());
         }
-        let session = txn.system.next_session;
-        txn.system.next_session = session.next();
-        txn.system.sessions += 1;
-        let row = SessionRow {
-            client: client.to_owned(),
-            opened: txn.now,
-            ending: false,
-            locks: 0,
-            open_files: 0,
-            owner: self.owner,
-        };
-        txn.put(key::session(session), &row);
-        if let Some(SessionOwner::Key(key)) = &self.owner {
-            txn.mark(key::session_of_key(key, session));
-        }
-        Ok(Reply::Session { session })
+        Ok(Reply::Session { session: sessions::open(txn, client, self.owner, None) })
     }
 }

@@ -12,7 +12,7 @@ use crate::rules::writer::{self, OpenFile};
 pub struct RecoverLease {
     #[n(0)]
     pub place: Where,
-    /// Only the owner of the file may; without it, the soft limit of the holder must have passed.
+    /// Requires the owner of the file, except against a named writer. Without it, the soft limit of the holder must have passed.
     #[n(1)]
     pub force: bool,
     #[n(2)]
@@ -32,13 +32,14 @@ impl Operation for RecoverLease {
         txn.caller.check(&row, Right::Write, shown)?;
         let lease = if file.writing { txn.rows.lease(row.inode)? } else { None };
         let Some(lease) = lease else { return Ok(Reply::Lease { recovering: false }) };
-        if lease.is_recovering() {
+        let fences_writer = self.force && lease.writer.is_some();
+        if lease.is_recovering() && !fences_writer {
             return Ok(Reply::Lease { recovering: true });
         }
-        if self.force {
-            txn.caller.check_owner(&row, shown)?;
-        } else {
+        if !self.force {
             writer::check_soft_limit(txn, place, &lease, self.holder)?;
+        } else if !fences_writer {
+            txn.caller.check_owner(&row, shown)?;
         }
         let open = OpenFile::load(txn, row.inode, lease)?;
         Ok(Reply::Lease { recovering: open.take_over(txn)? })

@@ -190,6 +190,9 @@ pub(crate) struct LeaseRow {
     /// has been copied; absent rather than empty.
     #[n(2)]
     pub(crate) short: Option<Vec<ShortBlock>>,
+    /// The session of the named writer to which the lease returns. From level 3 on.
+    #[n(3)]
+    pub(crate) writer: Option<SessionId>,
 }
 
 impl LeaseRow {
@@ -197,7 +200,12 @@ impl LeaseRow {
     pub(crate) const RECOVERY: SessionId = SessionId::new(0);
 
     pub(crate) const fn new(session: SessionId) -> Self {
-        Self { session, block: None, short: None }
+        Self { session, block: None, short: None, writer: None }
+    }
+
+    /// Returns the session that has to renew the lease.
+    pub(crate) fn owner(&self) -> SessionId {
+        self.writer.unwrap_or(self.session)
     }
 
     pub(crate) fn is_recovering(&self) -> bool {

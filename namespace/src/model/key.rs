@@ -14,6 +14,8 @@
 //! | `s` session | [`SessionRow`](crate::model::SessionRow) |
 //! | `q` session slot | [`ResultRow`](crate::model::ResultRow): the answer of an operation |
 //! | `o` session inode | nothing: a file that the session writes |
+//! | `Q` uid name | the id of the session of a named writer |
+//! | `@` period uid client number | [`Reply`](crate::model::Reply): the result of a relayed call |
 //! | `g` inode | [`GarbageRow`](crate::model::GarbageRow): what was removed and is not freed yet |
 //! | `r` storage due block generation | a replica to delete: nothing, or from level 2 a `RemovalRow` |
 //! | `p` inode directory name | nothing: a name of an inode with a row under `h` |
@@ -60,6 +62,7 @@
 
 mod decode;
 mod journals;
+mod relay;
 mod snapshots;
 mod versions;
 
@@ -72,6 +75,7 @@ use crate::model::path::EntryRef;
 use crate::model::view::ViewError;
 pub(crate) use decode::*;
 pub(crate) use journals::*;
+pub(crate) use relay::*;
 pub(crate) use snapshots::*;
 pub(crate) use versions::*;
 

@@ -27,6 +27,9 @@ pub(crate) struct SessionRow {
     /// Who opened it, if that is known. From level 2 on.
     #[n(5)]
     pub(crate) owner: Option<SessionOwner>,
+    /// The uid of the named writer that it belongs to, whose name is `client`. From level 3 on.
+    #[n(6)]
+    pub(crate) writer: Option<u32>,
 }
 
 /// How often a session has a file open; never zero.

@@ -10,6 +10,7 @@ mod sessions;
 mod snapshots;
 mod trash;
 mod uploads;
+mod writers;
 
 pub use crate::model::rows::nodes;
 pub use blocks::{
@@ -39,3 +40,4 @@ pub use uploads::{
     AbandonedUpload, MAX_UPLOADS, Part, Parts, Upload, UploadItem, UploadPage, UploadQuery, abandoned_uploads, parts,
     upload_bytes, uploads,
 };
+pub use writers::{LeasedFile, is_named_writer, leased_files, written_file};

@@ -150,7 +150,7 @@ pub fn open_files(
 /// Who writes a file, if a client does.
 pub fn writer(view: &impl View, inode: InodeId) -> Result<Option<SessionId>, ViewError> {
     let lease = view.lease(inode)?;
-    Ok(lease.filter(|lease| !lease.is_recovering()).map(|lease| lease.session))
+    Ok(lease.filter(|lease| !lease.is_recovering()).map(|lease| lease.owner()))
 }
 
 /// Who writes the file at a place, if a client does.

@@ -62,7 +62,7 @@ impl<'a> Caller<'a> {
     }
 
     /// The uid that counts as the caller's.
-    pub(crate) fn uid(self) -> u32 {
+    pub fn uid(self) -> u32 {
         self.principal.map_or(0, |principal| principal.uid)
     }
 

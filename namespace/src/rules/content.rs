@@ -37,9 +37,15 @@ pub(crate) struct Content {
 }
 
 impl Content {
-    /// A file that the caller may change. The session that holds its lease may too, between blocks.
+    /// A file that the caller may change. The session that holds its lease may too, between blocks. A named writer needs
+    /// the lease, and no other right.
     pub(crate) fn to_change<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<Self> {
         let content = Self::find(txn, place)?;
+        if txn.gateway.is_some() {
+            let inode = content.row.inode;
+            let lease = content.lease(txn)?.filter(|lease| Some(lease.session) == txn.session);
+            return content.check_no_open_block(Some(lease.ok_or(Error::LeaseLost { inode })?));
+        }
         // An owner who has the file open was let in when it was opened, maybe as who made it, whatever its mode says.
         let is_open = match txn.session {
             Some(session) => txn.rows.get(&key::handle(content.row.inode, session))?.is_some(),
@@ -50,8 +56,8 @@ impl Content {
         }
         match content.lease(txn)? {
             Some(lease) if lease.is_recovering() => Err(Error::BeingRecovered { place: path::show(place) }.into()),
-            Some(lease) if Some(lease.session) != txn.session => {
-                let (place, holder) = (path::show(place), lease.session);
+            Some(lease) if Some(lease.owner()) != txn.session => {
+                let (place, holder) = (path::show(place), lease.owner());
                 Err(Error::LeaseHeld { place, holder, soft_limit: None }.into())
             }
             lease => content.check_no_open_block(lease),

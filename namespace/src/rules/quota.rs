@@ -36,3 +36,17 @@ fn check(before: &impl View, after: &impl View, directory: InodeId, (files, raw_
     }
     Ok(())
 }
+
+/// Refuses unless the quotas at and above a directory have room for so many more raw bytes.
+pub(crate) fn check_room(view: &impl View, directory: InodeId, raw_bytes: u64) -> Outcome<()> {
+    let mut at = directory;
+    while let Some(row) = view.directory(at)? {
+        let needed = row.usage.raw_bytes.saturating_add(raw_bytes);
+        if let Some(limit) = row.quota.and_then(|quota| quota.raw_bytes).filter(|limit| needed > *limit) {
+            let (place, counted) = (resolve::path_of(view, at)?, QuotaKind::RawBytes);
+            return Err(Error::QuotaExceeded { place, counted, limit, needed }.into());
+        }
+        at = row.parent;
+    }
+    Ok(())
+}

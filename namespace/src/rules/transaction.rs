@@ -21,6 +21,8 @@ pub(crate) struct Transaction<'a, V> {
     pub(crate) now: Timestamp,
     /// Who asks, if a client does.
     pub(crate) session: Option<SessionId>,
+    /// The session that has sent the command, if `session` is that of a named writer.
+    pub(crate) gateway: Option<SessionId>,
     /// On whose behalf.
     pub(crate) caller: Caller<'a>,
     /// The number of the next new inode, if a client has chosen it.
@@ -90,6 +92,7 @@ impl<'a, V: View> Transaction<'a, V> {
             caller: Caller::new(principal, system.supergroup),
             system,
             session,
+            gateway: None,
             changes_versions: false,
             unsettled: None,
             effects: Vec::new(),
@@ -177,6 +180,12 @@ impl<'a, V: View> Transaction<'a, V> {
     /// The session that asks.
     pub(crate) fn need_session(&self) -> Outcome<SessionId> {
         Ok(self.session.ok_or(Error::SessionNeeded)?)
+    }
+
+    /// Returns a new lease of the session that asks.
+    pub(crate) fn new_lease(&self) -> Outcome<LeaseRow> {
+        let session = self.need_session()?;
+        Ok(LeaseRow { writer: self.gateway.map(|_| session), ..LeaseRow::new(session) })
     }
 
     /// The generation that a new block starts with.

@@ -172,11 +172,12 @@ pub(crate) fn check_remove<V: View>(
     txn.caller.check_remove(&txn.rows, slot.directory, row, parent, shown)
 }
 
-/// Refuses to replace a file under the hands of another session.
+/// Refuses to replace a file under the hands of another session. As in HDFS, a named writer loses its file.
 fn check_not_written_by_another<V: View>(txn: &Transaction<'_, V>, place: &Where, row: &InodeRow) -> Outcome<()> {
     let writing = matches!(&row.body, Body::File(file) if file.writing);
     let lease = if writing { txn.rows.lease(row.inode)? } else { None };
     match lease {
+        Some(lease) if lease.writer.is_some() => Ok(()),
         Some(lease) if lease.is_recovering() => Err(Error::BeingRecovered { place: path::show(place) }.into()),
         Some(lease) if Some(lease.session) != txn.session => {
             let (place, holder) = (path::show(place), lease.session);

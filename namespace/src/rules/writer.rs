@@ -23,9 +23,9 @@ pub(crate) struct OpenFile {
 
 impl OpenFile {
     /// A file that was just made and is in no row yet.
-    pub(crate) fn create(row: InodeRow, session: SessionId) -> Result<Self, ViewError> {
+    pub(crate) fn create(row: InodeRow, lease: LeaseRow) -> Result<Self, ViewError> {
         let counted = UsageChange::file(row.need_file()?);
-        Ok(Self { row, lease: LeaseRow::new(session), home: InodeLocation::Shared, counted })
+        Ok(Self { row, lease, home: InodeLocation::Shared, counted })
     }
 
     /// The file that the asking session has open for writing.
@@ -251,6 +251,23 @@ impl OpenFile {
         Ok(false)
     }
 
+    /// Takes the lease from a session that no longer writes. It returns to its named writer, if it has one, and ends otherwise.
+    /// True: a block is open, and the leader has to recover it first.
+    pub(crate) fn release<V: View>(mut self, txn: &mut Transaction<'_, V>) -> Result<bool, ViewError> {
+        let Some(writer) = self.lease.writer else { return self.take_over(txn) };
+        let is_open = self.lease.block.is_some();
+        self.move_lease(txn, if is_open { LeaseRow::RECOVERY } else { writer });
+        self.save(txn)?;
+        Ok(is_open)
+    }
+
+    /// Gives the lease of a named writer to another session. The caller saves the file.
+    pub(crate) fn move_lease<V: View>(&mut self, txn: &mut Transaction<'_, V>, session: SessionId) {
+        txn.remove(key::open_file(self.lease.session, self.inode()));
+        txn.mark(key::open_file(session, self.inode()));
+        self.lease.session = session;
+    }
+
     /// Ends the lease. A file that lost its last name, and that nobody has open, goes with it.
     pub(crate) fn close<V: View>(mut self, txn: &mut Transaction<'_, V>) -> Result<(), ViewError> {
         let inode = self.inode();
@@ -426,7 +443,7 @@ pub(crate) fn pass_on<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, mut
     if lease.block.is_none() {
         return false;
     }
-    lease.session = LeaseRow::RECOVERY;
+    (lease.session, lease.writer) = (LeaseRow::RECOVERY, None);
     txn.mark(key::open_file(LeaseRow::RECOVERY, inode));
     txn.put_lease(inode, &lease);
     true
@@ -439,10 +456,10 @@ pub(crate) fn check_soft_limit<V: View>(
     lease: &LeaseRow,
     holder: Option<Holder>,
 ) -> Outcome<()> {
-    let soft_limit = holder.filter(|holder| holder.session == lease.session).map(|holder| holder.soft_limit);
+    let soft_limit = holder.filter(|holder| holder.session == lease.owner()).map(|holder| holder.soft_limit);
     match soft_limit {
         Some(end) if end <= txn.now => Ok(()),
-        _ => Err(Error::LeaseHeld { place: path::show(place), holder: lease.session, soft_limit }.into()),
+        _ => Err(Error::LeaseHeld { place: path::show(place), holder: lease.owner(), soft_limit }.into()),
     }
 }
 

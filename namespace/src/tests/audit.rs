@@ -15,7 +15,7 @@ use crate::model::audit::AuditClass;
 use crate::model::background_task::BackgroundTask;
 use crate::model::identity::PublicKey;
 use crate::model::{
-    AccessKeyRow, AuditSubject, AuditedOperation, BucketSetting, DirectorySetting, JobOrder, Kind, LockChange,
+    AccessKeyRow, AuditSubject, AuditedOperation, BucketSetting, CallId, DirectorySetting, JobOrder, Kind, LockChange,
     LockFamily, LockRange, LockRequest, NodeRow, Policy, Quota, Service, UserOrder,
 };
 
@@ -174,6 +174,7 @@ fn changes() -> Vec<(Command, &'static str)> {
         (Symlink { place: at("/l"), target: Vec::new(), ownership: OWNER }.into(), "Symlink /l"),
         (Mknod { place: at("/p"), kind: Kind::Fifo, ownership: OWNER, device: 0 }.into(), "Mknod /p"),
         (Append { place: at("/f"), holder: None }.into(), "Append /f"),
+        (RecordCall { call: CallId { client: [1; 16], number: 2 }, until: Timestamp::EPOCH }.into(), "RecordCall"),
         (AcceptJournalLoss { place: at("/f") }.into(), "AcceptJournalLoss /f"),
         (RecoverLease { place: at("/f"), force: false, holder: None }.into(), "RecoverLease /f"),
         (open(true, false).into(), "OpenHandle /f"),
@@ -300,6 +301,8 @@ fn steps() -> Vec<(Command, &'static str)> {
         (AcknowledgeIncidents { until: Timestamp::EPOCH }.into(), "AcknowledgeIncidents"),
         (RecordBackup { completed: None }.into(), "RecordBackup"),
         (DrainVolume { storage: storage(1), drain: true }.into(), "DrainVolume"),
+        (TakeLease { inode: INODE }.into(), "TakeLease ino_42"),
+        (ExpireCalls { after: Vec::new(), limit: 1 }.into(), "ExpireCalls"),
         (ExpireTrash { limit: 1 }.into(), "ExpireTrash"),
         (ExpireUpload { directory: INODE, key: b"k".to_vec(), id: INODE }.into(), "ExpireUpload"),
     ]

@@ -16,15 +16,21 @@ use crate::model::options::AppendOptions;
 use crate::model::place::Place;
 use crate::model::wire;
 
+/// No cluster stores a longer file inline.
+const MAX_INLINE: u64 = 64 << 10;
 /// Between two looks at a file that is being recovered.
 const LOOK: Duration = Duration::from_millis(250);
 
 /// Opens the file at its end, and starts the task that writes it. Gives the position, too.
-pub(super) async fn start(client: &Client, place: &Place, options: AppendOptions) -> Result<(Running, u64), Fault> {
+pub(super) async fn start(
+    client: &Client,
+    metadata: &Metadata,
+    op: Op,
+    options: AppendOptions,
+) -> Result<(Running, u64), Fault> {
     let deadline = Instant::now() + client.0.config.op_timeout;
     let (created, session) = loop {
-        let append = Op::Append(v1::Append { place: Some(wire::place(place)) });
-        match client.0.metadata.call(append, Scope::Update).await? {
+        match metadata.call(op.clone(), Scope::Update).await? {
             (Answer::Created(created), session) => break (created, session),
             (Answer::Lease(_), _) => wait(client, deadline).await?,
             (other, _) => return Err(Metadata::unexpected(&other)),
@@ -48,6 +54,9 @@ pub(super) async fn start(client: &Client, place: &Place, options: AppendOptions
 
 /// What lives with the inode: the first block has to repeat it. Nobody else changes it while the lease is held.
 async fn inline(client: &Client, attributes: &crate::model::attributes::Attributes) -> Result<Option<Vec<u8>>, Fault> {
+    if !(1..=MAX_INLINE).contains(&attributes.length.get()) {
+        return Ok(None);
+    }
     let place = Some(wire::inode(attributes.inode));
     let open = v1::Open { place, offset: 0, length: 1, reader: None };
     match client.0.metadata.call(Op::Open(open), Scope::Read).await?.0 {
@@ -59,13 +68,18 @@ async fn inline(client: &Client, attributes: &crate::model::attributes::Attribut
 /// Takes a file from its writer, and waits until it is closed.
 pub(crate) async fn recover(client: &Client, place: &Place, force: bool) -> Result<(), Fault> {
     let deadline = Instant::now() + client.0.config.op_timeout;
-    loop {
-        let recover = Op::RecoverLease(v1::RecoverLease { place: Some(wire::place(place)), force });
-        match client.0.metadata.call(recover, Scope::Update).await?.0 {
-            Answer::Lease(v1::Lease { recovering: false }) => return Ok(()),
-            Answer::Lease(v1::Lease { recovering: true }) => wait(client, deadline).await?,
-            other => return Err(Metadata::unexpected(&other)),
-        }
+    while !start_recovery(client, place, force).await? {
+        wait(client, deadline).await?;
+    }
+    Ok(())
+}
+
+/// Takes a file from its writer, and returns whether it is closed.
+pub(crate) async fn start_recovery(client: &Client, place: &Place, force: bool) -> Result<bool, Fault> {
+    let recover = Op::RecoverLease(v1::RecoverLease { place: Some(wire::place(place)), force });
+    match client.0.metadata.call(recover, Scope::Update).await?.0 {
+        Answer::Lease(lease) => Ok(!lease.recovering),
+        other => Err(Metadata::unexpected(&other)),
     }
 }
 

@@ -75,7 +75,7 @@ impl Fixture {
         let rows = u64::try_from(self.state.rows().len()).expect("few");
         let sequence = Sequence::new(rows * 1000 + 1);
         let origin = session.map(|session| Origin { session, sequence });
-        self.run(&Request { time: Timestamp::EPOCH, origin, command, principal: None })
+        self.run(&Request { time: Timestamp::EPOCH, origin, command, principal: None, relay: None })
     }
 
     fn run(&mut self, request: &Request) -> Result<Reply, namespace::Error> {
@@ -99,7 +99,8 @@ impl Fixture {
         let inode = InodeId::new(inode);
         let kind = wish.kind.expect("a lock");
         let origin = Some(Origin { session, sequence: Sequence::new(0) });
-        let request = Request { time: Timestamp::EPOCH, origin, command: command(inode, wish), principal: None };
+        let request =
+            Request { time: Timestamp::EPOCH, origin, command: command(inode, wish), principal: None, relay: None };
         let ended = self.ended.0.clone();
         let answered = Box::new(move |end| {
             let text = match end {

@@ -1,6 +1,7 @@
 //! The tasks, one file each, in the order in which they run.
 
 pub(super) mod balance;
+mod calls;
 pub(super) mod compaction;
 mod delegations;
 mod deletion;
@@ -86,6 +87,7 @@ pub(super) fn all(now: Instant, settings: &Settings) -> Vec<Box<dyn Task>> {
         Box::new(node_keys::NodeKeys { look, is_done: false }),
         Box::new(token_keys::TokenKeys { look }),
         Box::new(sessions::Sessions { look }),
+        Box::new(calls::CallExpiry::new(look)),
         Box::new(delegations::Delegations::default()),
         Box::new(uploads::Uploads::new(now)),
         Box::new(deletion::Deletion { look }),

@@ -46,6 +46,14 @@ fn expire(ctx: &Context) -> Result<(), ViewError> {
             break;
         }
     }
+    let mut expired = Vec::new();
+    for session in silent {
+        // A named writer has no connection that keeps its session, and renews its leases less often.
+        if overdue.binary_search(&session).is_ok() || !query::is_named_writer(&state, session)? {
+            expired.push(session);
+        }
+    }
+    let mut silent = expired;
     overdue.retain(|session| !silent.contains(session));
     let mut leases = Vec::new();
     for session in overdue {

@@ -9,6 +9,7 @@ use namespace::command::{
 };
 use namespace::directory_policy::{self, DirectoryPolicy};
 use namespace::lock::{LockKind, LockOwner, LockRequest};
+use namespace::relay::{self, Relay};
 use namespace::{Caller, Error, QueryError, query};
 use proto::v1::op::Kind;
 use proto::{SAFE_MODE, v1};
@@ -79,7 +80,7 @@ impl Client {
                 if let Some(pending) = self.work.pending.get_mut(&tag) {
                     pending.principal.clone_from(&principal);
                 }
-                self.sort(tag, op.sequence, request, principal, &mut sorted)
+                self.sort(tag, (op.sequence, op.relay), request, principal, &mut sorted)
             });
             if let Err(Refused { code, message }) = result {
                 let result = Some(v1::reply::Result::Error(proto::error(code, message)));
@@ -148,7 +149,7 @@ impl Client {
     fn sort(
         &self,
         tag: u64,
-        sequence: u64,
+        (sequence, relay): (u64, Option<v1::Relay>),
         request: ClientRequest,
         principal: Option<Arc<Principal>>,
         sorted: &mut RequestBatch,
@@ -163,6 +164,9 @@ impl Client {
                 match &query {
                     Query::KeepAlive(_) => drop(self.needed_session()?),
                     _ => drop(self.needed(principal.as_ref())?),
+                }
+                if let Query::RenewLeases(renew) = &query {
+                    self.renew(self.needed(principal.as_ref())?.uid, &renew.writer);
                 }
                 // Before the read: what it does not see yet is told.
                 if let Query::Watch(watch) = &query
@@ -201,18 +205,25 @@ impl Client {
             ClientRequest::OpenSession { client } => {
                 self.identity.requester.check_is_client()?;
                 let command = Command::OpenSession(OpenSession { client, owner: self.session_owner() });
-                sorted.updates.push((tag, Request { time, origin: None, command, principal: None }));
+                sorted.updates.push((tag, Request { time, origin: None, command, principal: None, relay: None }));
             }
             ClientRequest::CloseSession => {
                 let session = self.needed_session()?;
                 // A second close of the same session finds it gone, which is an answer too.
                 let command = Command::CloseSession(CloseSession { session });
-                sorted.updates.push((tag, Request { time, origin: None, command, principal: None }));
+                sorted.updates.push((tag, Request { time, origin: None, command, principal: None, relay: None }));
             }
             ClientRequest::Command(mut command, targets) => {
                 self.identity.requester.check_command(&command)?;
                 let session = self.needed_session()?;
-                let principal = Some(Principal::clone(self.needed(principal.as_ref())?));
+                let principal = Principal::clone(self.needed(principal.as_ref())?);
+                let relay = relay.map(|relay| wire::relay::relay(relay, &command)).transpose()?;
+                if relay.is_some() && self.service.state.progress.level.get() < Relay::SINCE {
+                    return Err(refused(Code::NotSupported, NOT_FINALIZED));
+                }
+                if let Some(writer) = relay.as_ref().and_then(|relay| relay.writer.as_ref()) {
+                    self.renew(principal.uid, writer);
+                }
                 if sequence == 0 {
                     return Err(refused(Code::InvalidArgument, "an update needs a sequence number"));
                 }
@@ -251,10 +262,21 @@ impl Client {
                         return Err(refused(Code::NoDatanodes, too_few));
                     }
                 }
-                sorted.updates.push((tag, Request { time, origin: Some(origin), command, principal }));
+                sorted
+                    .updates
+                    .push((tag, Request { time, origin: Some(origin), command, principal: Some(principal), relay }));
             }
         }
         Ok(())
+    }
+
+    /// Restarts the timeout of a named writer's leases.
+    fn renew(&self, uid: u32, writer: &str) {
+        match relay::session_of(&*self.service.state.store, uid, writer) {
+            Ok(Some(session)) => self.service.clients.sessions.touch(session),
+            Ok(None) => {}
+            Err(error) => warn!(%error, "cannot read the session of a writer"),
+        }
     }
 
     fn wait_for_lock(
@@ -268,7 +290,8 @@ impl Client {
         let session = self.needed_session()?;
         let origin = Some(Origin { session, sequence: Sequence::new(0) });
         let principal = Some(principal);
-        let request = Request { time: wall_clock(), origin, command: locks::command(inode, wish), principal };
+        let request =
+            Request { time: wall_clock(), origin, command: locks::command(inode, wish), principal, relay: None };
         let (done, progress) = (self.channel.done.clone(), self.service.state.progress.clone());
         let answered = Box::new(move |ended| {
             // A stream that has ended wants no answer.

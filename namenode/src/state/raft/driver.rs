@@ -224,7 +224,8 @@ impl Driver {
         let commands: Vec<Command> =
             vec![Format { cluster, owner: Some(owner) }.into(), SetLevel { level: ClusterLevel::HIGHEST }.into()];
         let time = wall_clock();
-        let requests = commands.into_iter().map(|command| Request { time, origin: None, command, principal: None });
+        let requests =
+            commands.into_iter().map(|command| Request { time, origin: None, command, principal: None, relay: None });
         info!(%cluster, "formatting the namespace");
         self.core.take(Proposal { requests: requests.collect(), ticket: Box::new(|_| {}) });
     }

@@ -86,7 +86,8 @@ impl Member {
 
     fn propose(&self, commands: usize) -> Result<Answers, Refusal> {
         let (sender, receiver) = mpsc::channel();
-        let request = Request { time: wall_clock(), origin: None, command: Command::Noop(Noop), principal: None };
+        let request =
+            Request { time: wall_clock(), origin: None, command: Command::Noop(Noop), principal: None, relay: None };
         self.raft.handle().propose(vec![request; commands], Box::new(move |answer| drop(sender.send(answer))));
         receiver.recv_timeout(WAIT).expect("every proposal is answered")
     }
@@ -119,7 +120,8 @@ fn a_single_member_leads_and_answers() {
     let (sender, receiver) = mpsc::channel();
     for _ in 0..2000 {
         let sender = sender.clone();
-        let request = Request { time: wall_clock(), origin: None, command: Command::Noop(Noop), principal: None };
+        let request =
+            Request { time: wall_clock(), origin: None, command: Command::Noop(Noop), principal: None, relay: None };
         member
             .raft
             .handle()

@@ -22,8 +22,9 @@ fn delegations_keep_their_bytes() {
         CommitDeferred { changes, returned: vec![directory], next_inode: start }.into(),
         RevokeDelegations { session }.into(),
     ];
-    let batch =
-        Batch { requests: commands.map(|command| Request { time, origin: None, command, principal: None }).into() };
+    let batch = Batch {
+        requests: commands.map(|command| Request { time, origin: None, command, principal: None, relay: None }).into(),
+    };
     assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
     let (inodes, ancestors) = (vec![InodeRange { start, end }], vec![InodeId::ROOT]);
     let (refusal, reservation) =

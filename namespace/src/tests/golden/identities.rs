@@ -33,7 +33,8 @@ fn identities_keep_their_bytes() {
         AdoptNodeKeys { nodes: vec![NodeKey { name: name(), key: KEY }] }.into(),
         RegisterDatanode { node, key: Some(KEY) }.into(),
     ];
-    let request = |command| Request { time: Timestamp::from_nanos(9), origin: None, command, principal: None };
+    let request =
+        |command| Request { time: Timestamp::from_nanos(9), origin: None, command, principal: None, relay: None };
     let batch = Batch { requests: commands.map(request).into() };
     assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
     let created = Timestamp::from_nanos(9);

@@ -16,7 +16,9 @@ fn incidents_keep_their_bytes() {
         AcknowledgeIncidents { until: first }.into(),
     ];
     let batch = Batch {
-        requests: commands.map(|command| Request { time: last, origin: None, command, principal: None }).into(),
+        requests: commands
+            .map(|command| Request { time: last, origin: None, command, principal: None, relay: None })
+            .into(),
     };
     assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
     let incident = |kind| Incident { kind, subject: "s".to_owned(), detail: "d".to_owned(), count: 2, first, last };

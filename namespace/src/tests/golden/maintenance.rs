@@ -14,8 +14,9 @@ fn maintenance_records_keep_their_bytes() {
     let ([completed, time], storage) = ([8, 9].map(Timestamp::from_nanos), StorageId::from_bytes([7; 16]));
     let commands: [Command; 2] =
         [RecordBackup { completed: Some(completed) }.into(), DrainVolume { storage, drain: true }.into()];
-    let batch =
-        Batch { requests: commands.map(|command| Request { time, origin: None, command, principal: None }).into() };
+    let batch = Batch {
+        requests: commands.map(|command| Request { time, origin: None, command, principal: None, relay: None }).into(),
+    };
     assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
     let aborted = AbortedUploadRow { directory: InodeId::new(2), id: InodeId::new(4099) };
     let found = [

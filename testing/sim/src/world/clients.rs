@@ -234,5 +234,5 @@ impl World {
 }
 
 fn request(origin: Option<Origin>, command: Command) -> Box<Request> {
-    Box::new(Request { time: Timestamp::EPOCH, origin, command, principal: None })
+    Box::new(Request { time: Timestamp::EPOCH, origin, command, principal: None, relay: None })
 }

@@ -160,7 +160,7 @@ impl World {
     /// The leader's own, which nobody waits for.
     pub(super) fn propose(&mut self, member: u64, command: Command) {
         let time = self.members[member as usize - 1].wall_clock(self.now);
-        let request = Request { time, origin: None, command, principal: None };
+        let request = Request { time, origin: None, command, principal: None, relay: None };
         let ticket = Call { client: None, token: 0, origin: None };
         self.member(member).running().core.take(Proposal { requests: vec![request], ticket });
     }

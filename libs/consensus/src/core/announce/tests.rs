@@ -37,7 +37,7 @@ impl Trio {
 
     /// Commits a command, and returns the number of messages.
     fn commit(&mut self, origin: Option<Origin>, command: Command) -> usize {
-        let request = Request { time: Timestamp::from_nanos(1), origin, command, principal: None };
+        let request = Request { time: Timestamp::from_nanos(1), origin, command, principal: None, relay: None };
         self.0[0].core.take(Proposal { requests: vec![request], ticket: 1 });
         self.settle()
     }

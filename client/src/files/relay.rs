@@ -1,0 +1,207 @@
+//! Operations of gateways whose own clients may continue at another gateway.
+
+use bytes::Bytes;
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use proto::v1::reply::Result as Reply;
+use types::{Code, InodeId, Timestamp};
+
+use crate::client::Client;
+use crate::files::content::{Edit, write_extents};
+use crate::files::writer::FileWriter;
+use crate::metadata::{Metadata, Scope};
+use crate::model::attributes::Attributes;
+use crate::model::config::User;
+use crate::model::error::{Error, Fault, broken};
+use crate::model::options::{AppendOptions, ContentOptions, CreateOptions};
+use crate::model::place::Place;
+use crate::model::wire;
+
+/// The identity of a call that a gateway has received, which is the same in each attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CallId {
+    /// The random id of the gateway's client.
+    pub client: [u8; 16],
+    /// The number of the call at that client.
+    pub number: u32,
+}
+
+impl From<CallId> for v1::CallId {
+    fn from(call: CallId) -> Self {
+        Self { client: call.client.to_vec(), number: call.number }
+    }
+}
+
+/// A client for a gateway that keeps the leases and the retry cache of its own clients in the cluster. See [`Client::relay`].
+#[derive(Debug, Clone)]
+pub struct Relay {
+    client: Client,
+    call: Option<CallId>,
+}
+
+impl Client {
+    /// Returns a handle for relaying the calls of other clients.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotSupported`] below cluster level 3.
+    pub async fn relay(&self) -> Result<Relay, Error> {
+        let relay = Relay { client: self.clone(), call: None };
+        match relay.has_call(CallId { client: [0; 16], number: 0 }, None).await {
+            // Older namenodes report an unknown operation as invalid.
+            Err(error) if matches!(error.code(), Code::InvalidArgument | Code::NotSupported) => {
+                let message = "this needs cluster level 3; upgrade all nodes and run `ashlar admin upgrade finalize`";
+                Err(Error::new(
+                    "relay",
+                    "calls",
+                    Fault::Refused { code: Code::NotSupported, message: message.to_owned() },
+                ))
+            }
+            checked => checked.map(|_| relay),
+        }
+    }
+}
+
+impl Relay {
+    /// Returns a handle that acts for a user, as [`Client::as_user`] does.
+    ///
+    /// With a `call`, an operation that creates, appends to, renames, deletes or concatenates files, or that changes an extended
+    /// attribute or a snapshot, succeeds once. For at least ten minutes, a repetition through any gateway returns the first result.
+    /// Use such a handle for only one of these operations.
+    #[must_use]
+    pub fn acting_for(&self, user: User, call: Option<CallId>) -> Self {
+        let relay = call.map(|call| v1::Relay { writer: None, call: Some(call.into()) });
+        Self { client: self.client.speaking_for(user).relaying(relay), call }
+    }
+
+    /// Returns the client for ordinary operations.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Returns whether the user's call has succeeded, or was recorded with the same time `until`.
+    pub async fn has_call(&self, call: CallId, until: Option<Timestamp>) -> Result<bool, Error> {
+        let find = v1::FindCall { call: Some(call.into()), until: until.map(Timestamp::signed_nanos) };
+        match self.client.0.metadata.call(Op::FindCall(find), Scope::Read).await {
+            Ok(_) => Ok(true),
+            Err(fault) if fault.code() == Code::NotFound => Ok(false),
+            Err(fault) => Err(Error::new("find", "a call", fault)),
+        }
+    }
+
+    /// Records a call of the user as done, until a time that is at most 30 days ahead.
+    pub async fn record_call(&self, call: CallId, until: Timestamp) -> Result<(), Error> {
+        let record = v1::RecordCall { call: Some(call.into()), until: until.signed_nanos() };
+        let recorded = self.client.0.metadata.call(Op::RecordCall(record), Scope::Update).await;
+        recorded.map(drop).map_err(|fault| Error::new("record", "a call", fault))
+    }
+
+    /// Returns the user's writer of this name, which has 1 to 255 bytes.
+    pub fn writer(&self, name: &str) -> NamedWriter {
+        let relay = v1::Relay { writer: Some(name.to_owned()), call: self.call.map(Into::into) };
+        let metadata = self.client.0.metadata.relaying(Some(relay));
+        NamedWriter { client: self.client.relaying(None), metadata, name: name.to_owned() }
+    }
+}
+
+/// A holder of leases that is independent of any connection or session.
+///
+/// Its leases end when they have not been renewed for the cluster's `lease_hard_limit`. Every method renews them. Methods that take
+/// an inode fail with [`Code::LeaseLost`] if the writer does not have its lease.
+#[derive(Debug)]
+pub struct NamedWriter {
+    client: Client,
+    metadata: Metadata,
+    name: String,
+}
+
+impl NamedWriter {
+    /// Creates an empty file and takes its lease. The options `atomic`, `mtime`, `size_hint` and `durability` do not apply.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Client::create`].
+    pub async fn create(&self, at: impl Into<Place>, options: &CreateOptions) -> Result<Attributes, Error> {
+        let at = &at.into();
+        let create = v1::Create {
+            destination: Some(wire::destination(at, options)),
+            ownership: Some(wire::file_ownership(&self.client.0.config.user, options)),
+            layout: Some(wire::layout(options)),
+            ..v1::Create::default()
+        };
+        let created = self.open(Op::Create(create)).await;
+        let created = created.and_then(|file| file.ok_or_else(|| broken("a new file is being recovered")));
+        created.map_err(|fault| Error::new("create", at, fault))
+    }
+
+    /// Takes the lease of an existing file. Returns `None` while the file of a lost writer is being recovered.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Client::append`].
+    pub async fn append(&self, at: impl Into<Place>) -> Result<Option<Attributes>, Error> {
+        let at = &at.into();
+        let append = Op::Append(v1::Append { place: Some(wire::place(at)) });
+        self.open(append).await.map_err(|fault| Error::new("append to", at, fault))
+    }
+
+    async fn open(&self, op: Op) -> Result<Option<Attributes>, Fault> {
+        match self.metadata.call(op, Scope::Update).await?.0 {
+            Reply::Created(v1::Created { attributes: Some(attributes), .. }) => wire::attributes(attributes).map(Some),
+            Reply::Lease(_) => Ok(None),
+            other => Err(Metadata::unexpected(&other)),
+        }
+    }
+
+    /// Renews all leases of the writer.
+    pub async fn renew(&self) -> Result<(), Error> {
+        let renew = v1::RenewLeases { writer: self.name.clone(), inode: None, for_block: false };
+        let renewed = self.metadata.ask_leader(Op::RenewLeases(renew)).await;
+        renewed.map(drop).map_err(|fault| Error::new("renew the leases of", &self.name, fault))
+    }
+
+    /// Returns the attributes of one of the writer's files.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::NotFound`] if the file has been deleted.
+    /// - [`Code::QuotaExceeded`] if `for_block` is set and a quota has no room for a full block of the file.
+    pub async fn file(&self, inode: InodeId, for_block: bool) -> Result<Attributes, Error> {
+        let renew = v1::RenewLeases { writer: self.name.clone(), inode: Some(inode.get()), for_block };
+        let found = self.metadata.ask_leader(Op::RenewLeases(renew)).await.and_then(|(reply, _)| match reply {
+            Reply::Attributes(attributes) => wire::attributes(attributes),
+            other => Err(Metadata::unexpected(&other)),
+        });
+        found.map_err(|fault| Error::new("write", inode, fault))
+    }
+
+    /// Durably writes bytes into a file that is stored inline.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::StoredOtherwise`] or [`Code::TooLarge`] if the file is not inline or would not stay so. Use [`Self::stream`].
+    pub async fn write_inline(&self, inode: InodeId, offset: u64, content: Bytes) -> Result<(), Error> {
+        let written = async {
+            let write =
+                write_extents(&inode.into(), &[], &[Edit::Bytes { offset, content }], ContentOptions::default())?;
+            self.metadata.call(Op::WriteExtents(write), Scope::Update).await
+        };
+        written.await.map(drop).map_err(|fault| Error::new("write", inode, fault))
+    }
+
+    /// Starts writing at the end of a file. [`FileWriter::close`] ends the stream and leaves the file open.
+    ///
+    /// An earlier stream through any client is fenced, and the call waits until its block is recovered. The file then has all bytes
+    /// that this stream had flushed, and possibly more: continue at [`FileWriter::position`]. A client must have ended its own
+    /// earlier stream of the file.
+    pub async fn stream(&self, inode: InodeId) -> Result<FileWriter, Error> {
+        let take = Op::TakeLease(v1::TakeLease { inode: inode.get() });
+        FileWriter::at_end(&self.client, &self.metadata, take, inode.into(), AppendOptions::default()).await
+    }
+
+    /// Closes a file that has no stream, and returns its attributes.
+    pub async fn close(&self, inode: InodeId) -> Result<Attributes, Error> {
+        let complete = Op::Complete(v1::Complete { inode: inode.get(), last: None, publish: None, mtime: None });
+        self.metadata.attributes(complete, Scope::Update).await.map_err(|fault| Error::new("close", inode, fault))
+    }
+}

@@ -1,0 +1,39 @@
+use namespace::audit::AuditedOperation;
+use namespace::view::View;
+use namespace::{QueryError, query};
+use proto::{WireError, v1};
+use types::InodeId;
+
+use super::operation::{Answer, Context, Operation};
+use crate::wire;
+
+/// Renews the leases of a named writer, and checks its lease on one file if that is given.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RenewLeases {
+    pub(crate) writer: String,
+    inode: Option<InodeId>,
+    for_block: bool,
+}
+
+impl TryFrom<v1::RenewLeases> for RenewLeases {
+    type Error = WireError;
+
+    fn try_from(v1::RenewLeases { writer, inode, for_block }: v1::RenewLeases) -> Result<Self, WireError> {
+        Ok(Self { writer: wire::relay::writer_name(writer)?, inode: inode.map(InodeId::new), for_block })
+    }
+}
+
+impl Operation for RenewLeases {
+    fn is_for_leader(&self) -> bool {
+        true
+    }
+
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::internal("RenewLeases")
+    }
+
+    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+        let Some(inode) = self.inode else { return Ok(wire::done()) };
+        query::written_file(ctx.state, ctx.caller, (&self.writer, inode), self.for_block).map(|row| wire::stated(&row))
+    }
+}

@@ -1,0 +1,38 @@
+//! Commands that a gateway sends on behalf of its clients.
+
+use namespace::command::{Command, RecordCall};
+use namespace::relay::{CallId, Relay};
+use proto::{WireError, v1};
+use types::Timestamp;
+
+use super::fields::{MAX_LABEL, wrong};
+
+/// Reads the relay of a command.
+pub(crate) fn relay(wire: v1::Relay, command: &Command) -> Result<Relay, WireError> {
+    let takes_writer = matches!(
+        command,
+        Command::Create(_)
+            | Command::Append(_)
+            | Command::Complete(_)
+            | Command::WriteExtents(_)
+            | Command::TakeLease(_)
+    );
+    if wire.writer.is_some() && !takes_writer {
+        return Err(wrong("Relay.writer", "is not allowed for this operation"));
+    }
+    let call = wire.call.map(|call| call_id(Some(call))).transpose()?;
+    Ok(Relay { writer: wire.writer.map(writer_name).transpose()?, call })
+}
+
+pub(crate) fn writer_name(name: String) -> Result<String, WireError> {
+    if (1..=MAX_LABEL).contains(&name.len()) { Ok(name) } else { Err(wrong("writer", "must have 1 to 255 bytes")) }
+}
+
+pub(crate) fn call_id(wire: Option<v1::CallId>) -> Result<CallId, WireError> {
+    let v1::CallId { client, number } = wire.ok_or(wrong("CallId", "is missing"))?;
+    Ok(CallId { client: client.try_into().map_err(|_| wrong("CallId.client", "must have 16 bytes"))?, number })
+}
+
+pub(super) fn record_call(wire: v1::RecordCall) -> Result<Command, WireError> {
+    Ok(RecordCall { call: call_id(wire.call)?, until: Timestamp::from_signed_nanos(wire.until) }.into())
+}

@@ -1,0 +1,182 @@
+//! Named writers and the results of calls, which let a client continue at another gateway.
+
+use proptest::prelude::*;
+use types::Timestamp;
+
+use super::*;
+use crate::command::{
+    AddBlock, Append, BeginRecovery, CommitRecovery, ExpireCalls, ExpireSession, RecordCall, RecoverLease, Relay,
+    Request, TakeLease, Truncate,
+};
+use crate::model::{CallId, ContentTerms, Principal, Rows};
+use crate::relay;
+
+const MINUTE: u64 = 60_000_000_000;
+const CALL: CallId = CallId { client: [1; 16], number: 7 };
+
+struct Gateways {
+    cluster: Cluster,
+    sessions: [SessionId; 2],
+}
+
+impl Gateways {
+    fn new() -> Self {
+        let mut cluster = Cluster::formatted_for((OWNER.uid, OWNER.gid));
+        let sessions = [cluster.open_session(), cluster.open_session()];
+        Self { cluster, sessions }
+    }
+
+    fn send(&mut self, gateway: usize, relay: Option<Relay>, command: impl Into<Command>) -> Result<Reply, Error> {
+        let principal = Some(Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new() });
+        let request = Request { principal, relay, ..self.cluster.request(Some(self.sessions[gateway]), command) };
+        let reply = self.cluster.apply(&request).reply;
+        invariants::check(&self.cluster.state);
+        reply
+    }
+
+    fn as_writer(&mut self, gateway: usize, name: &str, command: impl Into<Command>) -> Result<Reply, Error> {
+        self.send(gateway, Some(Relay { writer: Some(name.to_owned()), call: None }), command)
+    }
+
+    fn as_call(&mut self, gateway: usize, command: impl Into<Command>) -> Result<Reply, Error> {
+        self.send(gateway, Some(Relay { writer: None, call: Some(CALL) }), command)
+    }
+
+    /// Creates /f for the writer `w`, and begins a block at the first gateway.
+    fn streaming() -> (Self, InodeId) {
+        let mut gateways = Self::new();
+        gateways.as_writer(0, "w", create(Some(to("/f")), &[])).expect("created");
+        let inode = gateways.cluster.stat("/f").inode;
+        gateways.as_writer(0, "w", TakeLease { inode }).expect("taken");
+        gateways.send(0, None, add_block(inode)).expect("begun");
+        (gateways, inode)
+    }
+
+    /// Ends the recovery of a file's block, if one waits.
+    fn recover(&mut self, inode: InodeId) {
+        let lease = self.cluster.state.lease(inode).expect("readable").filter(|lease| lease.is_recovering());
+        let Some(block) = lease.and_then(|lease| lease.block).map(|number| BlockId::new(inode, number)) else { return };
+        let Ok(Reply::Generation { generation }) = self.cluster.run(BeginRecovery { block }) else {
+            panic!("no recovery")
+        };
+        self.cluster
+            .run(CommitRecovery { recovered: BlockDone { generation, ..done(block, 10, &[1, 2]) } })
+            .expect("recovered");
+        invariants::check(&self.cluster.state);
+    }
+
+    fn expire(&mut self, session: SessionId) {
+        self.cluster.run(ExpireSession { session, limit: 1 }).expect("expired");
+        invariants::check(&self.cluster.state);
+    }
+
+    fn writer_session(&self, name: &str) -> Option<SessionId> {
+        relay::session_of(&self.cluster.state, OWNER.uid, name).expect("readable")
+    }
+}
+
+fn add_block(inode: InodeId) -> AddBlock {
+    AddBlock { inode, previous: None, targets: locations(&[1, 2, 3]), min_replicas: 1 }
+}
+
+fn fence(place: Where) -> RecoverLease {
+    RecoverLease { place, force: true, holder: None }
+}
+
+#[test]
+fn writers_at_one_gateway_exclude_each_other_and_the_gateway() {
+    let mut gateways = Gateways::new();
+    gateways.as_writer(0, "w", create(Some(to("/f")), &[])).expect("created");
+    let inode = gateways.cluster.stat("/f").inode;
+    assert_eq!(code(gateways.as_writer(0, "other", Append { place: at("/f"), holder: None })), Code::LeaseHeld);
+    assert_eq!(code(gateways.as_writer(0, "other", complete(inode, None, None))), Code::LeaseLost);
+    gateways.as_writer(0, "w", TakeLease { inode }).expect("taken");
+    let terms = ContentTerms { mtime: None, clear_suid: false, grace_nanos: 0, inline_max: ByteSize::ZERO };
+    assert_eq!(code(gateways.send(0, None, Truncate { place: at("/f"), length: 0, terms })), Code::LeaseHeld);
+    gateways.send(0, None, complete(inode, None, None)).expect("returned");
+    assert!(gateways.cluster.stat("/f").writing);
+    gateways.as_writer(1, "w", complete(inode, None, None)).expect("closed at the other gateway");
+    assert!(!gateways.cluster.stat("/f").writing && gateways.writer_session("w").is_none());
+}
+
+#[test]
+fn lease_returns_to_its_writer_after_a_lost_gateway() {
+    for expires_first in [false, true] {
+        let (mut gateways, inode) = Gateways::streaming();
+        if expires_first {
+            gateways.expire(gateways.sessions[0]);
+        }
+        assert_eq!(gateways.as_writer(1, "w", TakeLease { inode }), Ok(Reply::Lease { recovering: true }));
+        gateways.send(0, None, complete(inode, None, None)).expect_err("the old gateway is fenced");
+        gateways.recover(inode);
+        let Ok(Reply::Created { attributes, .. }) = gateways.as_writer(1, "w", TakeLease { inode }) else {
+            panic!("not returned")
+        };
+        assert_eq!(attributes.length.get(), 10);
+    }
+}
+
+#[test]
+fn writer_that_is_fenced_during_a_recovery_stays_fenced() {
+    let (mut gateways, inode) = Gateways::streaming();
+    gateways.as_writer(1, "w", TakeLease { inode }).expect("recovering");
+    assert_eq!(gateways.send(1, None, fence(at("/f"))), Ok(Reply::Lease { recovering: true }));
+    gateways.recover(inode);
+    assert_eq!(code(gateways.as_writer(1, "w", TakeLease { inode })), Code::LeaseLost);
+    assert!(!gateways.cluster.stat("/f").writing);
+}
+
+#[test]
+fn call_is_applied_once_until_its_result_expires() {
+    let mut gateways = Gateways::new();
+    assert_eq!(code(gateways.as_call(0, rename("/a", "/b", false))), Code::NotFound);
+    gateways.send(0, None, mkdir("/a")).expect("made");
+    gateways.as_call(0, rename("/a", "/b", false)).expect("a refusal is not stored");
+    gateways.cluster.clock += 10 * MINUTE - 1000;
+    gateways.cluster.run(ExpireCalls { after: Vec::new(), limit: 10 }).expect("applied");
+    assert_eq!(gateways.as_call(1, rename("/a", "/b", false)), Ok(Reply::Done));
+    gateways.cluster.clock += 10 * MINUTE + 1000;
+    gateways.cluster.run(ExpireCalls { after: Vec::new(), limit: 10 }).expect("applied");
+    assert!(gateways.cluster.state.rows().keys().all(|key| key[0] != b'@'));
+    assert_eq!(code(gateways.as_call(1, rename("/a", "/b", false))), Code::NotFound);
+}
+
+#[test]
+fn recorded_call_lasts_until_its_time_and_belongs_to_its_user() {
+    let mut gateways = Gateways::new();
+    let until = Timestamp::from_nanos(gateways.cluster.clock + 600 * MINUTE);
+    gateways.send(0, None, RecordCall { call: CALL, until }).expect("recorded");
+    gateways.cluster.clock = until.nanos();
+    gateways.cluster.run(ExpireCalls { after: Vec::new(), limit: 10 }).expect("applied");
+    let is_known = |uid| relay::result_of(&gateways.cluster.state, uid, CALL, until).expect("readable").is_some();
+    assert!(is_known(OWNER.uid) && !is_known(OWNER.uid + 1));
+}
+
+proptest! {
+    /// Each step checks the invariants of leases, marks and sessions.
+    #[test]
+    fn no_history_leaves_a_writer_without_a_lease(steps in prop::collection::vec((0..12, 0_usize..2, 0_usize..2, 0_usize..2), 1..60)) {
+        let mut gateways = Gateways::new();
+        for (step, gateway, writer, file) in steps {
+            let (name, path) = (["v", "w"][writer], ["/f", "/g"][file]);
+            let found = query::stat(&gateways.cluster.state, Caller::SYSTEM, &at(path));
+            let inode = found.map_or(InodeId::new(999), |file| file.inode);
+            match step {
+                0 => drop(gateways.as_writer(gateway, name, create(Some(over(path)), &[]))),
+                1 => drop(gateways.as_writer(gateway, name, Append { place: at(path), holder: None })),
+                2 | 3 => drop(gateways.as_writer(gateway, name, TakeLease { inode })),
+                4 => drop(gateways.send(gateway, None, add_block(inode))),
+                5 => drop(gateways.send(gateway, None, complete(inode, None, None))),
+                6 => drop(gateways.as_writer(gateway, name, complete(inode, None, None))),
+                7 => drop(gateways.send(gateway, None, fence(at(path)))),
+                8 => drop(gateways.send(gateway, None, delete(path))),
+                9 => gateways.recover(inode),
+                10 => gateways.writer_session(name).into_iter().for_each(|session| gateways.expire(session)),
+                _ => {
+                    gateways.expire(gateways.sessions[gateway]);
+                    gateways.sessions[gateway] = gateways.cluster.open_session();
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! The bytes of relayed commands, and of their rows.
+
+use types::{InodeId, SessionId, Timestamp};
+
+use super::hex;
+use crate::command::{Command, ExpireCalls, RecordCall, Relay, Request, TakeLease};
+use crate::log::Batch;
+use crate::model::{CallId, LeaseRow, SessionRow, codec, key};
+
+#[test]
+fn relays_keep_their_bytes() {
+    let (time, call) = (Timestamp::from_nanos(9), CallId { client: [1; 16], number: 2 });
+    let commands: [Command; 3] = [
+        TakeLease { inode: InodeId::new(7) }.into(),
+        ExpireCalls { after: vec![b'@'], limit: 3 }.into(),
+        RecordCall { call, until: time }.into(),
+    ];
+    let mut requests = commands.map(|command| Request { time, origin: None, command, principal: None, relay: None });
+    requests[0].relay = Some(Relay { writer: Some("w".to_owned()), call: Some(call) });
+    let batch = Batch { requests: requests.into() };
+    assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
+    let lease = LeaseRow { writer: Some(SessionId::new(5)), ..LeaseRow::new(SessionId::new(4)) };
+    let client = "w".to_owned();
+    let session =
+        SessionRow { client, opened: time, ending: false, locks: 0, open_files: 0, owner: None, writer: Some(6) };
+    let found =
+        [batch.encode(), codec::encode(&lease), codec::encode(&session), key::writer(6, "w"), key::call(8, 6, call)];
+    assert_eq!(found.map(|bytes| hex(&bytes)), GOLDEN);
+}
+
+const GOLDEN: [&str; 5] = [
+    "0181838509f6821901408107f68261778250010101010101010101010101010101010283\
+     09f682190141824140038309f6821901428282500101010101010101010101010101010102\
+     09",
+    "018404f6f605",
+    "0187617709f40000f606",
+    "510000000677",
+    "4000000008000000060101010101010101010101010101010100000002",
+];
