@@ -34,6 +34,12 @@ const S3_GATEWAY: Layers = &[
     ("service", &["protocol", "auth", "operations"]),
 ];
 
+const HDFS_GATEWAY: Layers = &[
+    ("protocol", &[]),
+    ("identity", &["protocol", "settings"]),
+    ("operations", &["protocol", "settings", "identity", "metrics", "peers"]),
+];
+
 const NAMENODE: Layers = &[
     ("member", &[]),
     ("state", &["member", "clock", "queue", "metrics", "settings"]),
@@ -65,7 +71,8 @@ const CLI: Layers = &[
 ];
 
 /// By the name of the directory.
-const LAYERED_CRATES: [(&str, Layers); 6] = [
+const LAYERED_CRATES: [(&str, Layers); 7] = [
+    ("hdfs", HDFS_GATEWAY),
     ("namespace", NAMESPACE),
     ("namenode", NAMENODE),
     ("client", CLIENT),

@@ -21,7 +21,7 @@ const OVERFLOW_UID: u32 = 65_534;
 
 /// Why a connection has no owner.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum OwnerError {
+pub enum OwnerError {
     #[error("the client closed the connection")]
     Closed,
     #[error("the kernel does not list its socket; is it in a container with its own network namespace?")]
@@ -33,7 +33,7 @@ pub(super) enum OwnerError {
 }
 
 /// Returns the uid of the process that created the other end of a connection on this machine.
-pub(super) fn find(stream: &TcpStream) -> Result<u32, OwnerError> {
+pub fn find(stream: &TcpStream) -> Result<u32, OwnerError> {
     let (own, peer) = (canonical(stream.local_addr()?), canonical(stream.peer_addr()?));
     let inode = rustix::fs::fstat(stream.as_fd()).map_err(io::Error::from)?.st_ino;
     let client = Entry::find(peer, own)?;
@@ -144,6 +144,15 @@ mod tests {
 
     const ANN: u32 = 1001;
 
+    #[expect(clippy::print_stdout, reason = "the test runner lists these lines")]
+    fn skipped_without_root(test: &str) -> bool {
+        let is_root = rustix::process::geteuid().is_root();
+        if !is_root {
+            println!("SKIPPED: {test}: only root can create sockets of other users");
+        }
+        !is_root
+    }
+
     /// A client's socket that belongs to a user, and the server's end. Only root can make one.
     async fn connection(listen: &str, uid: u32) -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind(listen).await.expect("a free port");
@@ -157,7 +166,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_owner_of_a_connected_socket_is_found_in_both_ways() {
-        if crate::tests::skipped_without_root("the_owner_of_a_connected_socket_is_found_in_both_ways") {
+        if skipped_without_root("the_owner_of_a_connected_socket_is_found_in_both_ways") {
             return;
         }
         for listen in ["127.0.0.1:0", "[::1]:0"] {
@@ -173,7 +182,7 @@ mod tests {
     /// Invariant 1.
     #[tokio::test]
     async fn a_client_that_closes_at_once_is_nobody() {
-        if crate::tests::skipped_without_root("a_client_that_closes_at_once_is_nobody") {
+        if skipped_without_root("a_client_that_closes_at_once_is_nobody") {
             return;
         }
         let (client, server) = connection("127.0.0.1:0", ANN).await;
@@ -196,7 +205,7 @@ mod tests {
 
     #[tokio::test]
     async fn nobody_is_refused_only_if_users_are_unmapped() {
-        if crate::tests::skipped_without_root("nobody_is_refused_only_if_users_are_unmapped") {
+        if skipped_without_root("nobody_is_refused_only_if_users_are_unmapped") {
             return;
         }
         let (_client, server) = connection("127.0.0.1:0", OVERFLOW_UID).await;

@@ -1,0 +1,177 @@
+//! Sends a range of a block, or its checksum.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use client::{FileReader, InodeId, Place};
+
+use super::DataConnection;
+use crate::operations::place;
+use crate::protocol::checksum::{self, BLOCK_CHUNK, BlockDigest};
+use crate::protocol::exception::{ExceptionClass, Result};
+use crate::protocol::frames;
+use crate::protocol::messages::{
+    BlockChecksum, BlockChecksumOptions, BlockChecksumType, BlockClaims, BlockHeader, BlockResponse, ChecksumBlock,
+    ChecksumType, ChunkChecksum, PacketHeader, ReadBlock, ReadInfo, ReadStatus, Status,
+};
+
+/// The longest chunk that all clients accept.
+const CHUNK: usize = 4096;
+/// For this time, further reads with the same token on a connection do not open the file again.
+const REUSE: Duration = Duration::from_secs(1);
+
+/// A block that is open for reading.
+pub(super) struct OpenBlock {
+    header: BlockHeader,
+    claims: BlockClaims,
+    file: FileReader,
+    since: Instant,
+}
+
+impl OpenBlock {
+    /// Returns the range of the file for a range of the block, which the file must still have.
+    fn range(&self, offset: u64, end: u64) -> Result<Range<u64>> {
+        let (start, length) = (self.claims.start, self.file.attributes().length.get());
+        if offset > end || end > self.claims.length || start + end > length {
+            return Err(ExceptionClass::Io
+                .with(format!("the range {offset}..{end} exceeds the block, or the file was truncated")));
+        }
+        Ok(start + offset..start + end)
+    }
+}
+
+fn select(file: &mut FileReader, range: Range<u64>) {
+    file.limit(range.end);
+    file.seek(range.start);
+}
+
+/// Computes the checksum of a range of a file as that of a block.
+pub(crate) async fn digest(file: &mut FileReader, range: Range<u64>, kind: BlockChecksumType) -> Result<Vec<u8>> {
+    let mut digest = BlockDigest::new(kind);
+    select(file, range);
+    while let Some(chunk) = file.next_chunk().await? {
+        digest.update(&chunk);
+    }
+    Ok(digest.finish())
+}
+
+impl DataConnection<'_> {
+    async fn open(&mut self, header: BlockHeader) -> Result<OpenBlock> {
+        if let Some(block) = self.last_read.take().filter(|last| last.header == header && last.since.elapsed() < REUSE)
+        {
+            return Ok(block);
+        }
+        let (claims, relay) = self.authorize(&header).await?;
+        if claims.writer.is_some() {
+            return Err(ExceptionClass::InvalidToken.with("the block token is not for reading"));
+        }
+        let at = claims.path.as_deref().map_or_else(|| Ok(Place::from(InodeId::new(claims.inode))), place)?;
+        Ok(OpenBlock { file: relay.client().open(at).await?, header, claims, since: Instant::now() })
+    }
+
+    /// Returns whether the client has read everything and keeps the connection.
+    pub(super) async fn read_block(&mut self, request: ReadBlock) -> Result<bool> {
+        let kind = if request.send_checksums.unwrap_or(true) { ChecksumType::Crc32c } else { ChecksumType::None };
+        let mut block = self.open(request.header.base).await?;
+        let end = block.range(request.offset, request.offset.saturating_add(request.length))?.end - block.claims.start;
+        let offset = request.offset - request.offset % CHUNK as u64;
+        let available = block.claims.length.min(block.file.attributes().length.get() - block.claims.start);
+        let range = block.range(offset, end.next_multiple_of(CHUNK as u64).min(available))?;
+        select(&mut block.file, range);
+        // Before the response, so that the client gets the reason why a block is unreadable.
+        let first = block.file.next_chunk().await?;
+        let read = ReadInfo { checksum: ChunkChecksum { kind: kind.into(), chunk: CHUNK as u32 }, offset };
+        self.respond(Status::Success, BlockResponse { read: Some(read), ..BlockResponse::default() }).await?;
+        let mut sender = PacketSender { kind, offset, sequence: 0, partial: BytesMut::new() };
+        let mut next = first;
+        while let Some(bytes) = next {
+            // A client that seeks closes the connection.
+            if self.send_packets(sender.push(bytes)).await.is_err() {
+                return Ok(false);
+            }
+            next = block.file.next_chunk().await?;
+        }
+        self.last_read = Some(block);
+        let timeout = self.state.settings().idle_timeout;
+        Ok(self.send_packets(sender.finish()).await.is_ok()
+            && self.reader.expect(frames::message::<ReadStatus>, timeout).await.is_ok())
+    }
+
+    async fn send_packets(&mut self, packets: Vec<(Vec<u8>, Bytes)>) -> Result<()> {
+        for (head, data) in packets {
+            self.state.metrics.read_bytes.inc_by(data.len() as u64);
+            self.writer.send((&head[..]).chain(data)).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn checksum_block(&mut self, request: ChecksumBlock) -> Result<()> {
+        let kind = request.options.unwrap_or_default().kind();
+        let length = request.header.block.length();
+        let mut block = self.open(request.header).await?;
+        let range = block.range(0, length.min(block.claims.length))?;
+        let checksum = BlockChecksum {
+            chunk: BLOCK_CHUNK as u32,
+            chunks: (range.end - range.start).div_ceil(BLOCK_CHUNK as u64),
+            value: digest(&mut block.file, range, kind).await?,
+            kind: Some(ChecksumType::Crc32c.into()),
+            options: Some(BlockChecksumOptions { kind: Some(kind.into()) }),
+        };
+        self.respond(Status::Success, BlockResponse { block_checksum: Some(checksum), ..BlockResponse::default() })
+            .await
+    }
+}
+
+/// Cuts bytes into packets of whole chunks, and copies only a chunk that lies in two pieces. A packet is its head and its data.
+struct PacketSender {
+    kind: ChecksumType,
+    offset: u64,
+    sequence: i64,
+    partial: BytesMut,
+}
+
+impl PacketSender {
+    fn push(&mut self, mut bytes: Bytes) -> Vec<(Vec<u8>, Bytes)> {
+        let mut pieces = Vec::new();
+        if !self.partial.is_empty() {
+            self.partial.extend_from_slice(&bytes.split_to(bytes.len().min(CHUNK - self.partial.len())));
+            pieces.extend((self.partial.len() == CHUNK).then(|| self.partial.split().freeze()));
+        }
+        pieces.push(bytes.split_to(bytes.len() - bytes.len() % CHUNK));
+        self.partial.extend_from_slice(&bytes);
+        pieces.into_iter().filter(|data| !data.is_empty()).map(|data| self.packet(data)).collect()
+    }
+
+    /// Returns the last partial chunk, and the empty packet that ends the range.
+    fn finish(mut self) -> Vec<(Vec<u8>, Bytes)> {
+        let rest = Some(self.partial.split().freeze()).filter(|rest| !rest.is_empty());
+        rest.into_iter().chain([Bytes::new()]).map(|data| self.packet(data)).collect()
+    }
+
+    fn packet(&mut self, data: Bytes) -> (Vec<u8>, Bytes) {
+        let (offset, length) = (self.offset as i64, data.len() as i32);
+        let header = PacketHeader { offset, sequence: self.sequence, is_last: data.is_empty(), length, sync: None };
+        let checksums: Vec<u8> = checksum::of_chunks(self.kind, CHUNK, &data).flatten().collect();
+        (self.offset, self.sequence) = (self.offset + data.len() as u64, self.sequence + 1);
+        (frames::packet_head(&header, &checksums), data)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unaligned_pieces_become_whole_chunks() {
+        let content = Bytes::from_iter((0..20_000_u32).map(|index| index as u8));
+        let mut sender = PacketSender { kind: ChecksumType::Crc32c, offset: 0, sequence: 0, partial: BytesMut::new() };
+        let mut packets: Vec<_> = [0..10, 10..20, 20..9000, 9000..20_000]
+            .into_iter()
+            .flat_map(|range| sender.push(content.slice(range)))
+            .collect();
+        packets.extend(sender.finish());
+        assert_eq!(packets.iter().map(|(_, data)| data.len()).collect::<Vec<_>>(), [4096, 4096, 4096, 4096, 3616, 0]);
+        assert_eq!(packets.iter().flat_map(|(_, data)| data.to_vec()).collect::<Vec<_>>(), content);
+    }
+}

@@ -1,0 +1,207 @@
+//! Receives a block and appends it to its file.
+//!
+//! `hflush` has no flag: the client waits for its acknowledgements. So each one follows a flush, which many packets can share.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::{Code, FileWriter, InodeId, NamedWriter};
+
+use super::DataConnection;
+use crate::protocol::checksum;
+use crate::protocol::exception::{ExceptionClass, Result};
+use crate::protocol::frames::{self, Packet};
+use crate::protocol::messages::{BlockClaims, BlockResponse, ChunkChecksum, PacketAck, Status, WriteBlock, WriteStage};
+
+/// Half of the packets that Hadoop's client sends without an acknowledgement.
+const PACKETS_PER_FLUSH: usize = 40;
+/// A shorter packet ends with a flush of the client.
+const FULL_PACKET: usize = 32 << 10;
+/// The wait for the successor of a full packet.
+const BATCH_DELAY: Duration = Duration::from_millis(2);
+const READ_SIZE: usize = 256 << 10;
+const HEARTBEAT: i64 = -1;
+
+/// The end of a file, to which packets are appended.
+struct FileTail {
+    writer: NamedWriter,
+    inode: InodeId,
+    /// The length of the file, with the bytes that are not flushed.
+    end: u64,
+    inline_max: u64,
+    /// Opened when the file outgrows its inode.
+    stream: Option<FileWriter>,
+}
+
+impl FileTail {
+    async fn stream(&mut self) -> Result<&mut FileWriter> {
+        let stream = match self.stream.take() {
+            Some(stream) => stream,
+            None => self.writer.stream(self.inode).await?,
+        };
+        self.end = stream.position();
+        Ok(self.stream.insert(stream))
+    }
+
+    /// Appends the part of `data` that the file lacks. Clients repeat a partial chunk after a flush, and packets after a failure.
+    async fn write(&mut self, offset: u64, data: Bytes) -> Result<()> {
+        let end = offset + data.len() as u64;
+        if self.stream.is_none() && offset <= self.end && end <= self.inline_max {
+            match self.writer.write_inline(self.inode, offset, data.clone()).await {
+                Err(error) if matches!(error.code(), Code::StoredOtherwise | Code::TooLarge | Code::LeaseLost) => {}
+                written => return Ok(written.map(|()| self.end = self.end.max(end))?),
+            }
+        }
+        let stream = self.stream().await?;
+        let gap = || ExceptionClass::Io.with(format!("a packet begins at {offset}, behind the end of the file"));
+        let known = stream.position().checked_sub(offset).ok_or_else(gap)?;
+        Ok(stream.write_all(data.get(known as usize..).unwrap_or_default()).await?)
+    }
+
+    async fn flush(&mut self, sync: bool) -> Result<()> {
+        let Some(stream) = &mut self.stream else { return Ok(()) };
+        Ok(if sync { stream.sync().await } else { stream.flush().await }?)
+    }
+
+    /// Commits the block and returns the lease to the writer.
+    async fn finish(&mut self) -> Result<()> {
+        let Some(stream) = self.stream.take() else { return Ok(()) };
+        Ok(stream.close().await.map(drop)?)
+    }
+}
+
+/// The packets that wait for their acknowledgements.
+#[derive(Default)]
+struct Unacknowledged {
+    sequences: Vec<i64>,
+    sync: bool,
+    is_damaged: bool,
+}
+
+impl DataConnection<'_> {
+    pub(super) async fn write_block(&mut self, request: WriteBlock) -> Result<()> {
+        let (state, (claims, relay)) = (self.state, self.authorize(&request.header.base).await?);
+        let name = claims
+            .writer
+            .as_deref()
+            .ok_or_else(|| ExceptionClass::InvalidToken.with("the block token is not for writing"))?;
+        if request.stage() == WriteStage::Create && request.targets.is_empty() && claims.locations > 1 {
+            let message = "a block cannot be sent to each of its locations; set hbase.wal.provider=filesystem, or write_locations = 1";
+            return Err(ExceptionClass::Unsupported.with(message));
+        }
+        if request.checksum.chunk == 0 {
+            return Err(ExceptionClass::Protocol.with("the chunks of checksums cannot be empty"));
+        }
+        let inode = InodeId::new(claims.inode);
+        let inline_max = relay.client().defaults().inline_max.get().min(claims.length);
+        let mut tail = FileTail { writer: relay.writer(name), inode, end: claims.start, inline_max, stream: None };
+        let turn = state.streams.take_over(inode).await;
+        state.metrics.streams.inc();
+        let (mut waiting, locations) = (Unacknowledged::default(), request.targets.len() + 1);
+        let interrupted = async {
+            tokio::select! {
+                () = turn.replaced.cancelled() => {}
+                () = state.stop.cancelled() => {}
+            }
+        };
+        let received = self.receive(&request, &claims, &mut tail, &mut waiting, interrupted).await;
+        if received.is_err() && self.has_responded {
+            // The client removes the first location, and continues at the next one.
+            let mut statuses = vec![Status::Success.into(); locations];
+            statuses[0] = if waiting.is_damaged { Status::ErrorChecksum } else { Status::Error }.into();
+            self.writer
+                .send_message(&PacketAck { sequence: waiting.sequences.first().copied().unwrap_or(-2), statuses })
+                .await
+                .ok();
+        }
+        let finished = tail.finish().await;
+        state.metrics.streams.dec();
+        received.and(finished)
+    }
+
+    async fn receive(
+        &mut self,
+        request: &WriteBlock,
+        claims: &BlockClaims,
+        tail: &mut FileTail,
+        waiting: &mut Unacknowledged,
+        interrupted: impl Future<Output = ()>,
+    ) -> Result<()> {
+        if request.stage() != WriteStage::Create {
+            tail.stream().await?;
+        }
+        if request.stage() == WriteStage::CloseRecovery {
+            tail.finish().await?;
+            return self.respond(Status::Success, BlockResponse::default()).await;
+        }
+        self.respond(Status::Success, BlockResponse::default()).await?;
+        self.reader.read_size = READ_SIZE;
+        let (mut interrupted, locations) = (std::pin::pin!(interrupted), request.targets.len() + 1);
+        loop {
+            let timeout = if waiting.sequences.is_empty() { self.state.settings().idle_timeout } else { BATCH_DELAY };
+            let packet = tokio::select! {
+                () = &mut interrupted => return Err(ExceptionClass::Io.with("the gateway stops, or a newer stream has replaced this one")),
+                packet = tokio::time::timeout(timeout, self.reader.next(frames::packet)) => packet,
+            };
+            let packet = match packet {
+                Ok(packet) => {
+                    packet?.ok_or_else(|| ExceptionClass::Io.with("the client closed the connection within a block"))?
+                }
+                Err(_) if waiting.sequences.is_empty() => {
+                    return Err(ExceptionClass::Io.with("the client sends no heartbeats"));
+                }
+                Err(_) => {
+                    self.acknowledge(tail, waiting, locations).await?;
+                    continue;
+                }
+            };
+            let (is_last, is_full) = (packet.header.is_last, packet.data.len() >= FULL_PACKET);
+            self.store(packet, request.checksum, claims, tail, waiting).await?;
+            if is_last {
+                if waiting.sync {
+                    tail.flush(true).await?;
+                }
+                tail.finish().await?;
+                return self.acknowledge(tail, waiting, locations).await;
+            }
+            let expects_more = (is_full && !waiting.sync) || self.reader.has_buffered_input();
+            if !expects_more || waiting.sequences.len() >= PACKETS_PER_FLUSH {
+                self.acknowledge(tail, waiting, locations).await?;
+            }
+        }
+    }
+
+    async fn store(
+        &mut self,
+        Packet { header, checksums, data }: Packet,
+        checksum: ChunkChecksum,
+        claims: &BlockClaims,
+        tail: &mut FileTail,
+        waiting: &mut Unacknowledged,
+    ) -> Result<()> {
+        waiting.sequences.push(header.sequence);
+        waiting.sync |= header.sync();
+        if data.is_empty() || header.sequence == HEARTBEAT {
+            return Ok(());
+        }
+        if !checksum::of_chunks(checksum.kind(), checksum.chunk as usize, &data).flatten().eq(checksums) {
+            waiting.is_damaged = true;
+            return Err(
+                ExceptionClass::Io.with(format!("checksum error in packet {}; check the network", header.sequence))
+            );
+        }
+        let offset = u64::try_from(header.offset).ok().filter(|offset| offset + data.len() as u64 <= claims.length);
+        let offset = offset.ok_or_else(|| ExceptionClass::Protocol.with("a packet exceeds its block"))?;
+        self.state.metrics.written_bytes.inc_by(data.len() as u64);
+        tail.write(claims.start.saturating_add(offset), data).await
+    }
+
+    async fn acknowledge(&mut self, tail: &mut FileTail, waiting: &mut Unacknowledged, locations: usize) -> Result<()> {
+        tail.flush(waiting.sync).await?;
+        let ack = |sequence| PacketAck { sequence, statuses: vec![Status::Success.into(); locations] };
+        let sequences = std::mem::take(waiting).sequences.into_iter();
+        let acks: Vec<u8> =
+            sequences.flat_map(|sequence| prost::Message::encode_length_delimited_to_vec(&ack(sequence))).collect();
+        self.writer.send(&acks[..]).await
+    }
+}

@@ -1,0 +1,136 @@
+//! Starts and stops a gateway, and passes each connection to its protocol.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::Client;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, info, warn};
+
+use crate::identity::accounts::Accounts;
+use crate::identity::kerberos::Kerberos;
+use crate::identity::key::{KeyError, SigningKey, random};
+use crate::identity::{Authenticator, Endpoints};
+use crate::metrics::Metrics;
+use crate::operations::GatewayState;
+use crate::peers::{GatewayDescription, Peers};
+use crate::settings::Settings;
+use crate::{data, rpc, web};
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The reason why a gateway does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("{0}")]
+    Settings(String),
+    #[error("Kerberos: {0}")]
+    Kerberos(String),
+    #[error("cannot listen on {address}: {error}")]
+    Listen { address: SocketAddr, error: std::io::Error },
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    #[error(transparent)]
+    Client(#[from] client::Error),
+}
+
+/// A running gateway.
+#[derive(Debug)]
+pub struct Gateway {
+    address: SocketAddr,
+    stop: CancellationToken,
+    accepting: JoinHandle<()>,
+    client: Client,
+}
+
+impl Gateway {
+    /// Connects to the cluster and begins to serve. The user of `config` must be allowed to act for the gateway's clients.
+    pub async fn start(settings: Settings, config: client::Config) -> Result<Self, StartError> {
+        settings.check().map_err(StartError::Settings)?;
+        let key = SigningKey::load(&settings.key_file)?;
+        let kerberos = settings.kerberos.as_ref().map(Kerberos::load).transpose().map_err(StartError::Kerberos)?;
+        let cannot_listen = |error| StartError::Listen { address: settings.listen, error };
+        let listener = TcpListener::bind(settings.listen).await.map_err(cannot_listen)?;
+        let address = listener.local_addr().map_err(cannot_listen)?;
+        let (instance, host) = (hex::encode(random::<8>()), config.host.clone());
+        let peers = Peers::new(GatewayDescription { instance, host, key_fingerprint: key.fingerprint() });
+        let client = Client::connect(config).await?;
+        let (relay, accounts) = (client.relay().await?, Accounts::new(client.clone(), settings.superusers.clone()));
+        let (limits, stop) = (settings.limits(), CancellationToken::new());
+        peers.refresh(&settings.peers).await;
+        let state = Arc::new(GatewayState {
+            identity: Authenticator { settings, relay, accounts, key, kerberos },
+            peers,
+            metrics: Metrics::new(),
+            streams: Default::default(),
+            stop: stop.clone(),
+        });
+        tokio::spawn(stop.clone().run_until_cancelled_owned(watch_peers(state.clone(), address)));
+        let counted = state.metrics.connections.clone();
+        let serve = move |stream, client| serve(state.clone(), stream, client);
+        let accepting = tokio::spawn(http_listener::accept(listener, limits, counted, stop.clone(), serve));
+        info!(%address, "HDFS gateway started");
+        Ok(Self { address, stop, accepting, client })
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Finishes the calls in progress, commits the blocks that are being written, and disconnects.
+    pub async fn shutdown(self) {
+        self.stop.cancel();
+        // A panic of the task has been reported by the runtime.
+        self.accepting.await.ok();
+        if let Err(error) = self.client.close().await {
+            debug!(%error, "session did not close cleanly");
+        }
+    }
+}
+
+/// Recognizes the protocol of a connection by its first byte.
+async fn serve(state: Arc<GatewayState>, stream: TcpStream, client: SocketAddr) {
+    let mut first = [0];
+    let peek = tokio::time::timeout(state.settings().header_timeout, stream.peek(&mut first));
+    let (Some(Ok(Ok(1))), Ok(gateway)) = (state.stop.run_until_cancelled(peek).await, stream.local_addr()) else {
+        return;
+    };
+    let mut endpoints = Endpoints { client, gateway, owner: None };
+    if !first[0].is_ascii_alphabetic() {
+        return data::serve(&state, stream, client).await;
+    }
+    if endpoints.is_local() {
+        let owner = tokio::task::block_in_place(|| socket_owner::find(&stream));
+        endpoints.owner = owner.inspect_err(|error| debug!(%client, %error, "cannot identify a local client")).ok();
+    }
+    match first {
+        [b'h'] => rpc::serve(state, stream, endpoints).await,
+        _ => web::serve(state, stream, endpoints).await,
+    }
+}
+
+/// Probes the peers, and registers the gateway with the namenodes, where `status` and `doctor` find its problems.
+async fn watch_peers(state: Arc<GatewayState>, address: SocketAddr) {
+    let name = format!("the HDFS gateway on {} ({address})", state.peers.own.host);
+    let mut last_problem = None;
+    loop {
+        let unusable = state.peers.refresh(&state.settings().peers).await;
+        state.metrics.unavailable_peers.set((unusable.unreachable.len() + unusable.with_other_key.len()) as i64);
+        let problem = match (&unusable.with_other_key[..], &unusable.unreachable[..]) {
+            ([], []) => None,
+            ([], peers) => Some(format!("it cannot reach its peer {}", peers[0])),
+            (peers, _) => Some(format!("its peer {} has another hdfs.key, so clients cannot fail over", peers[0])),
+        };
+        if problem.is_some() && problem != last_problem {
+            warn!(problem, "a peer is unusable");
+        }
+        if let Err(error) = state.identity.relay.client().admin().report_gateway(&name, problem.as_deref()).await {
+            debug!(%error, "cannot register the gateway");
+        }
+        last_problem = problem;
+        tokio::time::sleep(PROBE_INTERVAL).await;
+    }
+}

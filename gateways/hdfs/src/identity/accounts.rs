@@ -1,0 +1,174 @@
+//! Maps names to uids and gids and back: through the users of the cluster, and otherwise through this machine's name service.
+
+use std::collections::HashMap;
+use std::ffi::CString;
+use std::hash::Hash;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use client::{Client, User};
+use nix::unistd::{self, Gid, Group, Uid};
+use tracing::debug;
+
+use crate::protocol::exception::{ExceptionClass, Result};
+
+const CACHE_TIME: Duration = Duration::from_secs(30);
+const CACHE_ENTRIES: usize = 10_000;
+const MAX_NAME: usize = 255;
+/// The group of most files in HDFS.
+const SUPERGROUP: &str = "supergroup";
+
+#[derive(Debug, Clone)]
+pub(crate) struct Account {
+    pub(crate) user: User,
+    pub(crate) is_superuser: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Accounts {
+    client: Client,
+    superusers: Vec<String>,
+    accounts: Cache<String, Account>,
+    cluster_names: Cache<(), Arc<HashMap<u32, String>>>,
+    user_names: Cache<u32, String>,
+    group_names: Cache<u32, String>,
+}
+
+impl Accounts {
+    pub(crate) fn new(client: Client, superusers: Vec<String>) -> Self {
+        Self {
+            client,
+            superusers,
+            accounts: Cache::new(),
+            cluster_names: Cache::new(),
+            user_names: Cache::new(),
+            group_names: Cache::new(),
+        }
+    }
+
+    /// Returns the account of a caller.
+    pub(crate) async fn find(&self, name: &str) -> Result<Account> {
+        let account = async {
+            let is_alias = self.superusers.iter().any(|superuser| superuser == name);
+            let user = if is_alias { self.client.acting_user().clone() } else { self.user(name, false).await? };
+            let in_supergroup =
+                self.client.supergroup().await?.is_some_and(|gid| user.gid == gid || user.groups.contains(&gid));
+            Ok(Account { is_superuser: is_alias || user.uid == 0 || in_supergroup, user })
+        };
+        self.accounts.get(name.to_owned(), account).await
+    }
+
+    async fn user(&self, name: &str, may_be_disabled: bool) -> Result<User> {
+        let unknown = || {
+            let message =
+                format!("the user {name:?} is unknown; add it with `ashlar admin user add`, or on the gateway's host");
+            ExceptionClass::AccessControl.with(message)
+        };
+        if name.is_empty() || name.len() > MAX_NAME {
+            return Err(unknown());
+        }
+        match self.client.user(name).await? {
+            Some(named) if named.disabled && !may_be_disabled => {
+                Err(ExceptionClass::AccessControl.with(format!("the user {name} is disabled")))
+            }
+            Some(named) => Ok(named.user),
+            None => {
+                let name = name.to_owned();
+                blocking(move || local_user(&name)).await.ok_or_else(unknown)
+            }
+        }
+    }
+
+    /// Returns the uid of a name or a decimal number, for an owner or an ACL.
+    pub(crate) async fn uid(&self, name: &str) -> Result<u32> {
+        if let Ok(uid) = name.parse() {
+            return Ok(uid);
+        }
+        match self.find(name).await {
+            Ok(account) => Ok(account.user.uid),
+            Err(_) => Ok(self.user(name, true).await?.uid),
+        }
+    }
+
+    pub(crate) async fn gid(&self, name: &str) -> Result<u32> {
+        let owned = name.to_owned();
+        let local = async || blocking(move || Group::from_name(&owned).ok()?).await.map(|group| group.gid.as_raw());
+        match name.parse().ok() {
+            Some(gid) => Ok(gid),
+            None => {
+                match local().await {
+                    Some(gid) => Ok(gid),
+                    None if name == SUPERGROUP => Ok(self.client.supergroup().await?.unwrap_or(0)),
+                    None => Err(ExceptionClass::AccessControl
+                        .with(format!("the group {name:?} is unknown on the gateway's host"))),
+                }
+            }
+        }
+    }
+
+    /// Returns the name of a uid, or its decimal number.
+    pub(crate) async fn user_name(&self, uid: u32) -> Result<String> {
+        let all = async {
+            match self.client.user_names().await {
+                Err(error) if error.kind() == client::ErrorKind::Denied => {
+                    debug!(%error, "cannot list the users of the cluster");
+                    Ok(Arc::default())
+                }
+                names => Ok(Arc::new(names?)),
+            }
+        };
+        match self.cluster_names.get((), all).await?.get(&uid) {
+            Some(name) => Ok(name.clone()),
+            None => self.user_names.get(uid, async { Ok(local_name(uid).await) }).await,
+        }
+    }
+
+    pub(crate) async fn group_name(&self, gid: u32) -> Result<String> {
+        let name = async {
+            let group = blocking(move || Group::from_gid(Gid::from_raw(gid)).ok()?).await;
+            Ok(group.map_or_else(|| gid.to_string(), |group| group.name))
+        };
+        self.group_names.get(gid, name).await
+    }
+}
+
+/// Returns the name that a uid has on this machine, or its decimal number.
+pub(crate) async fn local_name(uid: u32) -> String {
+    let user = blocking(move || unistd::User::from_uid(Uid::from_raw(uid)).ok()?).await;
+    user.map_or_else(|| uid.to_string(), |user| user.name)
+}
+
+fn local_user(name: &str) -> Option<User> {
+    let user = unistd::User::from_name(name).ok()??;
+    let groups = unistd::getgrouplist(&CString::new(name).ok()?, user.gid).ok()?;
+    Some(User { uid: user.uid.as_raw(), gid: user.gid.as_raw(), groups: groups.into_iter().map(Gid::as_raw).collect() })
+}
+
+/// Runs a lookup of the name service, which may wait for a directory server.
+async fn blocking<T: Send + 'static>(lookup: impl FnOnce() -> Option<T> + Send + 'static) -> Option<T> {
+    tokio::task::spawn_blocking(lookup).await.ok()?
+}
+
+/// Keeps successful lookups for a short time.
+#[derive(Debug)]
+struct Cache<K, V>(Mutex<HashMap<K, (Instant, V)>>);
+
+impl<K: Hash + Eq, V: Clone> Cache<K, V> {
+    fn new() -> Self {
+        Self(Mutex::default())
+    }
+
+    async fn get(&self, key: K, lookup: impl Future<Output = Result<V>>) -> Result<V> {
+        let entries = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, value)) = entries().get(&key).filter(|(since, _)| since.elapsed() < CACHE_TIME) {
+            return Ok(value.clone());
+        }
+        let value = Box::pin(lookup).await?;
+        let mut entries = entries();
+        if entries.len() >= CACHE_ENTRIES {
+            entries.clear();
+        }
+        entries.insert(key, (Instant::now(), value.clone()));
+        Ok(value)
+    }
+}

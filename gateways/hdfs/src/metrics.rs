@@ -1,0 +1,95 @@
+//! The metrics of a gateway.
+
+use std::time::Instant;
+
+use http_listener::Connections;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::Histogram;
+use prometheus_client::registry::Registry;
+
+type Labels<const N: usize> = [(&'static str, &'static str); N];
+
+#[derive(Debug)]
+pub(crate) struct Metrics {
+    registry: Registry,
+    calls: Family<Labels<2>, Counter>,
+    latencies: Family<Labels<1>, Histogram, fn() -> Histogram>,
+    pub(crate) connections: Connections,
+    pub(crate) read_bytes: Counter,
+    pub(crate) written_bytes: Counter,
+    pub(crate) streams: Gauge,
+    pub(crate) failed_transfers: Counter,
+    pub(crate) refused_logins: Counter,
+    pub(crate) unavailable_peers: Gauge,
+}
+
+impl Metrics {
+    pub(crate) fn new() -> Self {
+        let mut metrics = Self {
+            registry: Registry::with_prefix("ashlar_hdfs"),
+            calls: Family::default(),
+            latencies: Family::new_with_constructor(telemetry::latencies),
+            connections: Connections::default(),
+            read_bytes: Counter::default(),
+            written_bytes: Counter::default(),
+            streams: Gauge::default(),
+            failed_transfers: Counter::default(),
+            refused_logins: Counter::default(),
+            unavailable_peers: Gauge::default(),
+        };
+        let registry = &mut metrics.registry;
+        registry.register("calls", "Calls, by method and by exception class or `ok`", metrics.calls.clone());
+        registry.register("call_seconds", "Time until the reply to a call", metrics.latencies.clone());
+        registry.register("connections", "Open connections", metrics.connections.open.clone());
+        registry.register(
+            "refused_connections",
+            "Connections over the limit of their address",
+            metrics.connections.refused.clone(),
+        );
+        registry.register("read_bytes", "Bytes of files sent to clients", metrics.read_bytes.clone());
+        registry.register("written_bytes", "Bytes of files received from clients", metrics.written_bytes.clone());
+        registry.register("streams", "Blocks that are being written", metrics.streams.clone());
+        registry.register(
+            "failed_transfers",
+            "Reads and writes of blocks that failed",
+            metrics.failed_transfers.clone(),
+        );
+        registry.register("refused_logins", "Failed authentications", metrics.refused_logins.clone());
+        registry.register(
+            "unavailable_peers",
+            "Peers that do not reply or have another key",
+            metrics.unavailable_peers.clone(),
+        );
+        metrics
+    }
+
+    pub(crate) fn record_call(&self, method: &'static str, result: &'static str, started: Instant) {
+        self.calls.get_or_create(&[("method", method), ("result", result)]).inc();
+        self.latencies.get_or_create(&[("method", method)]).observe(started.elapsed().as_secs_f64());
+    }
+
+    pub(crate) fn text(&self) -> String {
+        telemetry::text(&self.registry)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn documented_metrics_exist() {
+        let metrics = Metrics::new();
+        metrics.record_call("create", "ok", Instant::now());
+        let text = metrics.text();
+        let known = telemetry::names_in(&text, "ashlar_hdfs_");
+        for page in [
+            include_str!("../../../docs/operations/alerts.yml"),
+            include_str!("../../../docs/operations/monitoring.md"),
+        ] {
+            assert!(telemetry::names_in(page, "ashlar_hdfs_").is_subset(&known));
+        }
+    }
+}

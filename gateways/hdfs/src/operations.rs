@@ -1,0 +1,101 @@
+//! The methods of HDFS, for RPC and WebHDFS. Each takes and returns the messages of RPC.
+
+mod acl;
+mod attributes;
+mod cluster;
+mod listing;
+mod locations;
+mod names;
+mod paths;
+mod snapshots;
+pub(crate) mod streams;
+mod writing;
+mod xattr;
+
+use std::sync::Arc;
+
+use client::{CallId, Client, Relay};
+use tokio_util::sync::CancellationToken;
+
+use crate::identity::accounts::Accounts;
+use crate::identity::{Authenticator, Endpoints, Login};
+use crate::metrics::Metrics;
+use crate::peers::Peers;
+use crate::protocol::exception::{ExceptionClass, Result};
+use crate::protocol::messages::{Empty, NumberResponse, TextMessage, TokenMessage};
+use crate::settings::Settings;
+pub(crate) use names::creation_error;
+pub(crate) use paths::place;
+pub(crate) use writing::{CREATE, OVERWRITE};
+
+/// The state that all connections of a gateway share.
+#[derive(Debug)]
+pub(crate) struct GatewayState {
+    pub(crate) identity: Authenticator,
+    pub(crate) peers: Peers,
+    pub(crate) metrics: Metrics,
+    pub(crate) streams: streams::Streams,
+    pub(crate) stop: CancellationToken,
+}
+
+impl GatewayState {
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.identity.settings
+    }
+}
+
+/// One call of an authenticated client.
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub(crate) state: Arc<GatewayState>,
+    pub(crate) login: Login,
+    endpoints: Endpoints,
+    is_superuser: bool,
+    /// Acts for the user, under the id of this call.
+    relay: Relay,
+}
+
+impl Call {
+    pub(crate) async fn new(
+        state: Arc<GatewayState>,
+        endpoints: Endpoints,
+        login: Login,
+        id: Option<CallId>,
+    ) -> Result<Self> {
+        let account = state.identity.accounts.find(&login.name).await?;
+        let relay = state.identity.relay.acting_for(account.user, id);
+        Ok(Self { state, login, endpoints, is_superuser: account.is_superuser, relay })
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        self.relay.client()
+    }
+
+    /// Returns a client for the steps that prepare the one change which the id of the call stands for.
+    fn client_without_id(&self) -> Client {
+        self.relay.acting_for(self.client().acting_user().clone(), None).client().clone()
+    }
+
+    fn accounts(&self) -> &Accounts {
+        &self.state.identity.accounts
+    }
+
+    pub(crate) async fn get_token(&self, renewer: TextMessage) -> Result<TokenMessage> {
+        Ok(TokenMessage { token: self.state.identity.issue_token(&self.login, &renewer.text)? })
+    }
+
+    pub(crate) async fn renew_token(&self, request: TokenMessage) -> Result<NumberResponse> {
+        Ok(NumberResponse {
+            number: self.state.identity.renew_token(&self.login, &request.token.unwrap_or_default()).await?,
+        })
+    }
+
+    pub(crate) async fn cancel_token(&self, request: TokenMessage) -> Result<Empty> {
+        self.state.identity.cancel_token(&self.login, &request.token.unwrap_or_default()).await.map(|()| Empty {})
+    }
+
+    fn check_superuser(&self) -> Result<()> {
+        let message = || format!("Access denied for user {}. Superuser privilege is required", self.login.name);
+        if self.is_superuser { Ok(()) } else { Err(ExceptionClass::AccessControl.with(message())) }
+    }
+}

@@ -1,0 +1,125 @@
+//! Modes, owners, times, replication and quotas.
+
+use client::{AttrChange, Attributes, Code, Kind, Quota, Timestamp};
+
+use super::listing::MODE_BITS;
+use super::{Call, place};
+use crate::protocol::exception::{Exception, ExceptionClass, Result};
+use crate::protocol::messages::{
+    BoolResponse, ContentSummary, ContentSummaryResponse, Empty, NumberResponse, PathAndNumber, PathRequest,
+    QuotaUsage, QuotaUsageResponse, SetOwnerRequest, SetPermissionRequest, SetQuotaRequest, SetTimesRequest,
+};
+
+const UNLIMITED: i64 = -1;
+const UNCHANGED: i64 = i64::MAX;
+
+pub(super) fn replication(count: u64) -> Result<u8> {
+    let invalid =
+        || ExceptionClass::Io.with(format!("Requested replication factor of {count} is not between 1 and 32"));
+    u8::try_from(count).ok().filter(|count| (1..=32).contains(count)).ok_or_else(invalid)
+}
+
+impl Call {
+    /// Returns the attributes of a regular file.
+    pub(crate) async fn file(&self, path: &str) -> Result<Attributes> {
+        let file = self.client().stat(place(path)?).await?;
+        if file.kind == Kind::File {
+            Ok(file)
+        } else {
+            Err(ExceptionClass::FileNotFound.with(format!("Path is not a file: {path}")))
+        }
+    }
+
+    async fn change(&self, path: &str, change: AttrChange) -> Result<Empty> {
+        Ok(self.client().set_attr(place(path)?, change).await.map(|_| Empty {})?)
+    }
+
+    pub(crate) async fn set_permission(&self, request: SetPermissionRequest) -> Result<Empty> {
+        // Clients of HDFS cannot see the setgid bit, by which a directory passes on its group.
+        let present = self.client().stat(place(&request.path)?).await?;
+        let kept = if present.is_directory() { present.mode & !MODE_BITS } else { 0 };
+        let change = AttrChange { mode: Some(request.permission.mode & MODE_BITS | kept), ..AttrChange::default() };
+        let changed = self.client().set_attr(present.inode, change).await;
+        Ok(changed.map(|_| Empty {}).map_err(|error| error.about(&request.path))?)
+    }
+
+    pub(crate) async fn set_owner(&self, request: SetOwnerRequest) -> Result<Empty> {
+        let mut change = AttrChange::default();
+        if let Some(user) = request.user.filter(|name| !name.is_empty()) {
+            change.uid = Some(self.accounts().uid(&user).await?);
+        }
+        if let Some(group) = request.group.filter(|name| !name.is_empty()) {
+            change.gid = Some(self.accounts().gid(&group).await?);
+        }
+        self.change(&request.path, change).await
+    }
+
+    pub(crate) async fn set_times(&self, request: SetTimesRequest) -> Result<Empty> {
+        let time = |millis: i64| (millis != -1).then(|| Timestamp::from_signed_nanos(millis.saturating_mul(1_000_000)));
+        self.change(
+            &request.path,
+            AttrChange { mtime: time(request.modified), atime: time(request.accessed), ..AttrChange::default() },
+        )
+        .await
+    }
+
+    pub(crate) async fn set_replication(&self, request: PathAndNumber) -> Result<BoolResponse> {
+        let change = AttrChange { replication: Some(replication(request.number)?), ..AttrChange::default() };
+        match self.client().set_attr(place(&request.path)?, change).await {
+            Err(error) if matches!(error.code(), Code::NotFound | Code::IsDirectory) => {
+                Ok(BoolResponse { result: false })
+            }
+            changed => Ok(changed.map(|_| BoolResponse { result: true })?),
+        }
+    }
+
+    pub(crate) async fn check_access(&self, request: PathAndNumber) -> Result<Empty> {
+        Ok(self.client().access(place(&request.path)?, (request.number & 7) as u32).await.map(|()| Empty {})?)
+    }
+
+    pub(crate) async fn preferred_block_size(&self, request: PathRequest) -> Result<NumberResponse> {
+        Ok(NumberResponse { number: self.file(&request.path).await?.block_size.get() })
+    }
+
+    /// HDFS counts a directory itself, in its summary and in its quota.
+    pub(crate) async fn content_summary(&self, request: PathRequest) -> Result<ContentSummaryResponse> {
+        let found = self.client().stat(place(&request.path)?).await?;
+        let limit = |limit: Option<u64>| limit.map_or(UNLIMITED, |limit| i64::try_from(limit).unwrap_or(UNCHANGED - 1));
+        let Quota { raw_bytes, inodes } = found.quota.unwrap_or_default();
+        let (length, files, directories, space) = match found.usage {
+            Some(usage) => (usage.bytes, usage.files, usage.directories + 1, usage.raw_bytes),
+            None => (found.length.get(), 1, 0, found.length.get() * u64::from(found.replication)),
+        };
+        let (quota, space_quota) = (limit(inodes.map(|inodes| inodes.saturating_add(1))), limit(raw_bytes));
+        Ok(ContentSummaryResponse { summary: ContentSummary { length, files, directories, quota, space, space_quota } })
+    }
+
+    pub(crate) async fn quota_usage(&self, request: PathRequest) -> Result<QuotaUsageResponse> {
+        let ContentSummary { files, directories, quota, space, space_quota, .. } =
+            self.content_summary(request).await?.summary;
+        Ok(QuotaUsageResponse { usage: QuotaUsage { inodes: files + directories, quota, space, space_quota } })
+    }
+
+    pub(crate) async fn set_quota(&self, request: SetQuotaRequest) -> Result<Empty> {
+        if request.storage_type.is_some() {
+            return Err(ExceptionClass::Unsupported.with("quotas by storage type are not supported"));
+        }
+        let directory = self.client().stat(place(&request.path)?).await?;
+        if !directory.is_directory() {
+            return Err(ExceptionClass::NotDirectory.with(&request.path));
+        }
+        let limit = |given: i64, present: Option<u64>, own: i64| -> Result<_, Exception> {
+            match given {
+                UNCHANGED => Ok(present),
+                UNLIMITED => Ok(None),
+                _ if given >= own => Ok(Some((given - own).unsigned_abs())),
+                _ => Err(ExceptionClass::IllegalArgument.with(format!("Illegal value for a quota: {given}"))),
+            }
+        };
+        let Quota { raw_bytes, inodes } = directory.quota.unwrap_or_default();
+        let quota =
+            Quota { raw_bytes: limit(request.space_quota, raw_bytes, 0)?, inodes: limit(request.quota, inodes, 1)? };
+        let changed = self.client().set_quota(directory.inode, quota).await;
+        Ok(changed.map(|_| Empty {}).map_err(|error| error.about(&request.path))?)
+    }
+}

@@ -1,0 +1,193 @@
+//! The defaults and the state of the cluster, and the features of HDFS that are always off.
+
+use std::collections::BTreeSet;
+
+use client::{DatanodeReport, Found, Liveness, Service};
+
+use super::locations::STORAGE_DISK;
+use super::paths::path;
+use super::{Call, place};
+use crate::protocol::checksum::BLOCK_CHUNK;
+use crate::protocol::exception::{ExceptionClass, Result};
+use crate::protocol::messages::{
+    BlockStatistics, BoolResponse, ChecksumType, ClusterStatistics, CorruptFiles, CorruptFilesResponse, Empty,
+    EncryptionZones, Node, NodeAddress, NumberResponse, PathAndName, PathRequest, ReportKind, ReportRequest,
+    ReportResponse, SafeModeAction, SafeModeRequest, ServerDefaults, ServerDefaultsResponse, StoragePolicies,
+    StoragePolicy, StorageTypes, TextMessage,
+};
+use crate::protocol::now_ms;
+
+/// The default storage policy of HDFS, and its id.
+const HOT: (&str, u32) = ("HOT", 7);
+const MAX_CORRUPT_FILES: usize = 10_000;
+const HA_ACTIVE: u64 = 1;
+
+pub(super) fn check_storage_policy(name: &str) -> Result<()> {
+    let unsupported = || {
+        ExceptionClass::IllegalArgument
+            .with(format!("Cannot find a block policy with the name {name}; there is only HOT"))
+    };
+    if name.eq_ignore_ascii_case(HOT.0) { Ok(()) } else { Err(unsupported()) }
+}
+
+impl Call {
+    pub(crate) async fn server_defaults(&self, _: Empty) -> Result<ServerDefaultsResponse> {
+        let cluster = self.client().defaults();
+        let defaults = ServerDefaults {
+            block_size: cluster.block_size.get(),
+            checksum_chunk: BLOCK_CHUNK as u32,
+            packet_size: 64 << 10,
+            replication: cluster.replication.into(),
+            buffer_size: 4096,
+            checksum: Some(ChecksumType::Crc32c.into()),
+        };
+        Ok(ServerDefaultsResponse { defaults })
+    }
+
+    /// Returns the numbers of under-replicated blocks, corrupt replicas and missing blocks that the leader has found so far.
+    async fn redundancy(&self) -> (u64, u64, u64) {
+        let members = self.client().admin().status().await;
+        let scan = members.into_iter().find_map(|(_, status)| status.ok()?.redundancy);
+        scan.map(|scan| (scan.under_replicated, scan.corrupt_replicas, scan.missing)).unwrap_or_default()
+    }
+
+    pub(crate) async fn statistics(&self, _: Empty) -> Result<ClusterStatistics> {
+        let nodes: Vec<_> = self
+            .client()
+            .admin()
+            .report()
+            .await?
+            .iter()
+            .filter(|node| node.liveness != Liveness::Dead)
+            .map(describe)
+            .collect();
+        let sum = |of: fn(&Node) -> u64| nodes.iter().map(of).sum();
+        let (under_replicated, corrupt, missing) = self.redundancy().await;
+        let (capacity, used, remaining) = (sum(Node::capacity), sum(Node::used), sum(Node::remaining));
+        Ok(ClusterStatistics { capacity, used, remaining, under_replicated, corrupt, missing })
+    }
+
+    pub(crate) async fn block_statistics(&self, _: Empty) -> Result<BlockStatistics> {
+        let (under_replicated, corrupt, missing) = self.redundancy().await;
+        Ok(BlockStatistics { under_replicated, corrupt, missing, ..BlockStatistics::default() })
+    }
+
+    /// There are no erasure-coded block groups.
+    pub(crate) async fn group_statistics(&self, _: Empty) -> Result<BlockStatistics> {
+        Ok(BlockStatistics::default())
+    }
+
+    pub(crate) async fn datanode_report(&self, request: ReportRequest) -> Result<ReportResponse> {
+        self.check_superuser()?;
+        let is_selected = |node: &&DatanodeReport| match request.kind() {
+            ReportKind::All => true,
+            ReportKind::Live => node.liveness != Liveness::Dead,
+            ReportKind::Dead => node.liveness == Liveness::Dead,
+            ReportKind::Decommissioning => node.service == Service::Decommissioning,
+            ReportKind::EnteringMaintenance => false,
+            ReportKind::InMaintenance => matches!(node.service, Service::Maintenance { .. }),
+        };
+        Ok(ReportResponse {
+            nodes: self.client().admin().report().await?.iter().filter(is_selected).map(describe).collect(),
+        })
+    }
+
+    /// Checks a tree, and returns its files that have a block without a live replica.
+    pub(crate) async fn corrupt_files(&self, request: PathAndName) -> Result<CorruptFilesResponse> {
+        self.check_superuser()?;
+        let mut paths = BTreeSet::new();
+        if request.name().is_empty() {
+            let mut fsck = self.client().admin().fsck(&path(&request.path)?, false, false).await?;
+            while paths.len() < MAX_CORRUPT_FILES
+                && let Some((findings, _)) = fsck.next().await?
+            {
+                let lost = findings
+                    .iter()
+                    .filter(|found| matches!(&found.what, Found::Block(block) if block.live == 0 && !block.writing));
+                paths.extend(lost.map(|found| String::from_utf8_lossy(&found.path).into_owned()));
+            }
+        }
+        Ok(CorruptFilesResponse {
+            files: CorruptFiles { paths: paths.into_iter().collect(), cookie: "end".to_owned() },
+        })
+    }
+
+    pub(crate) async fn safe_mode(&self, request: SafeModeRequest) -> Result<BoolResponse> {
+        if request.action() != SafeModeAction::Get {
+            return Err(ExceptionClass::Unsupported.with("change the safe mode with `ashlar admin safemode`"));
+        }
+        Ok(BoolResponse { result: self.client().admin().writable(None).await?.is_safe_mode })
+    }
+
+    /// Every gateway is active.
+    pub(crate) async fn service_state(&self, _: Empty) -> Result<NumberResponse> {
+        Ok(NumberResponse { number: HA_ACTIVE })
+    }
+
+    /// Answers `msync`, because every read is current, and the queries for keys and policies that do not exist.
+    pub(crate) async fn nothing(&self, _: Empty) -> Result<Empty> {
+        Ok(Empty {})
+    }
+
+    /// Answers a question about a feature that no path has.
+    pub(crate) async fn nothing_at(&self, request: PathRequest) -> Result<Empty> {
+        Ok(self.client().stat(place(&request.path)?).await.map(|_| Empty {})?)
+    }
+
+    pub(crate) async fn encryption_zones(&self, _: Empty) -> Result<EncryptionZones> {
+        Ok(EncryptionZones { more: false })
+    }
+
+    pub(crate) async fn enclosing_root(&self, _: Empty) -> Result<TextMessage> {
+        Ok(TextMessage { text: "/".to_owned() })
+    }
+
+    pub(crate) async fn storage_policies(&self, _: Empty) -> Result<StoragePolicies> {
+        let hot =
+            StoragePolicy { id: HOT.1, name: HOT.0.to_owned(), creation: StorageTypes { types: vec![STORAGE_DISK] } };
+        Ok(StoragePolicies { policies: vec![hot] })
+    }
+
+    pub(crate) async fn storage_policy(&self, request: PathRequest) -> Result<StoragePolicies> {
+        self.storage_policies(self.nothing_at(request).await?).await
+    }
+
+    pub(crate) async fn set_storage_policy(&self, request: PathAndName) -> Result<Empty> {
+        check_storage_policy(request.name())?;
+        self.nothing_at(PathRequest { path: request.path }).await
+    }
+}
+
+fn describe(report: &DatanodeReport) -> Node {
+    let (ip, port) = report.transfer.rsplit_once(':').unwrap_or((&report.transfer, ""));
+    let (uuid, data_port) = (report.node.get().to_string(), port.parse().unwrap_or(0));
+    let sum = |of: fn(&client::StorageReport) -> u64| {
+        report.storages.iter().filter(|storage| !storage.failed).map(of).sum::<u64>()
+    };
+    let (capacity, used, remaining) =
+        (sum(|storage| storage.capacity.get()), sum(|storage| storage.used.get()), sum(|storage| storage.free.get()));
+    Node {
+        address: NodeAddress {
+            ip: ip.to_owned(),
+            host: report.host.clone(),
+            uuid,
+            data_port,
+            http_port: 0,
+            rpc_port: 0,
+        },
+        capacity: Some(capacity),
+        used: Some(used),
+        remaining: Some(remaining),
+        pool_used: Some(used),
+        other_used: Some(capacity.saturating_sub(used + remaining)),
+        last_update: Some(now_ms().saturating_sub(report.last_heartbeat.as_millis() as u64)),
+        rack: Some(format!("/{}", report.rack.trim_start_matches('/'))).filter(|rack| rack != "/"),
+        admin_state: Some(match report.service {
+            Service::InService => 0,
+            Service::Decommissioning => 1,
+            Service::Decommissioned => 2,
+            Service::Maintenance { .. } => 4,
+        }),
+        blocks: Some(u32::try_from(sum(|storage| storage.replicas)).unwrap_or(u32::MAX)),
+    }
+}

@@ -1,0 +1,173 @@
+//! The status of files, and listings of directories.
+
+use client::{Attributes, Code, Entry, Kind, Timestamp};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message as _;
+
+use super::{Call, paths, place};
+use crate::protocol::exception::{ExceptionClass, Result};
+use crate::protocol::messages::{
+    BatchedListing, BatchedListingCursor, BatchedListingRequest, BatchedListingResponse, FileStatus, FileType, Listing,
+    ListingRequest, ListingResponse, PathRequest, Permission, RemoteException, StatusResponse, TextMessage,
+};
+
+/// The permission bits and the sticky bit. HDFS has no setuid and setgid.
+pub(super) const MODE_BITS: u32 = 0o1777;
+/// Marks a file with an ACL in its permission, for clients before Hadoop 3.
+const ACL_BIT: u32 = 1 << 12;
+const CONCURRENT_ENTRIES: usize = 64;
+/// A batched listing ends with the page that reaches this number of entries.
+const BATCH_ENTRIES: usize = 1000;
+const MAX_BATCH_PATHS: usize = 100;
+
+pub(super) fn millis(time: Timestamp) -> u64 {
+    time.signed_nanos().div_euclid(1_000_000) as u64
+}
+
+/// Treats a path that does not exist as a result.
+pub(super) fn existing<T>(result: Result<T, client::Error>) -> Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.code(), Code::NotFound | Code::NotDirectory) => Ok(None),
+        result => Ok(Some(result?)),
+    }
+}
+
+impl Call {
+    pub(super) async fn status_of(&self, name: &[u8], attributes: &Attributes) -> Result<FileStatus> {
+        let (kind, length) = match attributes.kind {
+            Kind::Directory => (FileType::Directory, 0),
+            Kind::Symlink => (FileType::Symlink, 0),
+            _ => (FileType::File, attributes.length.get()),
+        };
+        let has_acl = attributes.access_acl || attributes.default_acl;
+        Ok(FileStatus {
+            kind: kind.into(),
+            name: name.to_vec(),
+            length,
+            permission: Permission { mode: attributes.mode & MODE_BITS | if has_acl { ACL_BIT } else { 0 } },
+            owner: self.accounts().user_name(attributes.uid).await?,
+            group: self.accounts().group_name(attributes.gid).await?,
+            modified: millis(attributes.mtime),
+            accessed: millis(attributes.atime),
+            target: attributes.target.clone(),
+            replication: Some(attributes.replication.into()),
+            block_size: Some(attributes.block_size.get()),
+            locations: None,
+            id: Some(attributes.inode.get()),
+            children: Some(attributes.usage.map_or(0, |usage| i32::try_from(usage.entries).unwrap_or(i32::MAX))),
+            flags: Some(has_acl.into()),
+        })
+    }
+
+    async fn optional_status(&self, found: Result<Attributes, client::Error>) -> Result<StatusResponse> {
+        let Some(attributes) = existing(found)? else { return Ok(StatusResponse { status: None }) };
+        Ok(StatusResponse { status: Some(self.status_of(b"", &attributes).await?) })
+    }
+
+    pub(crate) async fn file_info(&self, request: PathRequest) -> Result<StatusResponse> {
+        self.optional_status(self.client().stat(place(&request.path)?).await).await
+    }
+
+    pub(crate) async fn link_info(&self, request: PathRequest) -> Result<StatusResponse> {
+        self.optional_status(self.client().lstat(place(&request.path)?).await).await
+    }
+
+    pub(crate) async fn link_target(&self, request: PathRequest) -> Result<TextMessage> {
+        let target = self.client().read_link(place(&request.path)?).await?;
+        Ok(TextMessage { text: String::from_utf8_lossy(&target).into_owned() })
+    }
+
+    pub(crate) async fn located_file_info(&self, request: PathRequest) -> Result<StatusResponse> {
+        let Some(attributes) = existing(self.client().stat(place(&request.path)?).await)? else {
+            return Ok(StatusResponse { status: None });
+        };
+        let entry = self.entry_status(&request.path, b"", attributes, true).await?;
+        Ok(StatusResponse { status: Some(entry) })
+    }
+
+    /// Returns the status of a file in a listing. A symbolic link shows its target, as in every other operation.
+    async fn entry_status(
+        &self,
+        path: &str,
+        name: &[u8],
+        mut attributes: Attributes,
+        with_locations: bool,
+    ) -> Result<FileStatus> {
+        if attributes.kind == Kind::Symlink {
+            match self.client().stat(place(path)?).await {
+                Ok(target) => attributes = target,
+                Err(error)
+                    if matches!(
+                        error.code(),
+                        Code::NotFound | Code::NotDirectory | Code::Denied | Code::SymbolicLink
+                    ) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let mut status = self.status_of(name, &attributes).await?;
+        if with_locations && status.kind() == FileType::File {
+            status.locations = Some(self.locations_in_listing(path, &attributes).await?);
+        }
+        Ok(status)
+    }
+
+    pub(crate) async fn listing(&self, request: ListingRequest) -> Result<ListingResponse> {
+        let ListingRequest { path, after, with_locations } = &request;
+        let (entries, more) = match self.client().list_page(place(path)?, after).await {
+            Ok(page) => page,
+            Err(error) if error.code() == Code::NotFound => return Ok(ListingResponse { listing: None }),
+            Err(error) if error.code() == Code::NotDirectory => {
+                // A file is listed as one entry without a name.
+                let file = self.client().stat(place(path)?).await?;
+                let entries = vec![self.entry_status(path, b"", file, *with_locations).await?];
+                return Ok(ListingResponse { listing: Some(Listing { entries, remaining: 0 }) });
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let statuses = stream::iter(entries).map(|Entry { name, attributes }| async move {
+            self.entry_status(&paths::child(path, name.as_bytes()), name.as_bytes(), attributes, *with_locations).await
+        });
+        let entries = statuses.buffered(CONCURRENT_ENTRIES).try_collect().await?;
+        Ok(ListingResponse { listing: Some(Listing { entries, remaining: more.into() }) })
+    }
+
+    pub(crate) async fn batched_listing(&self, request: BatchedListingRequest) -> Result<BatchedListingResponse> {
+        if request.paths.len() > MAX_BATCH_PATHS {
+            return Err(
+                ExceptionClass::IllegalArgument.with(format!("Too many source paths; the limit is {MAX_BATCH_PATHS}"))
+            );
+        }
+        let mut cursor = BatchedListingCursor::decode(&request.cursor[..])?;
+        let (mut listings, mut count) = (Vec::new(), 0);
+        while count < BATCH_ENTRIES
+            && let Some(path) = request.paths.get(cursor.index as usize)
+        {
+            let (index, after) = (cursor.index, std::mem::take(&mut cursor.after));
+            let page = self
+                .listing(ListingRequest { path: path.clone(), after, with_locations: request.with_locations })
+                .await;
+            let missing = || ExceptionClass::FileNotFound.with(format!("Path {path} does not exist"));
+            let (Listing { entries, remaining }, exception) =
+                match page.and_then(|page| page.listing.ok_or_else(missing)) {
+                    Ok(listing) => (listing, None),
+                    Err(error) if error.class == ExceptionClass::Retriable => return Err(error),
+                    Err(error) => {
+                        let exception =
+                            RemoteException { class: error.class.java_name().to_owned(), message: Some(error.message) };
+                        (Listing::default(), Some(exception))
+                    }
+                };
+            match entries.last().filter(|_| remaining > 0) {
+                Some(last) => cursor.after.clone_from(&last.name),
+                None => cursor.index += 1,
+            }
+            count += entries.len();
+            listings.push(BatchedListing { entries, index, exception });
+        }
+        Ok(BatchedListingResponse {
+            listings,
+            more: (cursor.index as usize) < request.paths.len(),
+            cursor: cursor.encode_to_vec(),
+        })
+    }
+}

@@ -1,0 +1,174 @@
+//! Presents ranges of a file as blocks, and gateways as their DataNodes.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use client::{Attributes, Code, ExtentLocation, InodeId, Kind};
+
+use super::{Call, place};
+use crate::identity::{Proof, block_token};
+use crate::peers::GatewayAddress;
+use crate::protocol::exception::{ExceptionClass, Result};
+use crate::protocol::messages::{
+    Block, BlockClaims, LocatedBlock, LocatedBlocks, LocationsRequest, LocationsResponse, Node, NodeAddress,
+};
+
+pub(super) const FIRST_GENERATION: u64 = 1001;
+pub(super) const STORAGE_DISK: u32 = 1;
+/// The most locations of a block for reading.
+const READ_LOCATIONS: usize = 3;
+/// Bounds a reply. With blocks of 128 MiB, this is a range of 12 TiB.
+const MAX_BLOCKS: u64 = 100_000;
+
+/// Returns a gateway as a DataNode. `host` is for schedulers.
+pub(super) fn node(gateway: &GatewayAddress, host: &str) -> Node {
+    let (ip, port) = (gateway.address.ip().to_string(), gateway.address.port().into());
+    let uuid = format!("{host}@{}", gateway.address);
+    let address = NodeAddress { ip, host: host.to_owned(), uuid, data_port: port, http_port: port, rpc_port: port };
+    Node { address, rack: Some("/default-rack".to_owned()), ..Node::default() }
+}
+
+/// Returns the file of a block that this module has described.
+pub(super) fn inode_of(block: &Block) -> Result<InodeId> {
+    let inode = block.pool.rsplit_once('-').and_then(|(_, inode)| inode.parse().ok()).map(InodeId::new);
+    inode.ok_or_else(|| ExceptionClass::Io.with(format!("the block pool {:?} is not of this cluster", block.pool)))
+}
+
+/// Returns the hosts that store most of a range, best first.
+fn hosts_of<'a>(extents: &'a [ExtentLocation], range: &Range<u64>) -> Vec<&'a str> {
+    let mut bytes: BTreeMap<&str, u64> = BTreeMap::new();
+    let first = extents.partition_point(|extent| extent.range.end <= range.start);
+    for extent in extents[first..].iter().take_while(|extent| extent.range.start < range.end) {
+        let shared = extent.range.end.min(range.end) - extent.range.start.max(range.start);
+        extent.hosts.iter().for_each(|host| *bytes.entry(host).or_default() += shared);
+    }
+    let mut hosts: Vec<_> = bytes.into_iter().collect();
+    hosts.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
+    hosts.into_iter().take(READ_LOCATIONS).map(|(host, _)| host).collect()
+}
+
+/// Pairs each host with its own gateway, or else with another one. Further gateways follow, for failover.
+fn nodes_for(hosts: &[&str], gateways: &[GatewayAddress]) -> Vec<Node> {
+    let mut unused: Vec<_> = gateways.iter().filter(|gateway| !hosts.contains(&gateway.host.as_str())).rev().collect();
+    let mut nodes = Vec::new();
+    for host in hosts {
+        let gateway = gateways.iter().find(|gateway| gateway.host == *host).or_else(|| unused.pop());
+        nodes.push(node(gateway.unwrap_or(&gateways[0]), host));
+    }
+    let is_listed = |gateway: &GatewayAddress, nodes: &[Node]| nodes.iter().any(|node| is_at(node, gateway));
+    for gateway in gateways {
+        if nodes.len() < READ_LOCATIONS && !is_listed(gateway, &nodes) {
+            nodes.push(node(gateway, &gateway.host));
+        }
+    }
+    nodes
+}
+
+pub(super) fn is_at(node: &Node, gateway: &GatewayAddress) -> bool {
+    node.address.data_port == u32::from(gateway.address.port()) && node.address.ip.parse() == Ok(gateway.address.ip())
+}
+
+impl Call {
+    pub(super) fn gateways(&self) -> Vec<GatewayAddress> {
+        self.state.peers.all(self.endpoints.gateway)
+    }
+
+    /// Describes a block, with a token for the caller.
+    pub(super) fn located(
+        &self,
+        claims: BlockClaims,
+        (generation, length): (u64, u64),
+        nodes: Vec<Node>,
+    ) -> LocatedBlock {
+        let pool = format!("BP-{}-{}", self.client().cluster(), claims.inode);
+        let claims = BlockClaims { user: self.login.name.clone(), locations: nodes.len() as u32, ..claims };
+        LocatedBlock {
+            block: Block { pool, id: claims.start, generation, length: Some(length) },
+            offset: claims.start,
+            corrupt: false,
+            token: block_token::issue(&self.state.identity.key, claims, self.login.proof != Proof::Simple),
+            cached: vec![false; nodes.len()],
+            storage_types: vec![STORAGE_DISK; nodes.len()],
+            storage_ids: nodes.iter().map(|node| format!("DS-{}", node.address.uuid)).collect(),
+            nodes,
+        }
+    }
+
+    fn blocks(
+        &self,
+        path: &str,
+        file: &Attributes,
+        extents: &[ExtentLocation],
+        range: Range<u64>,
+    ) -> Result<LocatedBlocks> {
+        let (length, size, gateways) = (file.length.get(), file.block_size.get().max(1), self.gateways());
+        let block = |index: u64| {
+            let range = index * size..length.min((index + 1) * size);
+            let mut nodes = nodes_for(&hosts_of(extents, &range), &gateways);
+            if self.endpoints.is_local() {
+                nodes.sort_by_key(|node| !is_at(node, &gateways[0]));
+            }
+            // The numbers of inodes in snapshots are valid only in this process.
+            let path = client::is_in_snapshot(file.inode).then(|| path.to_owned());
+            let (start, length) = (range.start, range.end - range.start);
+            let claims = BlockClaims { inode: file.inode.get(), path, start, length, ..BlockClaims::default() };
+            self.located(claims, (FIRST_GENERATION, length), nodes)
+        };
+        let indexes = if range.start < length {
+            range.start / size..range.end.max(range.start + 1).min(length).div_ceil(size)
+        } else {
+            0..0
+        };
+        if indexes.end - indexes.start > MAX_BLOCKS {
+            return Err(ExceptionClass::Io
+                .with(format!("{path} has more than {MAX_BLOCKS} blocks in this range; request a shorter one")));
+        }
+        Ok(LocatedBlocks {
+            file_length: length,
+            blocks: indexes.map(block).collect(),
+            is_open: file.writing,
+            last: length.checked_sub(1).map(|last| block(last / size)),
+            is_last_complete: true,
+        })
+    }
+
+    pub(crate) async fn block_locations(&self, request: LocationsRequest) -> Result<LocationsResponse> {
+        let range = request.offset..request.offset.saturating_add(request.length);
+        let (file, extents) = self.client().locate(place(&request.path)?, range.clone()).await?;
+        Ok(LocationsResponse { locations: Some(self.blocks(&request.path, &file, &extents, range)?) })
+    }
+
+    /// Returns the blocks of a file that the caller may list but perhaps not read. A read checks the permission again.
+    pub(super) async fn locations_in_listing(&self, path: &str, file: &Attributes) -> Result<LocatedBlocks> {
+        let range = 0..file.length.get();
+        let extents = match file.kind == Kind::File && !range.is_empty() {
+            false => Vec::new(),
+            true => match self.client().locate(file.inode, range.clone()).await {
+                Err(error) if matches!(error.code(), Code::Denied | Code::NotFound) => Vec::new(),
+                located => located?.1,
+            },
+        };
+        self.blocks(path, file, &extents, range)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_get_their_own_gateways_and_the_others_follow() {
+        let gateway =
+            |host: &str, last| GatewayAddress { address: ([10, 0, 0, last], 9820).into(), host: host.to_owned() };
+        let gateways = [gateway("edge", 1), gateway("b", 2), gateway("c", 3)];
+        let pairs = |hosts: &[&str]| -> Vec<String> {
+            nodes_for(hosts, &gateways)
+                .into_iter()
+                .map(|node| format!("{} {}", node.address.host, node.address.ip))
+                .collect()
+        };
+        assert_eq!(pairs(&["a", "b"]), ["a 10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
+        assert_eq!(pairs(&["c", "x", "y"]), ["c 10.0.0.3", "x 10.0.0.1", "y 10.0.0.2"]);
+        assert_eq!(pairs(&[]), ["edge 10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
+    }
+}

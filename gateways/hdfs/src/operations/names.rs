@@ -1,0 +1,172 @@
+//! Creates, moves and removes names.
+//!
+//! Each method sends its change before it examines anything. A repeated call then gets the result of its first attempt, which may be
+//! the reason why the change would fail now.
+
+use client::{Attributes, Client, Code, MkdirOptions, Path, Place};
+
+use super::listing::{MODE_BITS, existing};
+use super::{Call, paths};
+use crate::protocol::exception::{Exception, ExceptionClass, Result};
+use crate::protocol::messages::{
+    BoolResponse, DeleteRequest, Empty, MkdirsRequest, Permission, RenameRequest, SymlinkRequest,
+};
+
+/// Returns the mode and the umask of a new file. A default ACL takes the place of the umask.
+pub(super) fn mode_and_umask(masked: Permission, unmasked: Option<Permission>) -> (u32, u32) {
+    let mode = unmasked.unwrap_or(masked).mode & MODE_BITS;
+    (mode, mode & !masked.mode & 0o777)
+}
+
+/// Converts the error of an operation that creates a name.
+pub(crate) fn creation_error(error: client::Error) -> Exception {
+    match error.code() {
+        Code::NotDirectory => ExceptionClass::ParentNotDirectory.with(error.brief()),
+        Code::NotFound => {
+            ExceptionClass::FileNotFound.with(format!("Parent directory doesn't exist: {}", error.brief()))
+        }
+        Code::IsDirectory => {
+            ExceptionClass::FileAlreadyExists.with(format!("{} already exists as a directory", error.subject()))
+        }
+        _ => error.into(),
+    }
+}
+
+impl Call {
+    async fn is_directory(&self, path: &Path) -> Result<bool> {
+        Ok(existing(self.client().stat(path).await)?.is_some_and(|found| found.is_directory()))
+    }
+
+    pub(crate) async fn mkdirs(&self, request: MkdirsRequest) -> Result<BoolResponse> {
+        let (path, (mode, umask)) = (paths::path(&request.path)?, mode_and_umask(request.masked, request.unmasked));
+        // Jobs create their directories again and again, and a query is cheaper than a change.
+        if request.parents && self.is_directory(&path).await? {
+            return Ok(BoolResponse { result: true });
+        }
+        match self
+            .client()
+            .mkdir(&path, MkdirOptions { parents: request.parents, mode, umask, ..MkdirOptions::default() })
+            .await
+        {
+            Err(error) if !(error.code() == Code::Exists && self.is_directory(&path).await?) => {
+                Err(creation_error(error))
+            }
+            _ => Ok(BoolResponse { result: true }),
+        }
+    }
+
+    /// Returns whether the two ends of a failed rename are directories, if they exist. Fails as HDFS does if a parent is a file.
+    async fn examine(&self, from: &Path, to: &Path) -> Result<(Option<bool>, Option<bool>)> {
+        let kind = |found: Result<Attributes, client::Error>| match found {
+            Err(error) if error.code() == Code::NotFound => Ok(None),
+            found => found.map(|found| Some(found.is_directory())),
+        };
+        Ok((kind(self.client().lstat(from).await)?, kind(self.client().lstat(to).await).map_err(creation_error)?))
+    }
+
+    /// Moves into a destination that is a directory, and reports most failures as `false`.
+    pub(crate) async fn rename(&self, request: RenameRequest) -> Result<BoolResponse> {
+        let (from, to) = (paths::path(&request.from)?, paths::path(&request.to)?);
+        let Some(name) = from.last() else { return Ok(BoolResponse { result: false }) };
+        if from == to {
+            return Ok(BoolResponse { result: self.examine(&from, &to).await?.0 == Some(false) });
+        }
+        let mut renamed = self.client().rename(&from, &to, false).await;
+        let is_occupied = renamed.as_ref().is_err_and(|error| error.code() == Code::Exists || to.is_root());
+        if is_occupied && self.is_directory(&to).await? {
+            let inside = to.join(name.clone()).map_err(|error| ExceptionClass::InvalidPath.with(error))?;
+            renamed = self.client().rename(&from, inside, false).await;
+        }
+        match renamed {
+            Ok(()) => Ok(BoolResponse { result: true }),
+            Err(error) if matches!(error.code(), Code::NotFound | Code::NotDirectory | Code::Exists | Code::Cycle) => {
+                self.examine(&from, &to).await.map(|_| BoolResponse { result: false })
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(crate) async fn rename2(&self, request: RenameRequest) -> Result<Empty> {
+        let (from, to) = (paths::path(&request.from)?, paths::path(&request.to)?);
+        if from == to {
+            self.client().lstat(&from).await?;
+            return Err(
+                ExceptionClass::FileAlreadyExists.with(format!("The source {from} and destination {to} are the same"))
+            );
+        }
+        let Err(error) = self.client().rename(&from, &to, request.overwrite()).await else { return Ok(Empty {}) };
+        let failed = |reason: &str| Err(ExceptionClass::Io.with(format!("Cannot rename {from} to {to}: {reason}")));
+        match error.code() {
+            Code::NotFound | Code::Exists | Code::IsDirectory | Code::NotDirectory => match self
+                .examine(&from, &to)
+                .await?
+            {
+                (Some(_), _) if to.starts_with(&from) => failed("the destination is below the source"),
+                (Some(source), Some(destination)) if source != destination => failed("only one of them is a directory"),
+                _ if error.code() == Code::NotFound => Err(ExceptionClass::FileNotFound.with(error.brief())),
+                _ => Err(creation_error(error)),
+            },
+            Code::NotEmpty | Code::InvalidArgument => failed(&error.brief()),
+            _ => Err(error.into()),
+        }
+    }
+
+    pub(crate) async fn delete(&self, request: DeleteRequest) -> Result<BoolResponse> {
+        let path = paths::path(&request.path)?;
+        if path.is_root() {
+            let has_entries = !request.recursive && !self.client().list_page(&path, b"").await?.0.is_empty();
+            return if has_entries {
+                Err(ExceptionClass::NotEmpty.with("/ is non empty"))
+            } else {
+                Ok(BoolResponse { result: false })
+            };
+        }
+        let mut deleted = self.client().delete(&path, request.recursive).await;
+        if deleted.as_ref().is_err_and(|error| error.code() == Code::TooLarge) {
+            delete_entries(&self.client_without_id(), (&path).into()).await?;
+            deleted = self.client().delete(&path, true).await;
+        }
+        match deleted {
+            Ok(()) => Ok(BoolResponse { result: true }),
+            Err(error) if error.code() == Code::NotFound => Ok(BoolResponse { result: false }),
+            Err(error) if error.code() == Code::NotEmpty && request.recursive => {
+                Err(ExceptionClass::Snapshot.with(error.brief()))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(crate) async fn create_symlink(&self, request: SymlinkRequest) -> Result<Empty> {
+        let path = paths::path(&request.path)?;
+        if let Some((parent, _)) = path.split_last().filter(|_| request.parents) {
+            self.client()
+                .mkdir(parent, MkdirOptions { parents: true, ..MkdirOptions::default() })
+                .await
+                .map_err(creation_error)?;
+        }
+        self.client().symlink(request.target.as_bytes(), path).await.map(|_| Empty {}).map_err(creation_error)
+    }
+}
+
+/// Empties a tree that has too many entries to check their permissions in one step.
+async fn delete_entries(client: &Client, top: Place) -> Result<(), client::Error> {
+    // The directories on the way to the one that is being emptied. Each is removed from its parent in the next pass over that.
+    let mut directories = vec![client.stat(top).await?.inode];
+    'directories: while let Some(directory) = directories.last().copied() {
+        let (entries, more) = client.list_page(directory, b"").await?;
+        for entry in entries {
+            match client.delete((directory, entry.name), true).await {
+                Err(error) if error.code() == Code::TooLarge => {
+                    directories.push(entry.attributes.inode);
+                    continue 'directories;
+                }
+                Err(error) if error.code() != Code::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        if !more {
+            directories.pop();
+        }
+    }
+    Ok(())
+}

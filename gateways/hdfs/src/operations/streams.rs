@@ -1,0 +1,74 @@
+//! Allows one stream for each file in this gateway. All streams share a session, so the cluster cannot keep them apart.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use client::InodeId;
+use tokio::sync::OwnedMutexGuard;
+use tokio_util::sync::CancellationToken;
+
+#[derive(Debug, Default)]
+pub(crate) struct Streams(Mutex<HashMap<InodeId, NewestStream>>);
+
+#[derive(Debug, Default)]
+struct NewestStream {
+    lock: Arc<tokio::sync::Mutex<()>>,
+    replaced: CancellationToken,
+}
+
+/// The right to write a file, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct StreamTurn<'a> {
+    streams: &'a Streams,
+    inode: InodeId,
+    guard: Option<OwnedMutexGuard<()>>,
+    /// Cancelled when a newer stream waits.
+    pub(crate) replaced: CancellationToken,
+}
+
+impl Streams {
+    fn entries(&self) -> MutexGuard<'_, HashMap<InodeId, NewestStream>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Asks the present stream of a file to end, and waits until it has.
+    pub(crate) async fn take_over(&self, inode: InodeId) -> StreamTurn<'_> {
+        let mut turn = StreamTurn { streams: self, inode, guard: None, replaced: CancellationToken::new() };
+        let lock = {
+            let mut entries = self.entries();
+            let newest = entries.entry(inode).or_default();
+            std::mem::replace(&mut newest.replaced, turn.replaced.clone()).cancel();
+            newest.lock.clone()
+        };
+        turn.guard = Some(lock.lock_owned().await);
+        turn
+    }
+}
+
+impl Drop for StreamTurn<'_> {
+    fn drop(&mut self) {
+        let mut entries = self.streams.entries();
+        self.guard = None;
+        if entries.get(&self.inode).is_some_and(|newest| Arc::strong_count(&newest.lock) == 1) {
+            entries.remove(&self.inode);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn newer_stream_waits_for_the_one_that_it_replaces() {
+        let (streams, inode) = (Streams::default(), InodeId::new(7));
+        let first = streams.take_over(inode).await;
+        let mut second = Box::pin(streams.take_over(inode));
+        assert!((&mut second).now_or_never().is_none() && first.replaced.is_cancelled());
+        drop(first);
+        assert!(!second.await.replaced.is_cancelled());
+        assert!(streams.entries().is_empty());
+    }
+}

@@ -1,0 +1,268 @@
+//! The life of a file that is written: its lease, its blocks, and its end.
+//!
+//! The cluster does not know the blocks of HDFS. A new block is a token for the bytes from the present end of the file, so the methods
+//! for blocks only check the lease.
+
+use client::{Attributes, ByteSize, Code, ContentOptions, CreateOptions, InodeId, NamedWriter};
+use tracing::warn;
+
+use super::attributes::replication;
+use super::cluster::check_storage_policy;
+use super::listing::existing;
+use super::locations::{FIRST_GENERATION, inode_of, is_at, node};
+use super::names::{creation_error, mode_and_umask};
+use super::{Call, place};
+use crate::protocol::exception::{ExceptionClass, Result};
+use crate::protocol::messages::{
+    AbandonBlockRequest, AddBlockRequest, AdditionalNodeRequest, AppendResponse, BadBlocksRequest, Block, BlockClaims,
+    BlockLocationResponse, BoolResponse, CompleteRequest, ConcatRequest, CreateRequest, Empty, FsyncRequest, Node,
+    OpenFile, OpenFilesRequest, OpenFilesResponse, PathAndName, PathAndNumber, PathRequest, StatusResponse,
+    TextMessage, UpdateBlockRequest, UpdatePipelineRequest,
+};
+
+/// The flags of a creation.
+pub(crate) const CREATE: u32 = 1;
+pub(crate) const OVERWRITE: u32 = 2;
+/// The cluster needs a block size that is a multiple of this. Clients use the size that `create` returns.
+const BLOCK_ALIGNMENT: u64 = 4096;
+const ALL_OPEN_FILES: u32 = 1;
+
+impl Call {
+    fn writer(&self, name: &str) -> NamedWriter {
+        self.relay.writer(name)
+    }
+
+    /// Old clients name an open file only by its path.
+    async fn inode(&self, path: &str, id: Option<u64>) -> Result<InodeId> {
+        match id.filter(|id| *id != 0) {
+            Some(id) => Ok(InodeId::new(id)),
+            None => Ok(self.file(path).await?.inode),
+        }
+    }
+
+    pub(crate) fn create_options(request: &CreateRequest) -> Result<CreateOptions> {
+        if !["", "replication"].contains(&request.erasure_coding()) {
+            return Err(ExceptionClass::Unsupported.with("erasure coding policies are not supported"));
+        }
+        request
+            .storage_policy
+            .iter()
+            .filter(|name| !name.is_empty())
+            .try_for_each(|name| check_storage_policy(name))?;
+        let (mode, umask) = mode_and_umask(request.masked, request.unmasked);
+        Ok(CreateOptions {
+            overwrite: request.flags & OVERWRITE != 0,
+            parents: request.parents,
+            mode,
+            umask,
+            replication: Some(replication(request.replication.into())?),
+            block_size: Some(ByteSize::new(
+                request.block_size.checked_next_multiple_of(BLOCK_ALIGNMENT).unwrap_or(u64::MAX),
+            )),
+            ..CreateOptions::default()
+        })
+    }
+
+    pub(crate) async fn create(&self, request: CreateRequest) -> Result<StatusResponse> {
+        let at = place(&request.path)?;
+        if request.flags & CREATE == 0 {
+            self.client().stat(&at).await?;
+        }
+        match self.writer(&request.writer).create(&at, &Self::create_options(&request)?).await {
+            Ok(file) => Ok(StatusResponse { status: Some(self.status_of(b"", &file).await?) }),
+            Err(error)
+                if error.code() == Code::Exists
+                    && existing(self.client().stat(&at).await)?.is_some_and(|file| file.writing) =>
+            {
+                Err(ExceptionClass::AlreadyBeingCreated
+                    .with(format!("Failed to CREATE_FILE {at}: another client is writing it")))
+            }
+            Err(error) => Err(creation_error(error)),
+        }
+    }
+
+    /// Returns no last block, so the client begins a new one.
+    pub(crate) async fn append(&self, request: PathAndName) -> Result<AppendResponse> {
+        match self.writer(request.name()).append(place(&request.path)?).await {
+            Ok(Some(file)) => Ok(AppendResponse { status: Some(self.status_of(b"", &file).await?) }),
+            Ok(None) => Err(ExceptionClass::RecoveryInProgress.with(format!(
+                "Failed to APPEND_FILE {} because lease recovery is in progress. Try again later.",
+                request.path
+            ))),
+            Err(error) if error.code() == Code::IsDirectory => Err(creation_error(error)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn writable_block(
+        &self,
+        file: &Attributes,
+        writer: String,
+        block: &Block,
+        nodes: Vec<Node>,
+    ) -> BlockLocationResponse {
+        let (inode, length) = (file.inode.get(), file.block_size.get());
+        let claims = BlockClaims { inode, start: block.id, length, writer: Some(writer), ..BlockClaims::default() };
+        BlockLocationResponse { block: self.located(claims, (block.generation, block.length()), nodes) }
+    }
+
+    pub(crate) async fn add_block(&self, request: AddBlockRequest) -> Result<BlockLocationResponse> {
+        let inode = self.inode(&request.path, request.id).await?;
+        let file = self.writer(&request.writer).file(inode, true).await.map_err(|error| error.about(&request.path))?;
+        check_end(&request.path, &file, request.previous.as_ref())?;
+        let mut gateways = self.gateways();
+        let own = gateways[0].clone();
+        gateways.retain(|gateway| !request.excluded.iter().any(|node| is_at(node, gateway)));
+        gateways.truncate(self.state.settings().write_locations.min(file.replication.into()));
+        // The client has just reached this gateway, whatever failed before.
+        gateways.extend(gateways.is_empty().then_some(own));
+        let nodes = gateways.iter().map(|gateway| node(gateway, &gateway.host)).collect();
+        let block = Block { id: file.length.get(), generation: FIRST_GENERATION, ..Block::default() };
+        Ok(self.writable_block(&file, request.writer, &block, nodes))
+    }
+
+    async fn file_of_block(&self, writer: &str, block: &Block) -> Result<Attributes> {
+        Ok(self.writer(writer).file(inode_of(block)?, false).await?)
+    }
+
+    pub(crate) async fn abandon_block(&self, request: AbandonBlockRequest) -> Result<Empty> {
+        self.file_of_block(&request.writer, &request.block).await.map(|_| Empty {})
+    }
+
+    /// Adds exactly one location, as the client demands. Without another gateway, that is this one under a new uuid.
+    pub(crate) async fn additional_node(&self, request: AdditionalNodeRequest) -> Result<BlockLocationResponse> {
+        let file = self.file_of_block(&request.writer, &request.block).await?;
+        let gateways = self.gateways();
+        let is_among = |nodes: &[Node], gateway| nodes.iter().any(|node| is_at(node, gateway));
+        // A gateway that has failed may be back, and costs nothing if it is not: only the first location does any work.
+        let rank = |gateway| (is_among(&request.existing, gateway), is_among(&request.excluded, gateway));
+        let gateway = gateways.iter().min_by_key(|gateway| rank(*gateway)).unwrap_or(&gateways[0]);
+        let mut added = node(gateway, &gateway.host);
+        added.address.uuid += &format!("#{}", hex::encode(crate::identity::key::random::<4>()));
+        let nodes = request.existing.into_iter().chain([added]).collect();
+        Ok(self.writable_block(&file, request.writer, &request.block, nodes))
+    }
+
+    pub(crate) async fn update_block(&self, request: UpdateBlockRequest) -> Result<BlockLocationResponse> {
+        let file = self.file_of_block(&request.writer, &request.block).await?;
+        let block = Block { generation: request.block.generation.saturating_add(1), ..request.block };
+        Ok(self.writable_block(&file, request.writer, &block, Vec::new()))
+    }
+
+    pub(crate) async fn update_pipeline(&self, request: UpdatePipelineRequest) -> Result<Empty> {
+        self.file_of_block(&request.writer, &request.block).await.map(|_| Empty {})
+    }
+
+    /// Every acknowledged length is already committed.
+    pub(crate) async fn fsync(&self, request: FsyncRequest) -> Result<Empty> {
+        let inode = self.inode(&request.path, request.id).await?;
+        Ok(self
+            .writer(&request.writer)
+            .file(inode, false)
+            .await
+            .map(|_| Empty {})
+            .map_err(|error| error.about(&request.path))?)
+    }
+
+    pub(crate) async fn complete(&self, request: CompleteRequest) -> Result<BoolResponse> {
+        let (writer, inode) = (self.writer(&request.writer), self.inode(&request.path, request.id).await?);
+        let about_path = |error: client::Error| error.about(&request.path);
+        let lost = match writer.close(inode).await {
+            Ok(file) => {
+                return check_end(&request.path, &file, request.last.as_ref()).map(|()| BoolResponse { result: true });
+            }
+            Err(error) if error.code() == Code::LeaseLost => about_path(error),
+            Err(error) => return Err(about_path(error).into()),
+        };
+        if writer.file(inode, false).await.is_ok() {
+            // A stream has not returned the lease. The client repeats the call.
+            let _turn = self.state.streams.take_over(inode).await;
+            writer.stream(inode).await.map_err(about_path)?.close().await.map_err(about_path)?;
+            return Ok(BoolResponse { result: false });
+        }
+        // An earlier attempt may have closed the file.
+        let file = self.client().stat(inode).await.map_err(about_path)?;
+        let is_done = !file.writing && check_end(&request.path, &file, request.last.as_ref()).is_ok();
+        if is_done { Ok(BoolResponse { result: true }) } else { Err(lost.into()) }
+    }
+
+    pub(crate) async fn renew_lease(&self, writer: TextMessage) -> Result<Empty> {
+        Ok(self.writer(&writer.text).renew().await.map(|()| Empty {})?)
+    }
+
+    pub(crate) async fn recover_lease(&self, request: PathRequest) -> Result<BoolResponse> {
+        Ok(BoolResponse { result: self.client().start_lease_recovery(place(&request.path)?).await? })
+    }
+
+    pub(crate) async fn is_file_closed(&self, request: PathRequest) -> Result<BoolResponse> {
+        Ok(BoolResponse { result: !self.file(&request.path).await?.writing })
+    }
+
+    /// Needs no recovery of a last block, so the result is always `true`.
+    pub(crate) async fn truncate(&self, request: PathAndNumber) -> Result<BoolResponse> {
+        let (file, length) = (self.file(&request.path).await?, request.number);
+        if length > file.length.get() {
+            let message = format!(
+                "Cannot truncate to a larger file size. Current size: {}, truncate size: {length}.",
+                file.length.get()
+            );
+            return Err(ExceptionClass::IllegalArgument.with(message));
+        }
+        self.client()
+            .truncate(file.inode, length, ContentOptions::default())
+            .await
+            .map_err(|error| error.about(&request.path))?;
+        Ok(BoolResponse { result: true })
+    }
+
+    pub(crate) async fn concat(&self, request: ConcatRequest) -> Result<Empty> {
+        let sources = request.sources.iter().map(|source| place(source)).collect::<Result<Vec<_>>>()?;
+        match self.client().concat(place(&request.target)?, &sources, ContentOptions::default()).await {
+            Err(error) if error.code() == Code::NotFound => Err(ExceptionClass::FileNotFound.with(error.brief())),
+            joined => Ok(joined.map(|_| Empty {})?),
+        }
+    }
+
+    /// Gateways verify what they read, so the bytes were damaged on the way to the client.
+    pub(crate) async fn report_bad_blocks(&self, request: BadBlocksRequest) -> Result<Empty> {
+        self.state.metrics.failed_transfers.inc();
+        warn!(client = %self.endpoints.client, blocks = request.blocks.len(), "a client received damaged bytes; check the network");
+        Ok(Empty {})
+    }
+
+    pub(crate) async fn open_files(&self, request: OpenFilesRequest) -> Result<OpenFilesResponse> {
+        if request.kinds.iter().any(|kind| *kind != ALL_OPEN_FILES) && !request.kinds.contains(&ALL_OPEN_FILES) {
+            return Err(
+                ExceptionClass::Unsupported.with("`ashlar admin job ls` shows the files that block a decommission")
+            );
+        }
+        let (mut after, mut files) = (InodeId::new(request.after), Vec::new());
+        while files.is_empty() {
+            let page = self.client().leased_files(after).await?;
+            let Some(last) = page.last() else { break };
+            after = last.inode;
+            files.extend(page.into_iter().filter_map(|file| {
+                let path = String::from_utf8_lossy(&file.path?).into_owned();
+                let is_selected = path.starts_with(request.path());
+                is_selected.then(|| OpenFile {
+                    id: file.inode.get(),
+                    path,
+                    client: file.holder,
+                    machine: String::new(),
+                })
+            }));
+        }
+        Ok(OpenFilesResponse { more: !files.is_empty(), files, kinds: request.kinds })
+    }
+}
+
+/// Refuses to go on if the file does not end where the client's last block does.
+fn check_end(path: &str, file: &Attributes, last: Option<&Block>) -> Result<()> {
+    match last.map(|block| block.id.saturating_add(block.length())).filter(|end| *end != file.length.get()) {
+        Some(end) => {
+            Err(ExceptionClass::Io
+                .with(format!("{path} has {} bytes, but its writer has sent {end}", file.length.get())))
+        }
+        None => Ok(()),
+    }
+}

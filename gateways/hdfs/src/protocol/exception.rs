@@ -1,0 +1,119 @@
+//! Errors as Java exceptions. Clients choose their reaction by the class.
+
+use std::fmt::Display;
+
+use types::Code;
+
+macro_rules! classes {
+    ($($name:ident = $java:literal,)+) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum ExceptionClass {
+            $($name,)+
+        }
+
+        impl ExceptionClass {
+            pub(crate) const fn java_name(self) -> &'static str {
+                match self {
+                    $(Self::$name => $java,)+
+                }
+            }
+        }
+    };
+}
+
+classes! {
+    AccessControl = "org.apache.hadoop.security.AccessControlException",
+    Acl = "org.apache.hadoop.hdfs.protocol.AclException",
+    AlreadyBeingCreated = "org.apache.hadoop.hdfs.protocol.AlreadyBeingCreatedException",
+    Authorization = "org.apache.hadoop.security.authorize.AuthorizationException",
+    FileAlreadyExists = "org.apache.hadoop.fs.FileAlreadyExistsException",
+    FileNotFound = "java.io.FileNotFoundException",
+    IllegalArgument = "org.apache.hadoop.HadoopIllegalArgumentException",
+    InodeQuota = "org.apache.hadoop.hdfs.protocol.NSQuotaExceededException",
+    InvalidPath = "org.apache.hadoop.fs.InvalidPathException",
+    InvalidToken = "org.apache.hadoop.security.token.SecretManager$InvalidToken",
+    Io = "java.io.IOException",
+    LeaseExpired = "org.apache.hadoop.hdfs.server.namenode.LeaseExpiredException",
+    NoSuchMethod = "org.apache.hadoop.ipc.RpcNoSuchMethodException",
+    NoSuchProtocol = "org.apache.hadoop.ipc.RpcNoSuchProtocolException",
+    NotDirectory = "org.apache.hadoop.fs.PathIsNotDirectoryException",
+    NotEmpty = "org.apache.hadoop.fs.PathIsNotEmptyDirectoryException",
+    ParentNotDirectory = "org.apache.hadoop.fs.ParentNotDirectoryException",
+    Protocol = "org.apache.hadoop.ipc.RpcServerException",
+    RecoveryInProgress = "org.apache.hadoop.hdfs.protocol.RecoveryInProgressException",
+    Retriable = "org.apache.hadoop.ipc.RetriableException",
+    SafeMode = "org.apache.hadoop.hdfs.server.namenode.SafeModeException",
+    Sasl = "javax.security.sasl.SaslException",
+    Snapshot = "org.apache.hadoop.hdfs.protocol.SnapshotException",
+    SnapshotAccess = "org.apache.hadoop.hdfs.protocol.SnapshotAccessControlException",
+    SpaceQuota = "org.apache.hadoop.hdfs.protocol.DSQuotaExceededException",
+    Unsupported = "java.lang.UnsupportedOperationException",
+    VersionMismatch = "org.apache.hadoop.ipc.RPC$VersionMismatch",
+    XattrNotFound = "org.apache.hadoop.hdfs.protocol.XAttrNotFoundException",
+}
+
+impl ExceptionClass {
+    /// Returns the name without its package.
+    pub(crate) fn simple_name(self) -> &'static str {
+        self.java_name().rsplit(['.', '$']).next().unwrap_or_default()
+    }
+
+    pub(crate) fn with(self, message: impl Display) -> Exception {
+        Exception { class: self, message: message.to_string() }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct Exception {
+    pub(crate) class: ExceptionClass,
+    pub(crate) message: String,
+}
+
+pub(crate) type Result<T, E = Exception> = std::result::Result<T, E>;
+
+impl From<client::Error> for Exception {
+    fn from(error: client::Error) -> Self {
+        let message = error.brief();
+        let class = match error.code() {
+            _ if error.is_safe_mode() => ExceptionClass::SafeMode,
+            _ if error.is_read_only() => ExceptionClass::SnapshotAccess,
+            // Programs match the wording of HDFS.
+            Code::NotFound => {
+                return ExceptionClass::FileNotFound.with(format!("File does not exist: {}", error.subject()));
+            }
+            Code::Denied => return ExceptionClass::AccessControl.with(format!("Permission denied: {message}")),
+            Code::IsDirectory => {
+                return ExceptionClass::FileNotFound.with(format!("Path is not a file: {}", error.subject()));
+            }
+            // For HDFS, a file in place of a parent is a directory that cannot be searched.
+            Code::NotPermitted | Code::NotDirectory => ExceptionClass::AccessControl,
+            Code::Exists => ExceptionClass::FileAlreadyExists,
+            Code::NotEmpty => ExceptionClass::NotEmpty,
+            Code::LeaseHeld => ExceptionClass::AlreadyBeingCreated,
+            Code::LeaseLost => ExceptionClass::LeaseExpired,
+            Code::QuotaExceeded if message.contains(" files and directories would be used") => {
+                ExceptionClass::InodeQuota
+            }
+            Code::QuotaExceeded => ExceptionClass::SpaceQuota,
+            Code::InvalidArgument => ExceptionClass::IllegalArgument,
+            Code::NameTooLong => ExceptionClass::InvalidPath,
+            Code::NotSupported => ExceptionClass::Unsupported,
+            Code::TimedOut | Code::Unknown | Code::Busy | Code::SessionExpired => ExceptionClass::Retriable,
+            _ => ExceptionClass::Io,
+        };
+        class.with(message)
+    }
+}
+
+impl From<prost::DecodeError> for Exception {
+    fn from(error: prost::DecodeError) -> Self {
+        ExceptionClass::Protocol.with(format!("malformed message: {error}"))
+    }
+}
+
+impl From<std::io::Error> for Exception {
+    fn from(error: std::io::Error) -> Self {
+        ExceptionClass::Io.with(error)
+    }
+}

@@ -1,0 +1,132 @@
+//! A connection of Hadoop RPC: a handshake, and then calls that run concurrently.
+
+mod handshake;
+mod methods;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use client::CallId;
+use prost::Message as _;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tracing::{debug, info};
+
+use crate::identity::{Endpoints, Login};
+use crate::operations::{Call, GatewayState};
+use crate::protocol::exception::{Exception, ExceptionClass, Result};
+use crate::protocol::frames::{self, RPC_VERSION};
+use crate::protocol::messages::{CallHeader, ErrorDetail, MethodHeader, ReplyHeader, ReplyStatus};
+use crate::protocol::reader::{self, FrameReader, FrameWriter};
+
+/// The most calls of one connection that run at a time. Further ones wait in the socket.
+const CONCURRENT_CALLS: usize = 64;
+const CLIENT_PROTOCOL: &str = "org.apache.hadoop.hdfs.protocol.ClientProtocol";
+/// The number of a reply that ends the connection.
+const NO_CALL: i32 = -1;
+const PING: i32 = -4;
+
+pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints: Endpoints) {
+    let (mut reader, mut writer) = reader::split(stream, state.settings().idle_timeout);
+    let handshake = tokio::time::timeout(
+        state.settings().header_timeout,
+        handshake::run(&state.identity, &endpoints, &mut reader, &mut writer),
+    );
+    let ended = match handshake.await.unwrap_or_else(|_| Err(ExceptionClass::Protocol.with("the handshake timed out")))
+    {
+        Ok(login) => serve_calls(&state, endpoints, login, &mut reader, &mut writer).await,
+        Err(error) => {
+            state.metrics.refused_logins.inc();
+            info!(client = %endpoints.client, %error, "connection refused");
+            Err(error)
+        }
+    };
+    if let Err(error) = ended {
+        debug!(client = %endpoints.client, %error, "RPC connection failed");
+        let header = failure(&CallHeader { call: NO_CALL, client: Vec::new() }, ReplyStatus::Fatal, error);
+        if writer.send(&frames::rpc_reply(&header, &[])[..]).await.is_ok() {
+            reader.linger(writer).await;
+        }
+    }
+}
+
+async fn serve_calls(
+    state: &Arc<GatewayState>,
+    endpoints: Endpoints,
+    login: Login,
+    reader: &mut FrameReader,
+    writer: &mut FrameWriter,
+) -> Result<()> {
+    let (mut calls, mut is_open) = (JoinSet::new(), true);
+    while is_open || !calls.is_empty() {
+        tokio::select! {
+            Some(reply) = calls.join_next() => {
+                let reply: Vec<u8> = reply.map_err(|_| ExceptionClass::Io.with("internal error; see the log of the gateway"))?;
+                writer.send(&reply[..]).await?;
+            }
+            frame = reader.next(frames::rpc_call), if is_open && calls.len() < CONCURRENT_CALLS => match frame? {
+                Some((header, _)) if header.call == PING => {}
+                Some((header, rest)) => drop(calls.spawn(answer(state.clone(), endpoints, login.clone(), header, rest))),
+                None => is_open = false,
+            },
+            () = state.stop.cancelled(), if is_open => is_open = false,
+            () = tokio::time::sleep(state.settings().idle_timeout), if calls.is_empty() => is_open = false,
+        }
+    }
+    Ok(())
+}
+
+async fn answer(
+    state: Arc<GatewayState>,
+    endpoints: Endpoints,
+    login: Login,
+    header: CallHeader,
+    mut rest: Bytes,
+) -> Vec<u8> {
+    let (started, mut name) = (Instant::now(), "unknown");
+    let result = async {
+        let MethodHeader { method, protocol } = MethodHeader::decode_length_delimited(&mut rest)?;
+        if protocol != CLIENT_PROTOCOL {
+            return Err(ExceptionClass::NoSuchProtocol
+                .with(format!("Unknown protocol: {protocol}; use `ashlar admin` instead")));
+        }
+        let unknown = || {
+            ExceptionClass::NoSuchMethod
+                .with(format!("Unknown method {method}: the Ashlar gateway does not support it"))
+        };
+        let handler;
+        (name, handler) = methods::find(&method).ok_or_else(unknown)?;
+        let id = header.client[..].try_into().ok().zip(u32::try_from(header.call).ok());
+        let call =
+            Call::new(state.clone(), endpoints, login, id.map(|(client, number)| CallId { client, number })).await?;
+        handler(&call, rest).await
+    };
+    let result = result.await;
+    state.metrics.record_call(name, result.as_ref().map_or_else(|error| error.class.simple_name(), |_| "ok"), started);
+    match result {
+        Ok(body) => frames::rpc_reply(&success(&header), &body),
+        Err(error) => {
+            debug!(method = name, %error, "call failed");
+            frames::rpc_reply(&failure(&header, ReplyStatus::Error, error), &[])
+        }
+    }
+}
+
+fn success(call: &CallHeader) -> ReplyHeader {
+    let (status, version) = (ReplyStatus::Success.into(), Some(RPC_VERSION.into()));
+    ReplyHeader { call: call.call as u32, status, version, client: Some(call.client.clone()), ..ReplyHeader::default() }
+}
+
+fn failure(call: &CallHeader, status: ReplyStatus, Exception { class, message }: Exception) -> ReplyHeader {
+    let detail = match (class, status) {
+        (ExceptionClass::NoSuchMethod, _) => ErrorDetail::NoSuchMethod,
+        (ExceptionClass::NoSuchProtocol, _) => ErrorDetail::NoSuchProtocol,
+        (ExceptionClass::VersionMismatch, _) => ErrorDetail::VersionMismatch,
+        (ExceptionClass::Protocol, ReplyStatus::Fatal) => ErrorDetail::InvalidHeader,
+        (_, ReplyStatus::Fatal) => ErrorDetail::Unauthorized,
+        _ => ErrorDetail::Application,
+    };
+    let (exception, detail) = (Some(class.java_name().to_owned()), Some(detail.into()));
+    ReplyHeader { status: status.into(), exception, message: Some(message), detail, ..success(call) }
+}

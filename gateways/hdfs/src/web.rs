@@ -1,0 +1,163 @@
+//! HTTP on the gateway's port: WebHDFS, health, metrics, and the probes of peers.
+
+mod content;
+mod metadata;
+mod query;
+mod results;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
+use http::{HeaderValue, Request, Response, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Full};
+use http_listener::Peer;
+use hyper::body::Incoming;
+use serde_json::{Value, json};
+use tokio::net::TcpStream;
+
+use crate::identity::{Endpoints, Login, accounts};
+use crate::operations::{Call, GatewayState};
+use crate::peers::PROBE_PATH;
+use crate::protocol::exception::{Exception, ExceptionClass, Result};
+use query::Query;
+
+const PREFIX: &str = "/webhdfs/v1";
+const PLAIN: &str = "text/plain; charset=utf-8";
+const HINT: &str =
+    "This is an HDFS gateway of Ashlar. Use it as hdfs://HOST:PORT, or through WebHDFS at /webhdfs/v1/PATH?op=...\n";
+
+type Body = UnsyncBoxBody<Bytes, Exception>;
+
+pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints: Endpoints) {
+    let (limits, stop) = (state.settings().limits(), state.stop.clone());
+    http_listener::converse(stream, endpoints.client, limits, stop, move |request| {
+        answer(state.clone(), endpoints, request)
+    })
+    .await;
+}
+
+async fn answer(state: Arc<GatewayState>, endpoints: Endpoints, request: Request<Incoming>) -> Response<Body> {
+    let peer = Peer { address: endpoints.client, tls: None };
+    match request.uri().path() {
+        "/-/health" => respond(StatusCode::OK, PLAIN, "ok\n"),
+        "/-/metrics" if peer.is_trusted(&request, &state.settings().metrics_from) => {
+            respond(StatusCode::OK, telemetry::MEDIA_TYPE, state.metrics.text())
+        }
+        "/-/metrics" => {
+            respond(StatusCode::FORBIDDEN, PLAIN, "Metrics are available only from this host and from metrics_from.\n")
+        }
+        PROBE_PATH => respond_json(StatusCode::OK, &json!(state.peers.own)),
+        path if path.strip_prefix(PREFIX).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) => {
+            let started = Instant::now();
+            let result = webhdfs(state.clone(), endpoints, request).await;
+            state.metrics.record_call(
+                "webhdfs",
+                result.as_ref().map_or_else(|error| error.class.simple_name(), |_| "ok"),
+                started,
+            );
+            result.unwrap_or_else(|error| refuse(&error))
+        }
+        _ => respond(StatusCode::NOT_FOUND, PLAIN, HINT),
+    }
+}
+
+async fn webhdfs(state: Arc<GatewayState>, endpoints: Endpoints, request: Request<Incoming>) -> Result<Response<Body>> {
+    let query = Query::parse(&request.uri().path()[PREFIX.len()..], request.uri().query().unwrap_or_default())?;
+    let (login, proof) = match authenticate(&state, endpoints, &request, &query).await {
+        Ok(authenticated) => authenticated,
+        Err(error) if error.class == ExceptionClass::Retriable => return Err(error),
+        Err(error) => {
+            state.metrics.refused_logins.inc();
+            let mut response = refuse(&error);
+            if state.identity.kerberos.is_some() && query.get("delegation").is_none() {
+                *response.status_mut() = StatusCode::UNAUTHORIZED;
+                response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Negotiate"));
+            }
+            return Ok(response);
+        }
+    };
+    let login = match query.get("doas") {
+        Some(name) => state.identity.act_for(login, name).await?,
+        None => login,
+    };
+    let call = Call::new(state, endpoints, login, None).await?;
+    let mut response = match (request.method().as_str(), query.operation.as_str()) {
+        ("GET", "OPEN") => content::open(&call, &query).await?,
+        ("GET", "GETFILECHECKSUM") => respond_json(StatusCode::OK, &content::checksum(&call, &query).await?),
+        ("PUT", "CREATE") | ("POST", "APPEND") => content::upload(&call, &query, request).await?,
+        (method, _) => match Box::pin(metadata::run(&call, method, &query)).await? {
+            Some(result) => respond_json(StatusCode::OK, &result),
+            None => respond(StatusCode::OK, PLAIN, ""),
+        },
+    };
+    response.headers_mut().extend(proof.map(|proof| (WWW_AUTHENTICATE, proof)));
+    Ok(response)
+}
+
+/// Returns the client, and with SPNEGO the proof of the gateway's identity.
+async fn authenticate(
+    state: &GatewayState,
+    mut endpoints: Endpoints,
+    request: &Request<Incoming>,
+    query: &Query,
+) -> Result<(Login, Option<HeaderValue>)> {
+    let (identity, headers) = (&state.identity, request.headers());
+    // The page of any site can make a browser send requests, with the socket, the address and the tickets of its user.
+    if headers.contains_key(ORIGIN) {
+        return Err(ExceptionClass::AccessControl.with("requests of web pages are not accepted"));
+    }
+    if query.get("delegation").is_some() {
+        return Ok((identity.log_in_with_token(&query.token("delegation")?).await?, None));
+    }
+    let ticket = headers
+        .get(AUTHORIZATION)
+        .and_then(|value| STANDARD.decode(value.as_bytes().strip_prefix(b"Negotiate ")?).ok());
+    if let (Some(kerberos), Some(ticket)) = (&identity.kerberos, ticket) {
+        let (login, reply) =
+            tokio::task::block_in_place(|| kerberos.accept(&ticket).map(|(login, reply, _)| (login, reply)))?;
+        return Ok((login, HeaderValue::from_str(&format!("Negotiate {}", STANDARD.encode(reply))).ok()));
+    }
+    // A proxy's socket is not that of its clients, and a site can make its own name resolve to this machine.
+    let is_direct =
+        !http_listener::is_forwarded(headers) && Peer { address: endpoints.client, tls: None }.is_meant(request);
+    endpoints.owner = endpoints.owner.filter(|_| is_direct);
+    let name = match (query.get("user.name"), endpoints.owner.filter(|_| identity.kerberos.is_none())) {
+        (Some(name), _) => name.to_owned(),
+        (None, Some(uid)) => accounts::local_name(uid).await,
+        (None, None) => {
+            return Err(
+                ExceptionClass::AccessControl.with("authentication is required: user.name, Kerberos or a token")
+            );
+        }
+    };
+    Ok((identity.simple(&endpoints, &name).await?, None))
+}
+
+fn refuse(Exception { class, message }: &Exception) -> Response<Body> {
+    let status = match class {
+        ExceptionClass::FileNotFound => StatusCode::NOT_FOUND,
+        ExceptionClass::IllegalArgument | ExceptionClass::InvalidPath | ExceptionClass::Unsupported => {
+            StatusCode::BAD_REQUEST
+        }
+        _ => StatusCode::FORBIDDEN,
+    };
+    let exception = json!({"exception": class.simple_name(), "javaClassName": class.java_name(), "message": message});
+    respond_json(status, &json!({"RemoteException": exception}))
+}
+
+fn respond_json(status: StatusCode, value: &Value) -> Response<Body> {
+    respond(status, "application/json", value.to_string())
+}
+
+fn respond(status: StatusCode, media_type: &'static str, content: impl Into<Bytes>) -> Response<Body> {
+    let mut response = Response::new(Full::new(content.into()).map_err(|never| match never {}).boxed_unsync());
+    *response.status_mut() = status;
+    let headers = [(CONTENT_TYPE, media_type), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response
+}

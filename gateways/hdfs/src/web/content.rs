@@ -1,0 +1,113 @@
+//! The operations of WebHDFS that move the content of a file.
+
+use client::{AppendOptions, CreateOptions, FileWriter};
+use futures::stream;
+use http::header::{CONTENT_LENGTH, LOCATION};
+use http::{HeaderValue, Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::{Frame, Incoming};
+use serde_json::{Value, json};
+
+use super::query::Query;
+use super::{Body, PLAIN, PREFIX, respond, respond_json};
+use crate::data::read::digest;
+use crate::operations::{CREATE, Call, OVERWRITE, creation_error, place};
+use crate::protocol::checksum::{self, BLOCK_CHUNK};
+use crate::protocol::exception::{ExceptionClass, Result};
+use crate::protocol::messages::{BlockChecksumType, CreateRequest, Permission};
+
+const FILE_MODE: Permission = Permission { mode: 0o644 };
+
+pub(super) async fn open(call: &Call, query: &Query) -> Result<Response<Body>> {
+    let mut file = call.client().open(place(&query.path)?).await?;
+    let (offset, size) = (query.value("offset")?.unwrap_or(0), file.attributes().length.get());
+    if offset > size {
+        return Err(
+            ExceptionClass::Io.with(format!("Offset={offset} out of the range [0, {size}); OPEN, path={}", query.path))
+        );
+    }
+    let length = query.value("length")?.unwrap_or(u64::MAX).min(size - offset);
+    file.limit(offset + length);
+    file.seek(offset);
+    let chunks = stream::try_unfold((file, call.state.metrics.read_bytes.clone()), |(mut file, counter)| async move {
+        let chunk = file.next_chunk().await?;
+        counter.inc_by(chunk.as_ref().map_or(0, |chunk| chunk.len() as u64));
+        Ok(chunk.map(|chunk| (Frame::data(chunk), (file, counter))))
+    });
+    let mut response =
+        respond(StatusCode::OK, "application/octet-stream", "").map(|_| StreamBody::new(chunks).boxed_unsync());
+    response.headers_mut().insert(CONTENT_LENGTH, length.into());
+    Ok(response)
+}
+
+pub(super) async fn checksum(call: &Call, query: &Query) -> Result<Value> {
+    let mut file = call.client().open(place(&query.path)?).await?;
+    let (length, block_size) = (file.attributes().length.get(), file.attributes().block_size.get().max(1));
+    let mut blocks = Vec::new();
+    for start in (0..length).step_by(block_size as usize) {
+        blocks.extend(digest(&mut file, start..length.min(start + block_size), BlockChecksumType::Md5OfCrcs).await?);
+    }
+    // Hadoop leaves out the sizes that it does not need.
+    let (chunk, crc) = if length == 0 { (0, "CRC32") } else { (BLOCK_CHUNK as u32, "CRC32C") };
+    let chunks = if length > block_size { block_size.div_ceil(chunk.into()) } else { 0 };
+    let bytes = [&chunk.to_be_bytes()[..], &chunks.to_be_bytes(), &checksum::of_file(blocks)].concat();
+    let algorithm = format!("MD5-of-{chunks}MD5-of-{chunk}{crc}");
+    Ok(json!({"FileChecksum": {"algorithm": algorithm, "bytes": hex::encode(&bytes), "length": bytes.len()}}))
+}
+
+/// Creates a file or appends to one. Clients send the content only after a redirect.
+pub(super) async fn upload(call: &Call, query: &Query, request: Request<Incoming>) -> Result<Response<Body>> {
+    if !query.flag("data")? {
+        return redirect(query, &request);
+    }
+    let is_new = query.operation == "CREATE";
+    let mut file = match is_new {
+        true => create(call, query).await?,
+        false => call.client().append(place(&query.path)?, AppendOptions::default()).await?,
+    };
+    let mut body = request.into_body();
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| ExceptionClass::Io.with(format!("the content did not arrive: {error}")))?;
+        let data = frame.into_data().unwrap_or_default();
+        call.state.metrics.written_bytes.inc_by(data.len() as u64);
+        file.write(data).await.map_err(creation_error)?;
+    }
+    file.close().await.map_err(creation_error)?;
+    Ok(respond(if is_new { StatusCode::CREATED } else { StatusCode::OK }, PLAIN, ""))
+}
+
+fn redirect(query: &Query, request: &Request<Incoming>) -> Result<Response<Body>> {
+    let no_host = || ExceptionClass::IllegalArgument.with("the request has no valid Host header");
+    let host = http_listener::authority(request).ok_or_else(no_host)?;
+    // Hadoop's client sends letters beyond ASCII unencoded, but reads the header as Latin-1.
+    let path: Vec<_> = query.path.split('/').map(urlencoding::encode).collect();
+    let location =
+        format!("http://{host}{PREFIX}{}?data=true&{}", path.join("/"), request.uri().query().unwrap_or_default());
+    if query.flag("noredirect")? {
+        return Ok(respond_json(StatusCode::OK, &json!({"Location": location})));
+    }
+    let mut response = respond(StatusCode::TEMPORARY_REDIRECT, PLAIN, "");
+    response.headers_mut().insert(LOCATION, HeaderValue::from_str(&location).map_err(|_| no_host())?);
+    Ok(response)
+}
+
+/// The file appears when it is complete, so an upload that breaks leaves nothing.
+async fn create(call: &Call, query: &Query) -> Result<FileWriter> {
+    let (at, defaults) = (place(&query.path)?, call.client().defaults());
+    let overwrite = query.flag("overwrite")?
+        || query.get("createflag").is_some_and(|flags| flags.to_uppercase().contains("OVERWRITE"));
+    let options = Call::create_options(&CreateRequest {
+        masked: query.permission("permission")?.unwrap_or(FILE_MODE),
+        unmasked: query.permission("unmaskedpermission")?,
+        flags: if overwrite { CREATE | OVERWRITE } else { CREATE },
+        parents: query.value("createparent")?.unwrap_or(true),
+        replication: query.value("replication")?.unwrap_or(defaults.replication.into()),
+        block_size: query.value("blocksize")?.unwrap_or(defaults.block_size.get()),
+        ..CreateRequest::default()
+    })?;
+    if !overwrite && call.client().lstat(&at).await.is_ok() {
+        return Err(ExceptionClass::FileAlreadyExists.with(format!("{at} already exists")));
+    }
+    let replication = options.replication.filter(|_| query.get("replication").is_some());
+    call.client().create(at, CreateOptions { atomic: true, replication, ..options }).await.map_err(creation_error)
+}

@@ -1,0 +1,198 @@
+//! The operations of WebHDFS without content.
+
+use serde_json::{Value, json};
+
+use super::query::Query;
+use super::results;
+use crate::operations::Call;
+use crate::protocol::exception::{Exception, ExceptionClass, Result};
+use crate::protocol::messages::{
+    AclRequest, BoolResponse, ConcatRequest, DeleteRequest, DifferenceRequest, Empty, Listing, ListingRequest,
+    LocationsRequest, MkdirsRequest, PathAndName, PathAndNumber, Permission, RenameRequest, SetOwnerRequest,
+    SetPermissionRequest, SetQuotaRequest, SetTimesRequest, SymlinkRequest, TextMessage, TokenMessage, Xattr,
+    XattrRequest,
+};
+
+/// `LISTSTATUS` returns a directory in one reply.
+const MAX_LISTING: usize = 100_000;
+const DIRECTORY_MODE: Permission = Permission { mode: 0o755 };
+
+/// Runs an operation, and returns its result if it has one.
+pub(super) async fn run(call: &Call, method: &str, query: &Query) -> Result<Option<Value>> {
+    if method == "GET" {
+        return get(call, query).await.map(|result| Some(result).filter(|result| !result.is_null()));
+    }
+    let (path, done) = (query.path.clone(), |Empty {}| None);
+    let boolean = |BoolResponse { result }| Some(json!({"boolean": result}));
+    let acl = || query.acl().map(|entries| AclRequest { path: query.path.clone(), entries });
+    let snapshot = PathAndName { path: path.clone(), name: query.text("snapshotname") };
+    let token = || query.token("token").map(|token| TokenMessage { token: Some(token) });
+    Ok(match (method, query.operation.as_str()) {
+        ("PUT", "MKDIRS") => {
+            let (masked, unmasked) =
+                (query.permission("permission")?.unwrap_or(DIRECTORY_MODE), query.permission("unmaskedpermission")?);
+            boolean(call.mkdirs(MkdirsRequest { path, masked, parents: true, unmasked }).await?)
+        }
+        ("PUT", "RENAME") => {
+            let overwrite = query.get("renameoptions").map(|options| options.to_uppercase().contains("OVERWRITE"));
+            let request = RenameRequest { from: path, to: query.required("destination")?, overwrite };
+            if overwrite.is_some() { done(call.rename2(request).await?) } else { boolean(call.rename(request).await?) }
+        }
+        ("DELETE", "DELETE") => {
+            boolean(call.delete(DeleteRequest { path, recursive: query.flag("recursive")? }).await?)
+        }
+        ("PUT", "CREATESYMLINK") => {
+            let (target, parents) = (query.required("destination")?, query.flag("createparent")?);
+            done(call.create_symlink(SymlinkRequest { target, path, parents }).await?)
+        }
+        ("PUT", "SETOWNER") => {
+            done(call.set_owner(SetOwnerRequest { path, user: query.text("owner"), group: query.text("group") }).await?)
+        }
+        ("PUT", "SETPERMISSION") => {
+            let permission = query.permission("permission")?.unwrap_or(DIRECTORY_MODE);
+            done(call.set_permission(SetPermissionRequest { path, permission }).await?)
+        }
+        ("PUT", "SETREPLICATION") => {
+            let number = query.value("replication")?.unwrap_or(call.client().defaults().replication.into());
+            boolean(call.set_replication(PathAndNumber { path, number }).await?)
+        }
+        ("PUT", "SETTIMES") => {
+            let (modified, accessed) =
+                (query.value("modificationtime")?.unwrap_or(-1), query.value("accesstime")?.unwrap_or(-1));
+            done(call.set_times(SetTimesRequest { path, modified, accessed }).await?)
+        }
+        ("PUT", "SETQUOTA") => {
+            let limit = |name| query.value(name).map(|limit| limit.unwrap_or(i64::MAX));
+            let (quota, space_quota) = (limit("namespacequota")?, limit("storagespacequota")?);
+            done(call.set_quota(SetQuotaRequest { path, quota, space_quota, storage_type: None }).await?)
+        }
+        ("POST", "TRUNCATE") => {
+            let missing = || ExceptionClass::IllegalArgument.with("newlength parameter is missing");
+            boolean(
+                call.truncate(PathAndNumber { path, number: query.value("newlength")?.ok_or_else(missing)? }).await?,
+            )
+        }
+        ("POST", "CONCAT") => {
+            let sources = query.required("sources")?.split(',').map(str::to_owned).collect();
+            done(call.concat(ConcatRequest { target: path, sources }).await?)
+        }
+        ("PUT", "SETACL") => done(call.set_acl(acl()?).await?),
+        ("PUT", "MODIFYACLENTRIES") => done(call.modify_acl_entries(acl()?).await?),
+        ("PUT", "REMOVEACLENTRIES") => done(call.remove_acl_entries(acl()?).await?),
+        ("PUT", "REMOVEDEFAULTACL") => done(call.remove_default_acl(query.path_request()).await?),
+        ("PUT", "REMOVEACL") => done(call.remove_acl(query.path_request()).await?),
+        ("PUT", "SETXATTR") => {
+            let has = |flag| u32::from(query.get("flag").is_some_and(|flags| flags.to_uppercase().contains(flag)));
+            let flags = Some(has("CREATE") | has("REPLACE") << 1);
+            done(call.set_xattr(XattrRequest { path, xattrs: query.xattrs()?, flags }).await?)
+        }
+        ("PUT", "REMOVEXATTR") => {
+            done(call.remove_xattr(XattrRequest { path, xattrs: query.xattrs()?, flags: None }).await?)
+        }
+        ("PUT", "ALLOWSNAPSHOT") => done(call.allow_snapshots(query.path_request()).await?),
+        ("PUT", "DISALLOWSNAPSHOT") => done(call.disallow_snapshots(query.path_request()).await?),
+        ("PUT", "CREATESNAPSHOT") => Some(json!({"Path": call.create_snapshot(snapshot).await?.text})),
+        ("DELETE", "DELETESNAPSHOT") => done(call.delete_snapshot(snapshot).await?),
+        ("PUT", "RENEWDELEGATIONTOKEN") => Some(json!({"long": call.renew_token(token()?).await?.number})),
+        ("PUT", "CANCELDELEGATIONTOKEN") => done(call.cancel_token(token()?).await?),
+        _ => return Err(unknown(method, query)),
+    })
+}
+
+fn unknown(method: &str, query: &Query) -> Exception {
+    ExceptionClass::IllegalArgument
+        .with(format!("Invalid value for webhdfs parameter \"op\": {method} {} is not supported", query.operation))
+}
+
+async fn get(call: &Call, query: &Query) -> Result<Value> {
+    let (path, request, home) = (query.path.clone(), query.path_request(), format!("/user/{}", call.login.name));
+    Ok(match query.operation.as_str() {
+        "GETFILESTATUS" => {
+            json!({"FileStatus": results::status(&call.file_info(request).await?.status.ok_or_else(|| missing(query))?)})
+        }
+        "GETFILELINKSTATUS" => {
+            json!({"FileStatus": results::status(&call.link_info(request).await?.status.ok_or_else(|| missing(query))?)})
+        }
+        "GETLINKTARGET" => json!({"Path": call.link_target(request).await?.text}),
+        "LISTSTATUS" => results::statuses(&list_all(call, query).await?.entries),
+        "LISTSTATUS_BATCH" => {
+            let Listing { entries, remaining } =
+                list(call, query, query.text("startafter").unwrap_or_default().into_bytes()).await?;
+            json!({"DirectoryListing": {"partialListing": results::statuses(&entries), "remainingEntries": remaining}})
+        }
+        "GETCONTENTSUMMARY" => {
+            json!({"ContentSummary": results::summary(&call.content_summary(request).await?.summary)})
+        }
+        "GETQUOTAUSAGE" => json!({"QuotaUsage": results::summary(&call.content_summary(request).await?.summary)}),
+        "GETHOMEDIRECTORY" => json!({"Path": home}),
+        "GETTRASHROOT" => json!({"Path": format!("{home}/.Trash")}),
+        "GETSTATUS" => {
+            let found = call.statistics(Empty {}).await?;
+            json!({"FsStatus": {"capacity": found.capacity, "used": found.used, "remaining": found.remaining}})
+        }
+        "CHECKACCESS" => call
+            .check_access(PathAndNumber { path, number: query.rights("fsaction")?.into() })
+            .await
+            .map(|_| Value::Null)?,
+        "GETFILEBLOCKLOCATIONS" => {
+            let (offset, length) = (query.value("offset")?.unwrap_or(0), query.value("length")?.unwrap_or(u64::MAX));
+            let blocks = call
+                .block_locations(LocationsRequest { path, offset, length })
+                .await?
+                .locations
+                .unwrap_or_default()
+                .blocks;
+            json!({"BlockLocations": {"BlockLocation": blocks.iter().map(results::block_location).collect::<Value>()}})
+        }
+        "GETACLSTATUS" => results::acl(&call.acl_status(request).await?.status),
+        "GETXATTRS" => {
+            let xattrs = call.get_xattrs(XattrRequest { path, xattrs: query.xattrs()?, flags: None }).await?.xattrs;
+            json!({"XAttrs": xattrs.iter().map(|xattr| results::xattr(xattr, query.get("encoding"))).collect::<Result<Value>>()?})
+        }
+        // The names are a text that contains JSON.
+        "LISTXATTRS" => {
+            let names =
+                call.list_xattrs(request).await?.xattrs.iter().map(Xattr::full_name).collect::<Result<Value>>()?;
+            json!({"XAttrNames": names.to_string()})
+        }
+        "GETSNAPSHOTDIFF" => {
+            let [from, to] = ["oldsnapshotname", "snapshotname"].map(|name| query.text(name).unwrap_or_default());
+            results::difference(&call.snapshot_difference(DifferenceRequest { path, from, to }).await?.difference)
+        }
+        "GETSNAPSHOTTABLEDIRECTORYLIST" => {
+            let directories = call.snapshot_directories(Empty {}).await?.list.unwrap_or_default().directories.into_iter().map(|found| {
+                let (status, parent) = (results::status(&found.status), results::text(&found.parent));
+                json!({"dirStatus": status, "parentFullPath": parent, "snapshotNumber": found.count, "snapshotQuota": found.limit})
+            });
+            json!({"SnapshottableDirectoryList": directories.collect::<Value>()})
+        }
+        "GETDELEGATIONTOKEN" => {
+            let renewer = TextMessage { text: query.text("renewer").unwrap_or_else(|| call.login.name.clone()) };
+            json!({"Token": call.get_token(renewer).await?.token.as_ref().map(results::token)})
+        }
+        _ => return Err(unknown("GET", query)),
+    })
+}
+
+fn missing(query: &Query) -> Exception {
+    ExceptionClass::FileNotFound.with(format!("File does not exist: {}", query.path))
+}
+
+async fn list(call: &Call, query: &Query, after: Vec<u8>) -> Result<Listing> {
+    let page = call.listing(ListingRequest { path: query.path.clone(), after, with_locations: false }).await?;
+    page.listing.ok_or_else(|| missing(query))
+}
+
+async fn list_all(call: &Call, query: &Query) -> Result<Listing> {
+    let mut all = list(call, query, Vec::new()).await?;
+    while let Some(last) = all.entries.last().filter(|_| all.remaining > 0) {
+        if all.entries.len() >= MAX_LISTING {
+            return Err(ExceptionClass::Io
+                .with(format!("{} has more than {MAX_LISTING} entries; use LISTSTATUS_BATCH", query.path)));
+        }
+        let Listing { entries, remaining } = list(call, query, last.name.clone()).await?;
+        all.entries.extend(entries);
+        all.remaining = remaining;
+    }
+    Ok(all)
+}

@@ -1,0 +1,124 @@
+//! The path and the parameters of a WebHDFS request.
+
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+
+use crate::protocol::exception::{Exception, ExceptionClass, Result};
+use crate::protocol::messages::{AclEntry, AclKind, PathRequest, Permission, Token, Xattr};
+use crate::protocol::writable;
+
+#[derive(Debug)]
+pub(super) struct Query {
+    pub(super) path: String,
+    /// In upper case.
+    pub(super) operation: String,
+    /// With names in lower case.
+    parameters: Vec<(String, String)>,
+}
+
+fn invalid(name: &str, value: &str) -> Exception {
+    ExceptionClass::IllegalArgument.with(format!("Invalid value for webhdfs parameter \"{name}\": {value:?}"))
+}
+
+impl Query {
+    pub(super) fn parse(path: &str, query: &str) -> Result<Self> {
+        let path = urlencoding::decode(path).map_err(|_| ExceptionClass::InvalidPath.with("the path is not UTF-8"))?;
+        let parameters =
+            form_urlencoded::parse(query.as_bytes()).map(|(name, value)| (name.to_lowercase(), value.into_owned()));
+        let path = if path.is_empty() { "/".to_owned() } else { path.into_owned() };
+        let query = Self { path, operation: String::new(), parameters: parameters.collect() };
+        Ok(Self { operation: query.required("op")?.to_uppercase(), ..query })
+    }
+
+    pub(super) fn path_request(&self) -> PathRequest {
+        PathRequest { path: self.path.clone() }
+    }
+
+    pub(super) fn all(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        self.parameters
+            .iter()
+            .filter(move |(key, value)| key == name && !value.is_empty())
+            .map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn get(&self, name: &'static str) -> Option<&str> {
+        self.all(name).next()
+    }
+
+    pub(super) fn text(&self, name: &'static str) -> Option<String> {
+        self.get(name).map(str::to_owned)
+    }
+
+    pub(super) fn required(&self, name: &'static str) -> Result<String> {
+        self.text(name).ok_or_else(|| invalid(name, ""))
+    }
+
+    /// Parses a number or a boolean.
+    pub(super) fn value<T: FromStr>(&self, name: &'static str) -> Result<Option<T>> {
+        let given = self.get(name).filter(|value| *value != "null");
+        given.map(|value| value.to_lowercase().parse().map_err(|_| invalid(name, value))).transpose()
+    }
+
+    pub(super) fn flag(&self, name: &'static str) -> Result<bool> {
+        Ok(self.value(name)?.unwrap_or(false))
+    }
+
+    pub(super) fn permission(&self, name: &'static str) -> Result<Option<Permission>> {
+        let parse = |value| {
+            u32::from_str_radix(value, 8).ok().filter(|mode| *mode <= 0o1777).ok_or_else(|| invalid(name, value))
+        };
+        self.get(name).map(|value| parse(value).map(|mode| Permission { mode })).transpose()
+    }
+
+    /// Parses permissions of the form `r-x`.
+    pub(super) fn rights(&self, name: &'static str) -> Result<u32> {
+        let text = self.required(name)?;
+        rights(&text).ok_or_else(|| invalid(name, &text))
+    }
+
+    /// Parses entries of the form `[default:]KIND:[NAME][:RIGHTS]`.
+    pub(super) fn acl(&self) -> Result<Vec<AclEntry>> {
+        let entry = |text: &str| {
+            let mut parts = text.strip_prefix("default:").unwrap_or(text).splitn(3, ':');
+            let kind = AclKind::from_str_name(&format!("ACL_KIND_{}", parts.next()?.to_uppercase()))?;
+            let name = parts.next().filter(|name| !name.is_empty()).map(str::to_owned);
+            let permissions = parts.next().filter(|text| !text.is_empty()).map_or(Some(0), rights)?;
+            Some(AclEntry { kind: kind.into(), is_default: text.starts_with("default:"), permissions, name })
+        };
+        self.required("aclspec")?.split(',').map(|text| entry(text).ok_or_else(|| invalid("aclspec", text))).collect()
+    }
+
+    /// Returns the named attributes, with the value if one is given as text, in hexadecimal (`0x`) or in base64 (`0s`).
+    pub(super) fn xattrs(&self) -> Result<Vec<Xattr>> {
+        let decode = |text: &str| match text.split_at_checked(2) {
+            Some(("0x" | "0X", digits)) => hex::decode(digits).ok(),
+            Some(("0s" | "0S", digits)) => STANDARD.decode(digits).ok(),
+            _ => {
+                Some(text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(text).as_bytes().to_vec())
+            }
+        };
+        let value =
+            self.get("xattr.value").map(|text| decode(text).ok_or_else(|| invalid("xattr.value", text))).transpose()?;
+        let xattr =
+            |name| Ok(Xattr { value: value.clone(), ..Xattr::named(name).ok_or_else(|| invalid("xattr.name", name))? });
+        self.all("xattr.name").map(xattr).collect()
+    }
+
+    pub(super) fn token(&self, name: &'static str) -> Result<Token> {
+        let decode = |bytes: Vec<u8>| {
+            let input = &mut &bytes[..];
+            let (identifier, password) = (writable::bytes(input)?.to_vec(), writable::bytes(input)?.to_vec());
+            Some(Token { identifier, password, ..Token::default() })
+        };
+        let token = URL_SAFE_NO_PAD.decode(self.required(name)?.trim_end_matches('=')).ok().and_then(decode);
+        token.ok_or_else(|| ExceptionClass::InvalidToken.with("the delegation token is malformed"))
+    }
+}
+
+fn rights(text: &str) -> Option<u32> {
+    let bit = |(given, letter): (u8, u8)| [b'-', letter].iter().position(|allowed| *allowed == given);
+    let bits = text.bytes().zip(*b"rwx").map(bit).try_fold(0, |bits, bit| Some(bits << 1 | bit? as u32));
+    bits.filter(|_| text.len() == 3)
+}
