@@ -11,7 +11,7 @@ COPY . .
 RUN cargo build --release --locked --ignore-rust-version -p cli && strip --strip-unneeded target/release/ashlar
 
 FROM debian:bookworm-slim
-RUN apt-get update && apt-get install -y --no-install-recommends fuse3 libstdc++6 && rm -rf /var/lib/apt/lists/* \
+RUN apt-get update && apt-get install -y --no-install-recommends fuse3 libgssapi-krb5-2 libstdc++6 && rm -rf /var/lib/apt/lists/* \
     && useradd --system --user-group --uid 900 --home-dir /srv/ashlar --shell /usr/sbin/nologin ashlar \
     && install -d -o ashlar -g ashlar -m 0700 /srv/ashlar
 COPY --from=build /src/target/release/ashlar /usr/local/bin/ashlar

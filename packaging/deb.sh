@@ -62,7 +62,7 @@ Version: $version
 Architecture: $architecture
 Maintainer: The Ashlar authors <ashlar@localhost>
 Depends: $depends
-Recommends: fuse3
+Recommends: fuse3, libgssapi-krb5-2
 Section: admin
 Priority: optional
 Installed-Size: $(du -sk --exclude=DEBIAN "$stage" | cut -f1)

@@ -47,6 +47,9 @@ pub(crate) enum Command {
     /// Run an S3 gateway
     #[cfg(feature = "servers")]
     S3(serve::ServerArgs),
+    /// Run an HDFS gateway, for hdfs:// and WebHDFS
+    #[cfg(feature = "servers")]
+    Hdfs(serve::ServerArgs),
     /// Mount a directory of the cluster on this machine
     Mount(mount::MountArgs),
     /// Manage files and directories

@@ -38,7 +38,7 @@ const CLEAN_UP: Duration = Duration::from_secs(2);
 fn main() -> ExitCode {
     let arguments = Arguments::parse_from(mount::helper_arguments(std::env::args_os().collect()));
     #[cfg(feature = "servers")]
-    if matches!(arguments.command, Command::S3(_)) {
+    if matches!(arguments.command, Command::S3(_) | Command::Hdfs(_)) {
         allocator::release_memory_early();
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
@@ -67,6 +67,8 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Restore(args) => serve::restore::run(args).await,
         #[cfg(feature = "servers")]
         Command::S3(args) => serve::s3::run(args).await,
+        #[cfg(feature = "servers")]
+        Command::Hdfs(args) => serve::hdfs::run(args).await,
         Command::Mount(args) => mount::run(args).await,
         Command::Completions(args) => manual::completions(&args, Arguments::command()),
         Command::Man(args) => manual::pages(&args, Arguments::command()),

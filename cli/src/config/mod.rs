@@ -50,7 +50,7 @@ pub(crate) enum ConfigError {
 }
 
 /// Sections of servers, which a file has or not.
-const OF_SERVERS: [&str; 4] = ["namenode", "datanode", "s3", "http"];
+const OF_SERVERS: [&str; 5] = ["namenode", "datanode", "s3", "hdfs", "http"];
 
 /// Everything that a file may say. Sections of roles stay unread until a role asks for its own.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -64,6 +64,7 @@ pub(crate) struct File {
     pub(crate) namenode: Option<servers::NamenodeSection>,
     pub(crate) datanode: Option<servers::DatanodeSection>,
     pub(crate) s3: Option<servers::S3Section>,
+    pub(crate) hdfs: Option<servers::HdfsSection>,
     pub(crate) http: servers::HttpSection,
     pub(crate) client: client::Config,
     pub(crate) log: Log,

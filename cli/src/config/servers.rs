@@ -12,6 +12,7 @@ use super::{ConfigError, File};
 pub(super) type NamenodeSection = namenode::Settings;
 pub(super) type DatanodeSection = datanode::Settings;
 pub(super) type S3Section = s3_gateway::Settings;
+pub(super) type HdfsSection = hdfs_gateway::Settings;
 pub(super) type HttpSection = web::Settings;
 
 /// Parses the addresses of the namenodes.
@@ -39,6 +40,10 @@ impl File {
             settings.secrets_key = base.join(&settings.secrets_key);
             settings.access_log = settings.access_log.take().map(|path| base.join(path));
             settings.tls.iter_mut().for_each(|tls| tls.resolve(base));
+        }
+        if let Some(settings) = &mut self.hdfs {
+            settings.key_file = base.join(&settings.key_file);
+            settings.kerberos.iter_mut().for_each(|kerberos| kerberos.keytab = base.join(&kerberos.keytab));
         }
         if let Some(settings) = &mut self.datanode {
             for volume in &mut settings.volumes {
@@ -94,6 +99,7 @@ impl File {
             datanode::Config { cluster, namenodes, credentials, settings }.check()?;
         }
         self.http.check()?;
+        self.hdfs.as_ref().map_or(Ok(()), hdfs_gateway::Settings::check).map_err(|error| format!("hdfs: {error}"))?;
         self.s3.as_ref().map_or(Ok(()), s3_gateway::Settings::check).map_err(|error| format!("s3: {error}"))
     }
 
@@ -112,6 +118,8 @@ impl File {
         }
         let keys = self.http.secrets_key.iter().chain(self.s3.iter().map(|settings| &settings.secrets_key));
         problems.extend(keys.filter_map(|path| SealingKey::load(path).err()).map(|error| error.to_string()));
+        let hdfs_key = self.hdfs.as_ref().and_then(|settings| hdfs_gateway::SigningKey::load(&settings.key_file).err());
+        problems.extend(hdfs_key.map(|error| error.to_string()));
         problems.extend(self.certificates().filter_map(|tls| tls.check_files().err()).map(|error| error.to_string()));
         problems
     }
@@ -128,12 +136,13 @@ impl File {
 
     /// Returns the role that the file configures, for the error about a file of another role.
     fn role(&self) -> Option<&'static str> {
-        match (&self.namenode, &self.datanode, &self.s3) {
-            (Some(_), None, None) => Some("namenode"),
-            (None, Some(_), None) => Some("datanode"),
-            (None, None, Some(_)) => Some("s3 gateway"),
-            (None, None, None) => Some("client"),
-            (_, _, _) => None,
+        match (&self.namenode, &self.datanode, &self.s3, &self.hdfs) {
+            (Some(_), None, None, None) => Some("namenode"),
+            (None, Some(_), None, None) => Some("datanode"),
+            (None, None, Some(_), None) => Some("s3 gateway"),
+            (None, None, None, Some(_)) => Some("hdfs gateway"),
+            (None, None, None, None) => Some("client"),
+            _ => None,
         }
     }
 

@@ -18,6 +18,7 @@ pub(crate) struct SkippedSection {
 pub(super) type NamenodeSection = SkippedSection;
 pub(super) type DatanodeSection = SkippedSection;
 pub(super) type S3Section = SkippedSection;
+pub(super) type HdfsSection = SkippedSection;
 pub(super) type HttpSection = Option<SkippedSection>;
 
 impl File {
@@ -25,8 +26,13 @@ impl File {
 
     /// Fails for the file of a server, which this build cannot check.
     pub(super) fn check_servers(&self, _: &Path, _: Option<Credentials>, _: Option<KeyPair>) -> Result<(), String> {
-        let sections =
-            [("namenode", &self.namenode), ("datanode", &self.datanode), ("s3", &self.s3), ("http", &self.http)];
+        let sections = [
+            ("namenode", &self.namenode),
+            ("datanode", &self.datanode),
+            ("s3", &self.s3),
+            ("hdfs", &self.hdfs),
+            ("http", &self.http),
+        ];
         match sections.into_iter().find(|(_, section)| section.is_some()) {
             Some((name, _)) => Err(format!("this build has no servers and cannot check [{name}]; use a full build")),
             None => Ok(()),

@@ -201,9 +201,10 @@ fn every_key_is_documented() {
         serde_json::to_value(namenode),
         serde_json::to_value(datanode::Settings { advertise: listen(), ..datanode::Settings::default() }),
         serde_json::to_value(s3_gateway::Settings::default()),
+        serde_json::to_value(hdfs_gateway::Settings::default()),
         serde_json::to_value(client::Config::default()),
     ];
-    for (name, section) in ["namenode", "datanode", "s3", "client"].iter().zip(sections) {
+    for (name, section) in ["namenode", "datanode", "s3", "hdfs", "client"].iter().zip(sections) {
         let heading = format!("## `[{name}]`\n");
         let (_, text) = page.split_once(&heading).unwrap_or_else(|| panic!("no heading for [{name}]"));
         let text = text.split("\n## ").next().expect("a split yields one part at least");

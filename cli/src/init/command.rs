@@ -15,7 +15,7 @@ use super::join_datanode::{self, NewDatanode};
 use super::keys::{CLUSTER_KEY, ClusterKeys};
 use super::layout::{self, Layout};
 use super::ports::Ports;
-use super::{add_keys, s3_files};
+use super::{add_keys, hdfs_files, s3_files};
 use crate::base::exit::{self, Failure};
 use crate::base::output::Output;
 use crate::config;
@@ -163,6 +163,7 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
     let layout = Layout::draw(ports.choose(args.namenodes, args.datanodes)?, keys.as_ref())?;
     layout.create(&dir, keys.as_ref())?;
     s3_files::prepare(&dir, &layout.head(s3_files::FILE_HEADING, CLUSTER_KEY))?;
+    hdfs_files::prepare(&dir, &layout.head(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
 
     let mut out = Output::stdout();
     out.line(format!("created a cluster in {}; start each of its nodes:", dir.display()))?;
@@ -173,6 +174,7 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
         out.line(format!("  ashlar datanode -c {}", layout::node_file(&dir, &name).display()))?;
     }
     out.line(format!("  ashlar s3 -c {}", s3_files::node_file(&dir).display()))?;
+    out.line(format!("  ashlar hdfs -c {}", hdfs_files::node_file(&dir).display()))?;
     if let Some(page) = layout.http.first().copied().flatten() {
         out.line(format!(
             "web page of a namenode: http://{page}/ ; the [http] section of each file has the address of the \

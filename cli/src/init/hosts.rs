@@ -18,7 +18,7 @@ use tls::NodeAddress;
 use super::keys::{self, CLUSTER_KEY, ClusterKeys};
 use super::layout::{self, Layout};
 use super::ports::Addresses;
-use super::s3_files;
+use super::{hdfs_files, s3_files};
 use crate::base::exit::Failure;
 use crate::base::output::Output;
 
@@ -196,6 +196,7 @@ impl Plan {
             keys::write(&dir.join(CLUSTER_KEY), &keys.cluster)?;
         }
         s3_files::prepare(dir, &self.layout.head(s3_files::FILE_HEADING, CLUSTER_KEY))?;
+        hdfs_files::prepare(dir, &self.layout.head(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
         let last = layout::client_file(dir);
         layout::write(&last, &client).map_err(|error| Failure::local(&last, &error))
     }

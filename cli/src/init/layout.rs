@@ -273,9 +273,9 @@ impl Layout {
         };
         let old = quoted(&self.namenodes, &self.datanodes, &self.http);
         let moves: Vec<(String, String)> = old.into_iter().zip(quoted(&namenodes, &datanodes, &http)).collect();
-        let gateway = super::s3_files::node_file(dir);
-        let gateway = gateway.exists().then_some(gateway);
-        for path in self.files(dir, None).into_iter().map(|(path, _)| path).chain(gateway) {
+        let gateways = [super::s3_files::node_file(dir), super::hdfs_files::node_file(dir)];
+        let gateways = gateways.into_iter().filter(|file| file.exists());
+        for path in self.files(dir, None).into_iter().map(|(path, _)| path).chain(gateways) {
             let moved = fs::read_to_string(&path).and_then(|text| write(&path, &replace_all(&text, &moves)));
             moved.map_err(|error| Failure::local(&path, &error))?;
         }

@@ -2,6 +2,7 @@
 
 pub(crate) mod add_keys;
 pub(crate) mod command;
+pub(crate) mod hdfs_files;
 pub(crate) mod hosts;
 pub(crate) mod join;
 pub(crate) mod join_datanode;

@@ -2,6 +2,7 @@
 
 mod certificate;
 pub(crate) mod datanode;
+pub(crate) mod hdfs;
 mod http;
 pub(crate) mod namenode;
 pub(crate) mod quickstart;

@@ -19,7 +19,7 @@ use prometheus_client::registry::Registry;
 use s3_gateway::Gateway;
 use web::HttpServer;
 
-use super::{LOG_DEFAULT, http, ready, s3, superuser};
+use super::{LOG_DEFAULT, hdfs, http, ready, s3, superuser};
 use crate::base::exit::Failure;
 use crate::base::logging;
 use crate::base::output::{Align, Output, Table};
@@ -28,7 +28,7 @@ use crate::config::{self, Setting};
 use crate::init::keys::CLUSTER_KEY;
 use crate::init::layout::{self, Layout};
 use crate::init::ports::{Ports, is_free};
-use crate::init::s3_files;
+use crate::init::{hdfs_files, s3_files};
 use crate::mount::Mounted;
 
 /// A log that has grown beyond this is set aside at the next start.
@@ -53,6 +53,9 @@ pub(crate) struct QuickstartArgs {
     /// Also serve S3 at this address, such as 127.0.0.1:9000; DIR/s3.env has the settings for S3 clients
     #[arg(long, value_name = "ADDR")]
     s3: Option<SocketAddr>,
+    /// Also serve hdfs:// and WebHDFS at this address, such as 127.0.0.1:9820; DIR/hadoop has the settings for Hadoop
+    #[arg(long, value_name = "ADDR")]
+    hdfs: Option<SocketAddr>,
     /// Also mount the cluster on this directory, which is created if missing
     #[arg(long, value_name = "MOUNTPOINT")]
     mount: Option<PathBuf>,
@@ -66,8 +69,8 @@ pub(crate) async fn run(args: QuickstartArgs) -> Result<(), Failure> {
     let lock = layout::lock(&dir)?;
     log_to(&dir, args.log_level.as_deref())?;
     let ports = args.ports.map_or(Ports::WellKnown, Ports::From);
-    let QuickstartArgs { namenodes, datanodes, s3, mount: point, .. } = args;
-    let options = Options { dir: dir.clone(), namenodes, datanodes, s3, ports, settings: Vec::new() };
+    let QuickstartArgs { namenodes, datanodes, s3, hdfs, mount: point, .. } = args;
+    let options = Options { dir: dir.clone(), namenodes, datanodes, s3, hdfs, ports, settings: Vec::new() };
     let mut stop = Stop::listen()?;
     let mut cluster = stop.or(Cluster::start_locked(options, lock)).await?;
     let mut mounted = match point.as_deref() {
@@ -166,6 +169,10 @@ fn announce(cluster: &Cluster, dir: &Path, point: Option<&Path>, supergroup: Opt
     } else if let Some(address) = s3::last_address(dir) {
         out.line(format!("S3 is disabled in this run; enable it again with --s3 {address}"))?;
     }
+    if let Some(gateway) = &cluster.hdfs_gateway {
+        out.line(format!("Hadoop and Spark find hdfs://{} with", gateway.address()))?;
+        out.line(format!("  export HADOOP_CONF_DIR={}", hdfs::hadoop_directory(dir).display()))?;
+    }
     if let Some(server) = cluster.http_servers.first().filter(|server| server.has_pages()) {
         out.line(format!("the web page is at http://{}/ ; sign in with a key:", server.address()))?;
         out.line("  ashlar admin key create --user \"$(id -un)\"")?;
@@ -186,6 +193,7 @@ pub(crate) struct Options {
     datanodes: Option<usize>,
     /// Where S3 is served, if it is.
     s3: Option<SocketAddr>,
+    hdfs: Option<SocketAddr>,
     ports: Ports,
     /// Put over the files of the namenodes.
     settings: Vec<Setting>,
@@ -196,7 +204,7 @@ impl Options {
     pub(crate) fn found_or(dir: PathBuf, namenodes: usize, datanodes: usize) -> Result<Self, Failure> {
         let counts = if Layout::exists(&dir)? { None } else { Some((namenodes, datanodes)) };
         let (namenodes, datanodes) = counts.unzip();
-        Ok(Self { dir, namenodes, datanodes, s3: None, ports: Ports::Free, settings: Vec::new() })
+        Ok(Self { dir, namenodes, datanodes, s3: None, hdfs: None, ports: Ports::Free, settings: Vec::new() })
     }
 
     /// A cluster that serves a benchmark or a test: on free ports, and what is deleted leaves the disks at once.
@@ -204,7 +212,15 @@ impl Options {
         let settings = ["namenode.delete_grace=0s", "namenode.delete_holdoff=0s"]
             .map(|text| text.parse().expect("these are settings"))
             .into();
-        Self { dir, namenodes: Some(namenodes), datanodes: Some(datanodes), s3: None, ports: Ports::Free, settings }
+        Self {
+            dir,
+            namenodes: Some(namenodes),
+            datanodes: Some(datanodes),
+            s3: None,
+            hdfs: None,
+            ports: Ports::Free,
+            settings,
+        }
     }
 }
 
@@ -213,6 +229,7 @@ pub(crate) struct Cluster {
     namenodes: Vec<(String, Namenode)>,
     datanodes: Vec<(String, Datanode)>,
     gateway: Option<Gateway>,
+    hdfs_gateway: Option<hdfs_gateway::Gateway>,
     http_servers: Vec<HttpServer>,
     addresses: Vec<(String, SocketAddr)>,
     client: client::Config,
@@ -240,14 +257,22 @@ impl Cluster {
         client.use_credentials(&client_file)?;
         let client = client::Config { namenodes: client.namenodes, ..client.client };
         let (namenodes, datanodes, addresses) = (Vec::new(), Vec::new(), Vec::new());
-        let mut cluster =
-            Self { namenodes, datanodes, gateway: None, http_servers: Vec::new(), addresses, client, _lock: lock };
+        let mut cluster = Self {
+            namenodes,
+            datanodes,
+            gateway: None,
+            hdfs_gateway: None,
+            http_servers: Vec::new(),
+            addresses,
+            client,
+            _lock: lock,
+        };
         let started = match cluster.start_servers(&options, &layout).await {
             Ok(()) => ready::wait(cluster.client_config(), layout.replication()).await,
             Err(failure) => Err(failure),
         };
         let started = match started {
-            Ok(()) => cluster.start_gateway(&options, &layout).await,
+            Ok(()) => cluster.start_gateways(&options, &layout).await,
             Err(failure) => Err(failure),
         };
         // Invariant 2.
@@ -294,7 +319,11 @@ impl Cluster {
         Ok(())
     }
 
-    async fn start_gateway(&mut self, options: &Options, layout: &Layout) -> Result<(), Failure> {
+    async fn start_gateways(&mut self, options: &Options, layout: &Layout) -> Result<(), Failure> {
+        if let Some(address) = options.hdfs {
+            hdfs_files::prepare(&options.dir, &layout.head(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
+            self.hdfs_gateway = Some(hdfs::quickstart(&options.dir, address, self.client_config()).await?);
+        }
         let Some(address) = options.s3 else { return Ok(()) };
         s3_files::prepare(&options.dir, &layout.head(s3_files::FILE_HEADING, CLUSTER_KEY))?;
         self.gateway = Some(s3::quickstart(&options.dir, address, self.client_config()).await?);
@@ -331,6 +360,9 @@ impl Cluster {
         if let Some(gateway) = self.gateway.take() {
             stop("s3".to_owned(), gateway.shutdown()).await;
         }
+        if let Some(gateway) = self.hdfs_gateway.take() {
+            stop("hdfs".to_owned(), gateway.shutdown()).await;
+        }
         join_all(self.http_servers.drain(..).map(|server| stop("http".to_owned(), server.close()))).await;
         let datanodes = self.datanodes.drain(..).map(|(name, server)| stop(name, server.shutdown()));
         join_all(datanodes).await;
@@ -354,7 +386,7 @@ pub(crate) fn claim(options: &Options) -> Result<(Layout, File), Failure> {
 
 /// Makes the cluster, or finds it and sees to its ports.
 fn prepare(options: &Options) -> Result<Layout, Failure> {
-    let Options { dir, namenodes, datanodes, ports, s3: _, settings: _ } = options;
+    let Options { dir, namenodes, datanodes, ports, .. } = options;
     if !Layout::exists(dir)? {
         let layout = Layout::draw(ports.choose(namenodes.unwrap_or(3), datanodes.unwrap_or(3))?, None)?;
         layout.create(dir, None)?;

@@ -1,0 +1,38 @@
+//! The configuration file of an HDFS gateway, and the key that signs its tokens.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use hdfs_gateway::SigningKey;
+
+use crate::base::exit::Failure;
+
+/// The first line of the file.
+pub(crate) const FILE_HEADING: &str = "An HDFS gateway. Run it: ashlar hdfs -c node-hdfs.toml";
+
+const SECTIONS: &str = r#"
+[hdfs]
+listen = "127.0.0.1:9820"
+key_file = "hdfs.key"
+
+# The gateway acts for its clients as this user.
+[client.user]
+uid = 0
+gid = 0
+"#;
+
+pub(crate) fn node_file(dir: &Path) -> PathBuf {
+    dir.join("node-hdfs.toml")
+}
+
+/// Writes the files of a gateway that are missing. `head` is the beginning that the files of all nodes share.
+pub(crate) fn prepare(dir: &Path, head: &str) -> Result<(), Failure> {
+    let (key, path) = (dir.join("hdfs.key"), node_file(dir));
+    if !key.exists() {
+        SigningKey::create(&key).map_err(|error| Failure::Failed(error.to_string()))?;
+    }
+    if !path.exists() {
+        fs::write(&path, format!("{head}{SECTIONS}")).map_err(|error| Failure::local(&path, &error))?;
+    }
+    Ok(())
+}

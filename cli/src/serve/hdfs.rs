@@ -1,0 +1,75 @@
+//! `ashlar hdfs`, and the gateway of a cluster in one directory.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use hdfs_gateway::{Gateway, Settings};
+
+use super::{ServerArgs, say_ready};
+use crate::base::exit::Failure;
+use crate::base::stop::Stop;
+use crate::config;
+use crate::init::hdfs_files;
+
+pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
+    let file = args.load()?;
+    let namenodes = file.required_namenodes(&args.config)?;
+    let Some(settings) = file.hdfs else { return Err(file.other_role(&args.config, "hdfs").into()) };
+    let mut stop = Stop::listen()?;
+    let gateway = stop.or(start(settings, client::Config { namenodes, ..file.client })).await?;
+    say_ready("hdfs", "gateway", gateway.address())?;
+    let reason = stop.wanted().await;
+    tracing::info!(reason, "stopping");
+    gateway.shutdown().await;
+    Ok(())
+}
+
+async fn start(settings: Settings, config: client::Config) -> Result<Gateway, Failure> {
+    Gateway::start(settings, config).await.map_err(|error| Failure::Failed(format!("hdfs gateway: {error}")))
+}
+
+/// Returns the directory for `HADOOP_CONF_DIR`.
+pub(crate) fn hadoop_directory(dir: &Path) -> PathBuf {
+    dir.join("hadoop")
+}
+
+/// Starts the gateway of a cluster in one directory, and writes the configuration of Hadoop's clients.
+pub(crate) async fn quickstart(dir: &Path, listen: SocketAddr, client: client::Config) -> Result<Gateway, Failure> {
+    let path = hdfs_files::node_file(dir);
+    let file = config::load(&path, &[])?;
+    let Some(settings) = file.hdfs else { return Err(file.other_role(&path, "hdfs").into()) };
+    let gateway =
+        start(Settings { listen, ..settings }, client::Config { user: file.client.user, ..client.clone() }).await?;
+    let written = write_hadoop_files(&hadoop_directory(dir), gateway.address(), client).await;
+    match written {
+        Ok(()) => Ok(gateway),
+        Err(failure) => {
+            gateway.shutdown().await;
+            Err(failure)
+        }
+    }
+}
+
+async fn write_hadoop_files(directory: &Path, mut address: SocketAddr, config: client::Config) -> Result<(), Failure> {
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    // Hadoop's clients send their own default with each file.
+    let client = client::Client::connect(config).await?;
+    let replication = client.defaults().replication;
+    client.close().await?;
+    fs::create_dir_all(directory).map_err(|error| Failure::local(directory, &error))?;
+    let files = [
+        ("core-site.xml", "fs.defaultFS", format!("hdfs://{address}")),
+        ("hdfs-site.xml", "dfs.replication", replication.to_string()),
+    ];
+    for (file, name, value) in files {
+        let text = format!(
+            "<?xml version=\"1.0\"?>\n<!-- Written at each start of ashlar quickstart. -->\n<configuration>\n  \
+             <property><name>{name}</name><value>{value}</value></property>\n</configuration>\n"
+        );
+        fs::write(directory.join(file), text).map_err(|error| Failure::local(directory, &error))?;
+    }
+    Ok(())
+}
