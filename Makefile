@@ -8,7 +8,7 @@ cargo := . scripts/env.sh && cargo
 flags := --locked --ignore-rust-version
 debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
-tiers := test-cli test-cluster test-library test-mount test-s3 test-upgrade test-web
+tiers := test-cli test-cluster test-hdfs test-library test-mount test-s3 test-upgrade test-web
 
 .PHONY: help setup run debug build client release deb demo bench bench-docs picture docs quick test check $(tiers) test-cookbook test-long thrash fuzz
 .DEFAULT_GOAL := help
@@ -59,7 +59,7 @@ bench: build ## measure this machine and the store on it
 	"$(optimized_binary)" bench meta
 
 bench-docs: build ## run all benchmarks as root, and write their tables into docs/benchmarks/ and the README
-	@scripts/tools.sh bench
+	@scripts/tools.sh bench hdfs
 	@ASHLAR="$(optimized_binary)" scripts/isolate.sh testing/bench/publish.py
 
 picture: debug ## take the README's picture of the web page
@@ -80,6 +80,7 @@ check: test
 
 test-cli: ## the command line and the manual
 test-cluster: ## clusters of real processes under faults
+test-hdfs: ## the HDFS gateway, with Hadoop and other clients
 test-library: ## the client library and its API
 test-mount: ## the mount, with fsx, pjdfstest and real programs
 test-s3: ## the S3 gateway, with real clients

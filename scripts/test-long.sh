@@ -21,7 +21,7 @@ search_operations() {
     done
 }
 
-step "tools" scripts/tools.sh nextest cluster mount
+step "tools" scripts/tools.sh nextest cluster mount hdfs_programs
 step "build" scripts/binary.sh
 [ "$step_status" -eq 0 ] || finish_steps
 
@@ -37,6 +37,9 @@ for mode in close fsync; do
     step "fsx, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode "ASHLAR_FSX_SECONDS=$((seconds / 6))" testing/mount/fsx.sh
     step "programs, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode ASHLAR_LONG=1 testing/mount/mount-programs.sh
     step "PostgreSQL, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode scripts/isolate.sh testing/mount/postgres-faults.py --seconds $((seconds / 6))
+done
+for suite in reference comparison mapreduce spark hbase; do
+    step "hdfs, $suite" scripts/isolate.sh testing/hdfs/run.sh $suite
 done
 step "cookbook" testing/cookbook/run.sh
 step "fuzzing" env "FUZZ_SECONDS=$seconds" testing/fuzz/run.sh

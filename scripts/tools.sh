@@ -62,17 +62,18 @@ from_debian() {
         for package in *.deb; do dpkg -x "$package" .; done && rm -r ./*.deb lists cache)
 }
 
-# from_maven DIRECTORY GROUP:ARTIFACT:VERSION...: collects the jars, with those that they need at run time, in DIRECTORY/jars.
+# from_maven DIRECTORY GROUP:ARTIFACT:VERSION[:CLASSIFIER]...: collects the jars, with those that they need at run time, in DIRECTORY/jars.
 from_maven() {
-    local coordinates group artifact version
+    local coordinates group artifact version classifier
     rm -rf "${tools:?}/$1"
     mkdir -p "$tools/$1"
     {
         echo '<project><modelVersion>4.0.0</modelVersion>'
         echo "<groupId>ashlar</groupId><artifactId>$1</artifactId><version>0</version><dependencies>"
         for coordinates in "${@:2}"; do
-            IFS=: read -r group artifact version <<<"$coordinates"
-            echo "<dependency><groupId>$group</groupId><artifactId>$artifact</artifactId><version>$version</version></dependency>"
+            IFS=: read -r group artifact version classifier <<<"$coordinates"
+            echo "<dependency><groupId>$group</groupId><artifactId>$artifact</artifactId><version>$version</version>"
+            echo "${classifier:+<classifier>$classifier</classifier>}</dependency>"
         done
         echo '</dependencies></project>'
     } >"$tools/$1/pom.xml"
@@ -138,6 +139,25 @@ install_bench() {
 }
 
 install_java() { scripts/packages.sh openjdk-17-jre-headless maven; }
+
+# Hadoop with its contract tests and a real HDFS, other clients of HDFS, and a Kerberos server.
+install_hdfs() {
+    local hadoop=org.apache.hadoop:hadoop
+    scripts/packages.sh openjdk-17-jdk-headless maven python3-venv curl
+    once from_maven hadoop $hadoop-{common,hdfs,hdfs-client,distcp,mapreduce-client-jobclient}:3.4.2 $hadoop-common:3.4.2:tests \
+        junit:junit:4.13.2 org.assertj:assertj-core:3.12.2
+    once from_pypi hdfs-python hdfs-native==0.13.3 hdfs==2.7.3 fsspec==2025.10.0
+    once from_debian hdfs-debian hdfs-cli krb5-kdc krb5-admin-server krb5-user libkdb5-10 libkadm5srv-mit12 libkadm5clnt-mit12 libgssrpc4 \
+        libverto1 libverto-libev1 libev4
+}
+
+# Programs that keep their data in HDFS.
+install_hdfs_programs() {
+    install_hdfs
+    install_cookbook_spark
+    once from_maven spark-tables io.delta:delta-spark_4.1_2.13:4.1.0 org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:1.12.0
+    once from_maven hbase org.apache.hbase:hbase-server:2.6.4-hadoop3 org.slf4j:slf4j-reload4j:1.7.36
+}
 
 # The version must be that of the Hadoop client, and PySpark bundles one.
 install_s3a() {

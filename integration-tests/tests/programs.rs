@@ -1,4 +1,4 @@
-//! Outside programs against the mount, the S3 gateway and the web page. Each test runs a script of `testing/`, so that one test
+//! Outside programs against the mount, the gateways and the web page. Each test runs a script of `testing/`, so that one test
 //! runner schedules them with all other tests.
 
 use std::path::Path;
@@ -10,8 +10,13 @@ use integration_tests::binary;
 const DEFERRING: [(&str, &str); 1] = [("ASHLAR_MOUNT_DURABILITY", "fsync")];
 
 fn run(script: &str, environment: &[(&str, &str)]) -> Result<()> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testing").join(script);
-    let status = Command::new(path).env("ASHLAR", binary()).envs(environment.iter().copied()).status()?;
+    let (file, arguments) = script.split_once(' ').unwrap_or((script, ""));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testing").join(file);
+    let status = Command::new(path)
+        .args(arguments.split_whitespace())
+        .env("ASHLAR", binary())
+        .envs(environment.iter().copied())
+        .status()?;
     ensure!(status.success(), "testing/{script} ended with {status}");
     Ok(())
 }
@@ -54,6 +59,31 @@ fn s3_serves_common_clients() -> Result<()> {
 #[test]
 fn s3_serves_only_listed_networks_without_tls() -> Result<()> {
     run("s3/s3-networks.sh", &[])
+}
+
+#[test]
+fn hdfs_passes_the_contract_tests_of_hadoop() -> Result<()> {
+    run("hdfs/run.sh contract ContractTests", &[])
+}
+
+#[test]
+fn hdfs_behaves_like_hdfs() -> Result<()> {
+    run("hdfs/run.sh contract BehaviorTests", &[])
+}
+
+#[test]
+fn hdfs_serves_common_clients() -> Result<()> {
+    run("hdfs/run.sh clients", &[])
+}
+
+#[test]
+fn hdfs_clients_survive_killed_processes() -> Result<()> {
+    run("hdfs/run.sh faults", &[])
+}
+
+#[test]
+fn hdfs_accepts_kerberos_and_tokens() -> Result<()> {
+    run("hdfs/run.sh kerberos", &[])
 }
 
 #[test]

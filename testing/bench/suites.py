@@ -70,6 +70,7 @@ SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
     "programs": lambda suites: suites.script("programs.py", suites.ashlar),
     "costs-1": lambda suites: suites.script("costs.py", suites.ashlar, "--nodes=1"),
     "costs-3": lambda suites: suites.script("costs.py", suites.ashlar, "--nodes=3"),
+    "hdfs": lambda suites: run(Path(__file__).parent / "../hdfs/run.sh", "benchmark"),
     "growth": Suites.growth,
     "tls": lambda suites: suites.script("network.py", "throughput"),
     "lost-hosts": Suites.lost_hosts,

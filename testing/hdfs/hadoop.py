@@ -1,0 +1,141 @@
+"""Runs Hadoop's programs, a real HDFS, and a cluster with HDFS gateways."""
+
+import os
+import re
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from xml.sax.saxutils import escape
+
+from cluster import Cluster
+from stores import wait_until
+
+TOOLS = Path.home() / ".cache/ashlar/tools"
+JARS = f"{TOOLS}/hadoop/jars/*"
+NAMESERVICE = "hdfs://ashlar"
+LOGGING = """log4j.rootLogger=ERROR,console
+log4j.appender.console=org.apache.log4j.ConsoleAppender
+log4j.appender.console.target=System.err
+log4j.appender.console.layout=org.apache.log4j.SimpleLayout
+"""
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return int(server.getsockname()[1])
+
+
+class Hadoop:
+    """A configuration directory, and the Java programs that use it."""
+
+    def __init__(self, directory: Path, properties: dict[str, str], jars: str = JARS) -> None:
+        self.directory = directory
+        self.jars = jars
+        directory.mkdir()
+        rows = "".join(f"<property><name>{name}</name><value>{escape(value)}</value></property>\n" for name, value in properties.items())
+        # Each program loads its own defaults after core-site.xml.
+        for program in ("core", "hdfs", "hbase"):
+            (directory / f"{program}-site.xml").write_text(f"<configuration>\n{rows}</configuration>\n")
+        (directory / "log4j.properties").write_text(LOGGING)
+
+    def compile(self, *classes: str) -> None:
+        sources = Path(__file__).parent / "java"
+        files = [sources / f"{name}.java" for name in classes]
+        subprocess.run(["javac", "-nowarn", "-proc:none", "-encoding", "UTF-8", "-cp", self.jars, "-sourcepath", sources, "-d", self.directory, *files], check=True)
+
+    def command(self, *arguments: str) -> list[str]:
+        options = [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in ("java.lang", "java.nio", "sun.nio.ch")]
+        options += ["-XX:+UseSerialGC", "-Dfile.encoding=UTF-8", "-Duser.timezone=UTC"]
+        options += [f"-Djava.io.tmpdir={self.directory}", f"-Dtest.build.data={self.directory}/data"]
+        return ["java", *options, "-cp", f"{self.directory}:{self.jars}", *arguments]
+
+    def run(self, *arguments: str) -> None:
+        subprocess.run(self.command("-XX:TieredStopAtLevel=1", *arguments), check=True, cwd=self.directory)
+
+    def start(self, stack: ExitStack, *arguments: str) -> subprocess.Popen[bytes]:
+        """Starts a server, which is killed when the stack ends."""
+        process = stack.enter_context(subprocess.Popen(self.command(*arguments), cwd=self.directory, stdout=sys.stderr))
+        stack.callback(process.kill)
+        return process
+
+    def junit(self, name: str, *options: str) -> None:
+        self.compile(name)
+        self.run(*options, "org.junit.runner.JUnitCore", name)
+
+
+@contextmanager
+def real_hdfs(directory: Path, datanodes: int = 1) -> Iterator[tuple[dict[str, str], list[subprocess.Popen[bytes]]]]:
+    """Runs a NameNode and DataNodes, and yields the properties of a client and the processes."""
+    address, web = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
+    client = {"fs.defaultFS": f"hdfs://{address}", "dfs.replication": str(datanodes), "test.webhdfs": f"webhdfs://{web}"}
+    ports = {f"dfs.datanode.{name}": "127.0.0.1:0" for name in ("address", "http.address", "ipc.address")}
+    servers = {"hadoop.tmp.dir": f"{directory}/state", "dfs.namenode.http-address": web, "dfs.namenode.fs-limits.min-block-size": "0"}
+    hadoop = Hadoop(directory, client | ports | servers)
+    for server in ("hdfs", "datanode", "static"):
+        (directory / "webapps" / server).mkdir(parents=True)
+    package = "org.apache.hadoop.hdfs.server"
+    subprocess.run(hadoop.command(f"{package}.namenode.NameNode", "-format"), check=True, stdout=subprocess.DEVNULL)
+    commands = [[f"{package}.namenode.NameNode"]]
+    commands += [[f"{package}.datanode.DataNode", f"-Ddfs.datanode.data.dir={directory}/dn{number}"] for number in range(datanodes)]
+    with ExitStack() as stack:
+        processes = [hadoop.start(stack, *command) for command in commands]
+        report = hadoop.command("-XX:TieredStopAtLevel=1", "org.apache.hadoop.hdfs.tools.DFSAdmin", "-report")
+        wait_until("HDFS has its DataNodes", lambda: f"Live datanodes ({datanodes})".encode() in subprocess.run(report, check=False, capture_output=True).stdout, timeout=180)
+        yield client, processes
+
+
+class HdfsCluster(Cluster):
+    """A cluster with gateways that are peers of each other."""
+
+    def __init__(self, ashlar: str, root: Path, nodes: int, gateways: int, settings: str = "", keys: bool = False) -> None:
+        super().__init__(ashlar, root, nodes, keys=keys)
+        self.nodes = nodes
+        self.ports = {f"hd{number + 1}": free_port() for number in range(gateways)}
+        self.address = f"127.0.0.1:{self.ports['hd1']}"
+        peers = [f"127.0.0.1:{port}" for port in self.ports.values()]
+        for name, port in self.ports.items():
+            section = f'listen = "127.0.0.1:{port}"\npeers = {peers}\n{settings}'
+            (root / f"node-{name}.toml").write_text(re.sub(r'listen = ".*:9820"', section, (root / "node-hdfs.toml").read_text()))
+
+    def start(self) -> None:
+        """Starts the processes that do not run, and waits until each gateway has found the others."""
+        self.start_servers()
+        for name in self.ports.keys() - self.processes.keys():
+            self.spawn(name, "hdfs", f"--config={self.root}/node-{name}.toml")
+        wait_until("the gateways reach each other", lambda: all("ashlar_hdfs_unavailable_peers 0" in self.metrics(name) for name in self.ports), timeout=120)
+        super().start()
+
+    def metrics(self, name: str) -> str:
+        self.check()
+        command = ["curl", "--silent", "--noproxy", "*", f"http://127.0.0.1:{self.ports[name]}/-/metrics"]
+        return subprocess.run(command, check=False, stdout=subprocess.PIPE, text=True).stdout
+
+    def properties(self) -> dict[str, str]:
+        """Returns the configuration of a client, with several gateways as one nameservice."""
+        properties = {"fs.defaultFS": f"hdfs://{self.address}", "dfs.replication": str(self.nodes), "test.webhdfs": f"webhdfs://{self.address}"}
+        if len(self.ports) > 1:
+            properties |= {f"dfs.namenode.rpc-address.ashlar.{name}": f"127.0.0.1:{port}" for name, port in self.ports.items()}
+            properties |= {"fs.defaultFS": NAMESERVICE, "dfs.nameservices": "ashlar", "dfs.ha.namenodes.ashlar": ",".join(self.ports)}
+            properties["dfs.client.failover.proxy.provider.ashlar"] = "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider"
+        return properties
+
+    def serve_controls(self, command: list[str], environment: dict[str, str] | None = None) -> None:
+        """Runs a program that prints `CONTROL restart` or `CONTROL kill NAME|PORT|leader`, and waits for a line after each."""
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1, env=os.environ | (environment or {})) as process:
+            for line in process.stdout:
+                print(line, end="", flush=True)
+                match line.split():
+                    case ["CONTROL", "restart"]:
+                        self.start()
+                    case ["CONTROL", "kill", "leader"]:
+                        self.kill(f"nn{self.status()['leader']}")
+                    case ["CONTROL", "kill", target]:
+                        self.kill(next((name for name, port in self.ports.items() if str(port) == target), target))
+                    case _:
+                        continue
+                process.stdin.write("done\n")
+        if process.returncode != 0:
+            raise RuntimeError(f"{command[-1]} ended with status {process.returncode}")

@@ -1,0 +1,136 @@
+"""The suites of run.sh. Arguments: the binary, an empty directory, the suite, and its arguments."""
+
+import os
+import re
+import secrets
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import claims
+import kdc
+from benchmark import benchmark
+from clients import Claims
+from hadoop import TOOLS, Hadoop, HdfsCluster, free_port, real_hdfs
+from wire import WireClaims
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+
+
+def contract(ashlar: str, scratch: Path, *classes: str) -> None:
+    """Hadoop's contract tests, and our tests of further behavior."""
+    with HdfsCluster(ashlar, scratch / "cluster", nodes=1, gateways=1) as cluster:
+        cluster.start()
+        hadoop = Hadoop(scratch / "hadoop", cluster.properties())
+        for name in classes or ("ContractTests", "BehaviorTests"):
+            hadoop.junit(name)
+
+
+def reference(_ashlar: str, scratch: Path, *classes: str) -> None:
+    """The same tests against HDFS, which shows that they expect its behavior."""
+    with real_hdfs(scratch / "hdfs") as (properties, _):
+        hadoop = Hadoop(scratch / "hadoop", properties)
+        for name in classes or ("ContractTests", "BehaviorTests"):
+            hadoop.junit(name)
+
+
+def clients(ashlar: str, scratch: Path) -> None:
+    with HdfsCluster(ashlar, scratch / "cluster", nodes=1, gateways=2, settings='header_timeout = "3s"') as cluster:
+        os.environ |= {"ASHLAR_NAMENODE__LEASE_SOFT_LIMIT": "15s", "ASHLAR_NAMENODE__LEASE_HARD_LIMIT": "15s"}
+        cluster.start()
+        claims.run(WireClaims(cluster).all() + Claims(cluster, scratch).all())
+
+
+def faults(ashlar: str, scratch: Path) -> None:
+    with HdfsCluster(ashlar, scratch / "cluster", nodes=3, gateways=3) as cluster:
+        cluster.start()
+        hadoop = Hadoop(scratch / "hadoop", cluster.properties())
+        hadoop.compile("FaultTests")
+        cluster.serve_controls(hadoop.command("-XX:TieredStopAtLevel=1", "org.junit.runner.JUnitCore", "FaultTests"))
+
+
+def kerberos(ashlar: str, scratch: Path) -> None:
+    principal = f"nn/localhost@{kdc.REALM}"
+    settings = f"""superusers = ["hdfs"]
+proxy_users = {{ yarn = ["*"] }}
+kerberos = {{ keytab = "{scratch}/kdc/gateway.keytab", principal = "{principal}" }}"""
+    keytabs = {"gateway.keytab": ["nn/localhost", "HTTP/localhost"], "users.keytab": ["hdfs", "yarn", "ann"]}
+    with kdc.realm(scratch / "kdc", keytabs) as config, HdfsCluster(ashlar, scratch / "cluster", 1, 1, settings) as cluster:
+        os.environ |= {"KRB5_CONFIG": str(config), "KRB5RCACHEDIR": str(scratch)}
+        cluster.start()
+        for uid, name in enumerate(["ann", "yarn"], start=5001):
+            cluster.run("admin", "user", "add", name, f"--uid={uid}")
+        secure = {"hadoop.security.authentication": "kerberos", "dfs.namenode.kerberos.principal": principal, "dfs.data.transfer.protection": "authentication"}
+        secure |= {"test.keytab": f"{scratch}/kdc/users.keytab", "test.webhdfs": f"webhdfs://localhost:{cluster.ports['hd1']}"}
+        Hadoop(scratch / "hadoop", cluster.properties() | secure).junit("KerberosTests", f"-Djava.security.krb5.conf={config}")
+
+
+def spark(ashlar: str, scratch: Path) -> None:
+    with HdfsCluster(ashlar, scratch / "cluster", nodes=3, gateways=2) as cluster:
+        cluster.start()
+        hadoop = Hadoop(scratch / "hadoop", cluster.properties())
+        environment = {"HADOOP_CONF_DIR": str(hadoop.directory), "SPARK_LOCAL_IP": "127.0.0.1", "SPARK_LOCAL_DIRS": str(scratch)}
+        jars = [jar for name in ("delta", "iceberg") for jar in (TOOLS / "spark-tables/jars").glob(f"{name}-*.jar")]
+        environment["PYSPARK_SUBMIT_ARGS"] = f"--driver-class-path {':'.join(map(str, jars))} pyspark-shell"
+        cluster.serve_controls([f"{TOOLS}/cookbook-spark/bin/python", f"{REPOSITORY}/testing/hdfs/spark_job.py"], environment)
+
+
+def mapreduce(ashlar: str, scratch: Path) -> None:
+    contract(ashlar, scratch, "MapReduceTests")
+
+
+def hbase(ashlar: str, scratch: Path) -> None:
+    """Kills a region server whose rows are only in its write-ahead log."""
+    with HdfsCluster(ashlar, scratch / "cluster", nodes=1, gateways=1) as cluster:
+        cluster.start()
+        settings = {
+            "hbase.rootdir": f"hdfs://{cluster.address}/hbase",
+            "hbase.wal.provider": "filesystem",
+            "hbase.cluster.distributed": "true",
+            "hbase.zookeeper.quorum": "127.0.0.1",
+            "hbase.zookeeper.property.clientPort": str(free_port()),
+            "hbase.zookeeper.property.clientPortAddress": "127.0.0.1",
+            "hbase.zookeeper.property.admin.enableServer": "false",
+            "hbase.zookeeper.property.dataDir": f"{scratch}/zookeeper",
+            "zookeeper.session.timeout": "10000",
+            "hbase.client.retries.number": "30",
+        }
+        for role, name in (("master", "hbase.master.hostname"), ("regionserver", "hbase.unsafe.regionserver.hostname")):
+            settings |= {name: "localhost", f"hbase.{role}.ipc.address": "127.0.0.1", f"hbase.{role}.port": "0", f"hbase.{role}.info.port": "-1"}
+        java, package = Hadoop(scratch / "hbase", cluster.properties() | settings, f"{TOOLS}/hbase/jars/*"), "org.apache.hadoop.hbase"
+        java.compile("HBaseRows")
+        java.start(cluster, f"{package}.zookeeper.HQuorumPeer")
+        java.start(cluster, f"{package}.master.HMaster", "start")
+        for phase in ("write", "read"):
+            server = java.start(cluster, f"{package}.regionserver.HRegionServer", "start")
+            java.run("HBaseRows", phase)
+            server.kill()
+
+
+def comparison(ashlar: str, scratch: Path, calls: str = "3000", seed: str = str(secrets.randbelow(1 << 31))) -> None:
+    """Random calls against HDFS and Ashlar, and then the migration of docs/hdfs.md."""
+    with real_hdfs(scratch / "hdfs") as (old, _), HdfsCluster(ashlar, scratch / "cluster", nodes=1, gateways=1) as cluster:
+        cluster.start()
+        source, target = old["fs.defaultFS"], f"hdfs://{cluster.address}"
+        hadoop = Hadoop(scratch / "hadoop", cluster.properties() | {"hadoop.tmp.dir": f"{scratch}/jobs"})
+        hadoop.compile("RandomCalls")
+        migrate(hadoop, cluster, source, target)
+        hadoop.run("RandomCalls", source, target, seed, calls)
+
+
+def migrate(hadoop: Hadoop, cluster: HdfsCluster, source: str, target: str) -> None:
+    """Runs the commands of the manual, with the addresses of this test."""
+    shell, distcp = "org.apache.hadoop.fs.FsShell", "org.apache.hadoop.tools.DistCp"
+    hadoop.run(shell, "-put", f"{REPOSITORY}/docs/operations", f"{source}/data")
+    section = (REPOSITORY / "docs/hdfs.md").read_text().split("## Migrate from HDFS")[1]
+    commands = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[0].replace("hdfs://old-namenode:8020", source).replace("hdfs://gateway:9820", target)
+    functions = f'hadoop() {{ shift; {shlex.join(hadoop.command(distcp))} "$@"; }}; hdfs() {{ shift; {shlex.join(hadoop.command(shell))} "$@"; }}'
+    subprocess.run(["bash", "-euo", "pipefail", "-c", f"{functions}\n{commands}"], check=True, cwd=hadoop.directory)
+    cluster.run("fs", "get", "-r", "/data", hadoop.directory / "copy")
+    subprocess.run(["diff", "-r", REPOSITORY / "docs/operations", hadoop.directory / "copy"], check=True)
+
+
+if __name__ == "__main__":
+    SUITES = {suite.__name__: suite for suite in (benchmark, clients, comparison, contract, faults, hbase, kerberos, mapreduce, reference, spark)}
+    SUITES[sys.argv[3]](sys.argv[1], Path(sys.argv[2]), *sys.argv[4:])
