@@ -175,6 +175,13 @@ groups:
         annotations:
           summary: "S3 gateway {{ $labels.instance }} does not answer."
           runbook: Start it. Other gateways serve the same buckets.
+      - alert: AshlarHdfsGatewayDown
+        expr: up{job="ashlar-hdfs"} == 0 or ashlar_hdfs_unavailable_peers > 0
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "HDFS gateway {{ $labels.instance }} does not answer, or cannot use a peer."
+          runbook: "`ashlar admin doctor` names the peer. Clients continue at the other gateways."
       - alert: AshlarCertificateExpiring
         expr: (ashlar_http_certificate_expiry_timestamp_seconds > 0) - time() < 86400 or (ashlar_s3_certificate_expiry_timestamp_seconds > 0) - time() < 86400
         labels: { severity: page }

@@ -15,3 +15,7 @@ scrape_configs:
     metrics_path: /-/metrics
     static_configs:
       - targets: ["127.0.0.1:9000"]
+  - job_name: ashlar-hdfs
+    metrics_path: /-/metrics
+    static_configs:
+      - targets: ["127.0.0.1:9820"]
