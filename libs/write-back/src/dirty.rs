@@ -19,6 +19,13 @@ use run::Run;
 
 /// A run of this length gets room for the longest. What is not written of that is not memory yet.
 const GROWN: usize = 1 << 20;
+const LARGE_WRITE: usize = 512 << 10;
+pub(crate) const PAGE: usize = 4096;
+
+/// Returns whether bytes are worth packets of their own, which datanodes can write directly.
+pub(crate) fn is_sent_as_is(data: &[u8]) -> bool {
+    data.len() > LARGE_WRITE && data.len().is_multiple_of(PAGE)
+}
 
 /// See the module.
 #[derive(Debug, Default)]

@@ -10,10 +10,9 @@ use types::{ByteSize, SessionId, Timestamp};
 use crate::actor::{Actor, WriteOrigin};
 use crate::append_buffer::AppendBuffer;
 use crate::cache::Ticket;
-use crate::dirty::{Batch, Dirty};
+use crate::dirty::{Batch, Dirty, is_sent_as_is};
 use crate::error::Cause;
 use crate::ledger::{BatchWrites, JournalLedger};
-use crate::store::is_sent_as_is;
 use crate::sync_rate::SyncRate;
 
 /// The maximum length of a run. A full run is stored at once, so this is also the block size of a large file.

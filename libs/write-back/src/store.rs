@@ -5,7 +5,7 @@ use client::{Attributes, Client, ContentOptions, Copies, Edit, StoredBlock, Writ
 use futures::future::try_join_all;
 use types::{Code, InodeId};
 
-use crate::dirty::Batch;
+use crate::dirty::{Batch, PAGE, is_sent_as_is};
 use crate::error::Error;
 use crate::state::JournalCheckpoint;
 
@@ -13,8 +13,6 @@ use crate::state::JournalCheckpoint;
 const EDITS: usize = 1024;
 /// Runs share a block of up to so many bytes: the longest run, and the write that may have taken it beyond that.
 const SHARED: usize = 17 << 20;
-const LARGE_WRITE: usize = 512 << 10;
-const PAGE: usize = 4096;
 
 /// The file that a batch is for.
 #[derive(Debug, Clone, Copy)]
@@ -68,11 +66,6 @@ async fn store(
         Ok::<_, Error>((try_join_all(blocks).await?, packed.edits))
     });
     try_join_all(commits).await
-}
-
-/// Returns whether bytes are worth packets of their own, which datanodes can write directly.
-pub(crate) fn is_sent_as_is(data: &[u8]) -> bool {
-    data.len() > LARGE_WRITE && data.len().is_multiple_of(PAGE)
 }
 
 /// Runs as blocks.
