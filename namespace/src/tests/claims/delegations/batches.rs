@@ -75,10 +75,11 @@ impl Holder {
     fn with_chain() -> (Self, Vec<InodeId>) {
         let mut holder = Self::new();
         let paths = ["/top/held/old", "/top/held/old/a", "/top/held/old/a/a", "/top/held/old/a/a/a", "/top/held/old/b"];
-        for path in paths {
+        for path in paths.into_iter().chain(["/top/held/old/b/a"]) {
             holder.cluster.run(mkdir(path)).expect("made");
+            let change = AttrChange { mode: Some(0o700), ..AttrChange::default() };
+            holder.cluster.run(SetAttr { place: at(path), change }).expect("searchable");
         }
-        holder.cluster.run(mkdir("/top/held/old/b/a")).expect("made");
         let quota = Quota { raw_bytes: None, inodes: Some(3) };
         holder.cluster.run(SetQuota { place: at("/top/held/old/b"), quota }).expect("set");
         let directories = paths.map(|path| holder.cluster.stat(path).inode).to_vec();
