@@ -57,6 +57,7 @@ episodes! {
     writers::abandon_upload,
     writers::map_file,
     writers::suspend_journal,
+    writers::relay_stream,
 }
 
 fn number(variable: &str) -> Result<Option<u64>> {

@@ -193,3 +193,32 @@ pub(crate) async fn map_file(world: &mut World) -> Result<()> {
     ensure!(mapper.wait()?.success());
     world.remove(&path)
 }
+
+/// The stream of an HDFS client continues at another gateway while a datanode is lost.
+pub(crate) async fn relay_stream(world: &mut World) -> Result<()> {
+    let (path, content) = (world.new_path(), Pattern(11).bytes(0, 600_000));
+    let gateways = [world.cluster.client().await?, world.cluster.client().await?];
+    let (first, second) = (gateways[0].relay().await?.writer("job"), gateways[1].relay().await?.writer("job"));
+    let inode = first.create(client::Path::parse(path.as_bytes())?, &client::CreateOptions::default()).await?.inode;
+    let mut abandoned = first.stream(inode).await?;
+    abandoned.write(content.slice(..300_000)).await?;
+    abandoned.flush().await?;
+    let datanode = world.any_datanode();
+    world.cluster.kill(datanode)?;
+    world.out.insert(datanode);
+    first_finding(world, "lost-datanode", &format!("({datanode})")).await?;
+    let mut stream = second.stream(inode).await?;
+    ensure!(stream.position() == 300_000, "check 5: a flush of a relayed stream succeeded");
+    ensure!(abandoned.close().await.is_err(), "the first stream is fenced");
+    stream.write(content.slice(300_000..)).await?;
+    stream.close().await?;
+    second.close(inode).await?;
+    world.stored.insert(path.clone(), content.to_vec());
+    world.try_read_all().context("check 5: a relayed file was closed")?;
+    for gateway in gateways {
+        gateway.close().await?;
+    }
+    world.out.clear();
+    world.cluster.spawn(datanode)?;
+    world.remove(&path)
+}

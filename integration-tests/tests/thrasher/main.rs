@@ -8,6 +8,7 @@ mod checks;
 mod disks;
 mod history;
 mod journal;
+mod relay;
 mod trouble;
 mod versions;
 mod worker;
@@ -24,6 +25,7 @@ use integration_tests::{Cluster, Options};
 
 use history::History;
 use journal::JournalWriter;
+use relay::RelayedWriter;
 use versions::VersionWriter;
 use worker::Worker;
 use world::World;
@@ -92,10 +94,13 @@ async fn thrash(cluster: &mut Cluster, world: &Arc<World>, seed: u64, duration: 
     let journal = JournalWriter::new(journal, Arc::clone(world), dice.child(u64::MAX - 1)).await?;
     let versions = Client::connect(superuser.clone()).await?;
     let versions = VersionWriter::new(versions, Arc::clone(world), dice.child(u64::MAX - 2)).await?;
+    let gateways = [Client::connect(superuser.clone()).await?, Client::connect(superuser.clone()).await?];
+    let relayed = RelayedWriter::new(gateways, Arc::clone(world), dice.child(u64::MAX - 3)).await?;
     let history = History::new(Client::connect(superuser).await?, &standby.client().await?, Arc::clone(world)).await?;
     let history = tokio::spawn(history.run());
     let journal = tokio::spawn(journal.run());
     let versions = tokio::spawn(versions.run());
+    let relayed = tokio::spawn(relayed.run());
     let troubled = trouble::make(cluster, world, plan(seed, duration), dice.child(u64::MAX)).await;
     world.end();
     for worker in workers {
@@ -105,7 +110,9 @@ async fn thrash(cluster: &mut Cluster, world: &Arc<World>, seed: u64, duration: 
     let history = tokio::time::timeout(END, history).await.context("a snapshot or a mirror round hangs")??;
     let journal = tokio::time::timeout(END, journal).await.context("the recovery of a journal hangs")???;
     let versions = tokio::time::timeout(END, versions).await.context("a request for a version hangs")??;
+    let relayed = tokio::time::timeout(END, relayed).await.context("a relayed stream hangs")??;
     cluster.until_healthy().await?;
+    relayed.finish().await?;
     journal.finish().await?;
     versions.finish().await?;
     history.finish().await?;

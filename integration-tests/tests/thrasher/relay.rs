@@ -1,0 +1,107 @@
+//! Writes a file as a client of two HDFS gateways does: it repeats calls, and moves its stream from one gateway to the other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use client::{CallId, Client, Code, CreateOptions, Error, FileWriter, InodeId, Relay};
+use integration_tests::Pattern;
+use integration_tests::thrasher::SeededRng;
+
+use crate::worker::{path, read_whole};
+use crate::world::World;
+
+const NAME: &str = "/relayed";
+const WRITER: &str = "thrasher";
+const MAX_STREAMS: u64 = 4;
+const MAX_PIECE: u64 = 200_000;
+/// Leaves most of the processor time to the workers.
+const PACE: Duration = Duration::from_secs(3);
+
+pub(crate) struct RelayedWriter {
+    gateways: [Relay; 2],
+    world: Arc<World>,
+    rng: SeededRng,
+    calls: u32,
+    verified: u64,
+}
+
+impl RelayedWriter {
+    pub(crate) async fn new([one, other]: [Client; 2], world: Arc<World>, rng: SeededRng) -> Result<Self> {
+        Ok(Self { gateways: [one.relay().await?, other.relay().await?], world, rng, calls: 0, verified: 0 })
+    }
+
+    pub(crate) async fn run(mut self) -> Self {
+        let mut ticks = tokio::time::interval(PACE);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        while !self.world.is_over() {
+            let written = self.write_file().await;
+            self.world.count("relayed file", &written);
+            ticks.tick().await;
+        }
+        self
+    }
+
+    /// Removes the file, which the ledger does not know.
+    pub(crate) async fn finish(self) -> Result<()> {
+        match self.gateways[0].client().delete(&path(NAME), false).await {
+            Err(error) if error.code() != Code::NotFound => return Err(error.into()),
+            _ => ensure!(self.verified > 0, "no relayed file was completed"),
+        }
+        for gateway in self.gateways {
+            gateway.client().close().await?;
+        }
+        Ok(())
+    }
+
+    /// Sends one call to both gateways.
+    async fn create(&mut self) -> Result<InodeId, Error> {
+        self.calls += 1;
+        let call = CallId { client: [7; 16], number: self.calls };
+        let (mut inodes, options) = (Vec::new(), CreateOptions { overwrite: true, ..CreateOptions::default() });
+        for gateway in &self.gateways {
+            let writer = gateway.acting_for(gateway.client().acting_user().clone(), Some(call)).writer(WRITER);
+            inodes.push(writer.create(&path(NAME), &options).await?.inode);
+        }
+        if inodes[0] != inodes[1] {
+            self.world.violation("a repeated call created a second file");
+        }
+        Ok(inodes[0])
+    }
+
+    async fn write_file(&mut self) -> Result<(), Error> {
+        let inode = self.create().await?;
+        let content = Pattern(self.rng.roll(u64::MAX)).bytes(0, (MAX_STREAMS * MAX_PIECE) as usize);
+        let (mut flushed, mut abandoned) = (0, None::<FileWriter>);
+        for turn in 0..self.rng.between(1, MAX_STREAMS) {
+            let mut stream = self.gateways[turn as usize % 2].writer(WRITER).stream(inode).await?;
+            if stream.position() < flushed {
+                self.world.violation("a relayed stream lost flushed bytes");
+            }
+            if let Some(fenced) = abandoned.take()
+                && fenced.close().await.is_ok()
+            {
+                self.world.violation("a fenced stream was closed");
+            }
+            stream
+                .write(content.slice(stream.position() as usize..).slice(..self.rng.between(1, MAX_PIECE) as usize))
+                .await?;
+            stream.flush().await?;
+            flushed = stream.position();
+            if self.rng.roll(2) == 0 {
+                stream.close().await?;
+            } else {
+                abandoned = Some(stream);
+            }
+        }
+        if let Some(last) = abandoned {
+            last.close().await?;
+        }
+        self.gateways[0].writer(WRITER).close(inode).await?;
+        if read_whole(self.gateways[1].client(), NAME).await?.as_deref() != Some(&content[..flushed as usize]) {
+            self.world.violation("a relayed file has other bytes than its streams have flushed");
+        }
+        self.verified += 1;
+        Ok(())
+    }
+}
