@@ -178,6 +178,7 @@ impl Metadata {
                 | Op::SetXattr(_)
                 | Op::RemoveXattr(_)
                 | Op::CreateSnapshot(_)
+                | Op::RenameSnapshot(_)
                 | Op::DeleteSnapshot(_)
         );
         Some(v1::Relay { writer: relay.writer.clone(), call: relay.call.clone().filter(|_| has_call) })

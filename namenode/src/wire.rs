@@ -139,6 +139,7 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         Kind::SetLifecycle(wire) => versions::set_lifecycle(wire)?,
         Kind::AllowSnapshots(wire) => snapshots::allow(wire)?,
         Kind::CreateSnapshot(wire) => snapshots::create(wire)?,
+        Kind::RenameSnapshot(wire) => snapshots::rename(wire)?,
         Kind::DeleteSnapshot(wire) => snapshots::delete(wire)?,
         Kind::ScheduleSnapshots(wire) => snapshots::schedule(wire)?,
         Kind::ChangeUser(wire) => users::change(wire)?,

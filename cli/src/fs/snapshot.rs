@@ -67,6 +67,15 @@ enum Command {
         after_help = "The current state is kept in a new snapshot. Stop other writers first. After an interruption, run the command again."
     )]
     Restore(RestoreArgs),
+    /// Rename a snapshot; its schedule then no longer deletes it
+    Rename {
+        #[command(flatten)]
+        at: Directory,
+        /// Name of the snapshot
+        name: String,
+        /// New name
+        new_name: String,
+    },
     /// Permanently delete a snapshot
     Rm {
         #[command(flatten)]
@@ -121,6 +130,7 @@ pub(crate) async fn run(client: &Client, args: SnapshotArgs) -> Result<(), Failu
         Command::Ls(args) => ls::run(client, args).await,
         Command::Diff(args) => diff::run(client, args).await,
         Command::Restore(args) => restore(client, args).await,
+        Command::Rename { at, name, new_name } => Ok(client.rename_snapshot(at.path(), &name, &new_name).await?),
         Command::Rm { at, name, dry_run, yes } => remove(client, at.path(), &name, dry_run, yes).await,
         Command::Schedule { at, every, keep, off: _ } => {
             Ok(client.schedule_snapshots(at.path(), every, keep.unwrap_or(0)).await?)

@@ -89,6 +89,19 @@ impl Client {
         created.map_err(|fault| Error::new("take a snapshot of", at, fault))
     }
 
+    /// Renames a snapshot. A scheduled one leaves its schedule, which then does not delete it.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::Exists`] if another snapshot has the new name.
+    /// - The errors of [`Self::delete_snapshot`].
+    pub async fn rename_snapshot(&self, at: impl Into<Place>, from: &str, to: &str) -> Result<(), Error> {
+        let at = &at.into();
+        let rename = v1::RenameSnapshot { place: Some(wire::place(at)), from: from.to_owned(), to: to.to_owned() };
+        let renamed = self.0.metadata.call(Op::RenameSnapshot(rename), Scope::Update).await;
+        renamed.map(drop).map_err(|fault| Error::new("rename a snapshot of", at, fault))
+    }
+
     /// Deletes a snapshot. Its space is freed in the background.
     ///
     /// # Errors

@@ -193,6 +193,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         Op::ListXattrs(op) => [op.place.as_mut(), None],
         Op::AllowSnapshots(op) => [op.place.as_mut(), None],
         Op::CreateSnapshot(op) => [op.place.as_mut(), None],
+        Op::RenameSnapshot(op) => [op.place.as_mut(), None],
         Op::DeleteSnapshot(op) => [op.place.as_mut(), None],
         Op::ScheduleSnapshots(op) => [op.place.as_mut(), None],
         Op::FindSnapshots(op) => [op.place.as_mut(), None],

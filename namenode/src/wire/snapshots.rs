@@ -1,6 +1,6 @@
 //! Converts the messages of snapshots.
 
-use namespace::command::{AllowSnapshots, Command, CreateSnapshot, DeleteSnapshot, ScheduleSnapshots};
+use namespace::command::{AllowSnapshots, Command, CreateSnapshot, DeleteSnapshot, RenameSnapshot, ScheduleSnapshots};
 use namespace::query::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, SnapshotDirectory};
 use namespace::snapshot::{SnapshotOrigin, SnapshotSchedule, TreeSnapshot};
 use proto::{WireError, v1};
@@ -20,6 +20,11 @@ pub(super) fn create(wire: v1::CreateSnapshot) -> Result<Command, WireError> {
 
 pub(super) fn delete(wire: v1::DeleteSnapshot) -> Result<Command, WireError> {
     Ok(DeleteSnapshot { place: place(wire.place, "DeleteSnapshot.place")?, name: name(wire.name) }.into())
+}
+
+pub(super) fn rename(wire: v1::RenameSnapshot) -> Result<Command, WireError> {
+    Ok(RenameSnapshot { place: place(wire.place, "RenameSnapshot.place")?, from: name(wire.from), to: name(wire.to) }
+        .into())
 }
 
 pub(super) fn schedule(wire: v1::ScheduleSnapshots) -> Result<Command, WireError> {

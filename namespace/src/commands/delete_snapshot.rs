@@ -1,8 +1,8 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, SnapshotError, View, Where};
-use crate::rules::snapshots::{self, SnapshotDirectory};
+use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
+use crate::rules::snapshots::SnapshotDirectory;
 use crate::rules::transaction::Transaction;
 
 /// Deletes a snapshot. Garbage collection frees its rows and blocks.
@@ -21,12 +21,7 @@ impl Operation for DeleteSnapshot {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let mut directory = SnapshotDirectory::of_owner(&txn.rows, txn.caller, &self.place)?;
-        let Some(row) = snapshots::named(&txn.rows, directory.row.inode, &self.name)? else {
-            return Err(SnapshotError::NotFound { place: directory.place, name: self.name.clone() }.into());
-        };
-        if row.snapshot.is_protected {
-            txn.caller.check_superuser(|| format!("the scheduled snapshot {} of {}", self.name, directory.place))?;
-        }
+        let row = directory.changeable(&txn.rows, txn.caller, &self.name)?;
         directory.delete(txn, row)?;
         Ok(Reply::Done)
     }

@@ -65,6 +65,25 @@ impl SnapshotDirectory {
         txn.put(key::snapshot_settings(self.row.inode), &self.settings);
     }
 
+    /// Returns a snapshot that the caller may delete or rename.
+    pub(crate) fn changeable(&self, view: &impl View, caller: Caller<'_>, name: &str) -> Outcome<SnapshotRow> {
+        let Some(row) = named(view, self.row.inode, name)? else {
+            return Err(SnapshotError::NotFound { place: self.place.clone(), name: name.to_owned() }.into());
+        };
+        if row.snapshot.is_protected {
+            caller.check_superuser(|| format!("the scheduled snapshot {name} of {}", self.place))?;
+        }
+        Ok(row)
+    }
+
+    fn check_new_name(&self, view: &impl View, name: &str) -> Outcome<()> {
+        check_name(name)?;
+        match id_of(view, self.row.inode, name)? {
+            Some(_) => Err(SnapshotError::Exists { place: self.place.clone(), name: name.to_owned() }.into()),
+            None => Ok(()),
+        }
+    }
+
     pub(crate) fn create<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
@@ -72,10 +91,7 @@ impl SnapshotDirectory {
         cause: SnapshotCause,
     ) -> Outcome<TreeSnapshot> {
         let (directory, place) = (self.row.inode, self.place.clone());
-        check_name(name)?;
-        if id_of(&txn.rows, directory, name)?.is_some() {
-            return Err(SnapshotError::Exists { place, name: name.to_owned() }.into());
-        }
+        self.check_new_name(&txn.rows, name)?;
         if self.settings.count >= self.settings.limit {
             return Err(SnapshotError::LimitReached { place, limit: self.settings.limit }.into());
         }
@@ -105,6 +121,25 @@ impl SnapshotDirectory {
         (totals.count, totals.newest) = (totals.count + 1, id);
         self.set_count(txn, self.settings.count + 1)?;
         Ok(snapshot)
+    }
+
+    pub(crate) fn rename<V: View>(
+        &mut self,
+        txn: &mut Transaction<'_, V>,
+        mut row: SnapshotRow,
+        name: &str,
+    ) -> Outcome<()> {
+        let (directory, id) = (self.row.inode, row.snapshot.id);
+        self.check_new_name(&txn.rows, name)?;
+        txn.remove(key::snapshot_name(directory, &row.snapshot.name));
+        txn.put(key::snapshot_name(directory, name), &id);
+        if self.settings.mirrored.as_ref() == Some(&row.snapshot.name) {
+            self.settings.mirrored = Some(name.to_owned());
+            self.save(txn);
+        }
+        (row.snapshot.name, row.snapshot.every_nanos) = (name.to_owned(), None);
+        txn.put(key::snapshot(directory, id), &row);
+        Ok(())
     }
 
     /// Hides a snapshot and leaves its rows to garbage collection.

@@ -210,6 +210,7 @@ fn changes() -> Vec<(Command, &'static str)> {
         (user(UserOrder::Remove { with_keys: false }).into(), "RemoveUser \"ann\""),
         (AllowSnapshots { place: at("/d"), limit: 1 }.into(), "AllowSnapshots /d"),
         (CreateSnapshot { place: at("/d"), name: text("s"), origin: None }.into(), "CreateSnapshot /d, \"s\""),
+        (RenameSnapshot { place: at("/d"), from: text("s"), to: text("t") }.into(), "RenameSnapshot /d, \"s -> t\""),
         (DeleteSnapshot { place: at("/d"), name: text("s") }.into(), "DeleteSnapshot /d, \"s\""),
         (ScheduleSnapshots { place: at("/d"), every_nanos: 1, keep: 1 }.into(), "ScheduleSnapshots /d"),
         (SetVersioning { bucket: text("b"), versioning: Versioning::Enabled }.into(), "SetVersioning b:"),

@@ -178,7 +178,10 @@ public class BehaviorTests extends Fixture {
         assertEquals(dir, fs.getSnapshottableDirListing()[0].getFullPath());
         assertFails("SnapshotAccessControlException", () -> fs.delete(new Path(one, "file"), false));
         assertFails("SnapshotException", () -> fs.delete(dir, true));
-        fs.deleteSnapshot(dir, "one");
+        assertFails("SnapshotException", () -> fs.renameSnapshot(dir, "one", "two"));
+        fs.renameSnapshot(dir, "one", "first");
+        assertArrayEquals(random(100_000), read(fs, new Path(dir, ".snapshot/first/file")));
+        fs.deleteSnapshot(dir, "first");
         fs.deleteSnapshot(dir, "two");
         fs.disallowSnapshot(dir);
     }

@@ -8,8 +8,8 @@ use super::{Call, paths, place};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::{
     Difference, DifferenceEntry, DifferenceRequest, DifferenceResponse, Empty, PathAndName, PathRequest,
-    SnapshotDirectories, SnapshotDirectoriesResponse, SnapshotDirectory, SnapshotStatus, Snapshots, SnapshotsResponse,
-    TextMessage,
+    RenameSnapshotRequest, SnapshotDirectories, SnapshotDirectoriesResponse, SnapshotDirectory, SnapshotStatus,
+    Snapshots, SnapshotsResponse, TextMessage,
 };
 
 /// The most snapshots that a directory can have.
@@ -46,6 +46,11 @@ impl Call {
         let name = request.name.filter(|name| !name.is_empty()).unwrap_or_else(by_time);
         let snapshot = self.client().create_snapshot(place(&request.path)?, &name).await.map_err(snapshot_error)?;
         Ok(TextMessage { text: paths::child(&paths::child(&request.path, b".snapshot"), snapshot.name.as_bytes()) })
+    }
+
+    pub(crate) async fn rename_snapshot(&self, request: RenameSnapshotRequest) -> Result<Empty> {
+        let renamed = self.client().rename_snapshot(place(&request.path)?, &request.from, &request.to).await;
+        renamed.map(|()| Empty {}).map_err(snapshot_error)
     }
 
     pub(crate) async fn delete_snapshot(&self, request: PathAndName) -> Result<Empty> {

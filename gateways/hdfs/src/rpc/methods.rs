@@ -88,6 +88,7 @@ methods! {
     "removeXAttr" => remove_xattr,
     "rename" => rename,
     "rename2" => rename2,
+    "renameSnapshot" => rename_snapshot,
     "renewDelegationToken" => renew_token,
     "renewLease" => renew_lease,
     "reportBadBlocks" => report_bad_blocks,

@@ -8,9 +8,9 @@ use crate::operations::Call;
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::{
     AclRequest, BoolResponse, ConcatRequest, DeleteRequest, DifferenceRequest, Empty, Listing, ListingRequest,
-    LocationsRequest, MkdirsRequest, PathAndName, PathAndNumber, Permission, RenameRequest, SetOwnerRequest,
-    SetPermissionRequest, SetQuotaRequest, SetTimesRequest, SymlinkRequest, TextMessage, TokenMessage, Xattr,
-    XattrRequest,
+    LocationsRequest, MkdirsRequest, PathAndName, PathAndNumber, Permission, RenameRequest, RenameSnapshotRequest,
+    SetOwnerRequest, SetPermissionRequest, SetQuotaRequest, SetTimesRequest, SymlinkRequest, TextMessage, TokenMessage,
+    Xattr, XattrRequest,
 };
 
 /// `LISTSTATUS` returns a directory in one reply.
@@ -92,6 +92,10 @@ pub(super) async fn run(call: &Call, method: &str, query: &Query) -> Result<Opti
         ("PUT", "ALLOWSNAPSHOT") => done(call.allow_snapshots(query.path_request()).await?),
         ("PUT", "DISALLOWSNAPSHOT") => done(call.disallow_snapshots(query.path_request()).await?),
         ("PUT", "CREATESNAPSHOT") => Some(json!({"Path": call.create_snapshot(snapshot).await?.text})),
+        ("PUT", "RENAMESNAPSHOT") => {
+            let [from, to] = ["oldsnapshotname", "snapshotname"].map(|name| query.text(name).unwrap_or_default());
+            done(call.rename_snapshot(RenameSnapshotRequest { path, from, to }).await?)
+        }
         ("DELETE", "DELETESNAPSHOT") => done(call.delete_snapshot(snapshot).await?),
         ("PUT", "RENEWDELEGATIONTOKEN") => Some(json!({"long": call.renew_token(token()?).await?.number})),
         ("PUT", "CANCELDELEGATIONTOKEN") => done(call.cancel_token(token()?).await?),

@@ -4,8 +4,8 @@ use types::SnapshotId;
 
 use super::*;
 use crate::command::{
-    AllowSnapshots, AttrChange, CreateSnapshot, Delegate, DeleteSnapshot, Extend, Ownership, Principal, Request,
-    RunSnapshotSchedule, ScheduleSnapshots, SetAttr, Trash,
+    AllowSnapshots, AttrChange, CreateSnapshot, Delegate, DeleteSnapshot, Extend, Ownership, Principal, RenameSnapshot,
+    Request, RunSnapshotSchedule, ScheduleSnapshots, SetAttr, Trash,
 };
 use crate::model::{QueryError, SnapshotError};
 use crate::snapshot::SnapshotView;
@@ -221,4 +221,27 @@ fn cost_of_a_snapshot_is_independent_of_the_tree() {
         cluster.apply(&request).writes.len()
     };
     assert_eq!(writes(1), writes(100));
+}
+
+#[test]
+fn a_renamed_snapshot_leaves_its_schedule() {
+    let rename =
+        |from: &str, to: &str| RenameSnapshot { place: at("/top/a"), from: from.to_owned(), to: to.to_owned() };
+    let (mut cluster, _) = with_directory();
+    let (directory, _) = cluster.snapshot("other");
+    cluster.run(ScheduleSnapshots { place: at("/top/a"), every_nanos: HOUR, keep: 1 }).expect("scheduled");
+    let Ok(Reply::Snapshot { snapshot }) = cluster.run(RunSnapshotSchedule { directory, every_nanos: HOUR }) else {
+        panic!("taken")
+    };
+    assert_eq!(code(cluster.run_as_uid(OWNER.uid, rename(&snapshot.name, "kept"))), Code::NotPermitted);
+    assert_eq!(code(cluster.run(rename(&snapshot.name, "other"))), Code::Exists);
+    assert_eq!(code(cluster.run(rename(&snapshot.name, "a/b"))), Code::InvalidArgument);
+    assert_eq!(code(cluster.run(rename("missing", "kept"))), Code::NotFound);
+    assert_eq!(cluster.run(rename("other", "other")), Ok(Reply::Done));
+    assert_eq!(cluster.run(rename(&snapshot.name, "kept")), Ok(Reply::Done));
+    assert_eq!(cluster.snapshot_names(), ["other", "kept"]);
+    assert_eq!(code(cluster.run(remove("/top/a", &snapshot.name))), Code::NotFound);
+    let found = query::snapshot_directory(&cluster.state, Caller::SYSTEM, &at("/top/a"), None).expect("a directory");
+    let kept = found.expect("allowed").snapshots.pop().expect("listed");
+    assert_eq!((kept.id, kept.every_nanos, kept.is_protected), (snapshot.id, None, true));
 }

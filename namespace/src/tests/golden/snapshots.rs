@@ -74,6 +74,7 @@ fn history() -> Vec<Command> {
         .into(),
         SetLifecycle { bucket: bucket(), rules: vec![rule] }.into(),
         ExpireObjects { bucket: bucket(), objects: expired, keep_nanos: 1 }.into(),
+        RenameSnapshot { place: at("/b"), from: "s".to_owned(), to: "t".to_owned() }.into(),
     ]
 }
 
