@@ -72,7 +72,7 @@ impl FileTail {
 
 /// The packets that wait for their acknowledgements.
 #[derive(Default)]
-struct Unacknowledged {
+struct PendingAcks {
     sequences: Vec<i64>,
     sync: bool,
     is_damaged: bool,
@@ -97,7 +97,7 @@ impl DataConnection<'_> {
         let mut tail = FileTail { writer: relay.writer(name), inode, end: claims.start, inline_max, stream: None };
         let turn = state.streams.take_over(inode).await;
         state.metrics.streams.inc();
-        let (mut waiting, locations) = (Unacknowledged::default(), request.targets.len() + 1);
+        let (mut waiting, locations) = (PendingAcks::default(), request.targets.len() + 1);
         let interrupted = async {
             tokio::select! {
                 () = turn.replaced.cancelled() => {}
@@ -124,7 +124,7 @@ impl DataConnection<'_> {
         request: &WriteBlock,
         claims: &BlockClaims,
         tail: &mut FileTail,
-        waiting: &mut Unacknowledged,
+        waiting: &mut PendingAcks,
         interrupted: impl Future<Output = ()>,
     ) -> Result<()> {
         if request.stage() != WriteStage::Create {
@@ -177,7 +177,7 @@ impl DataConnection<'_> {
         checksum: ChunkChecksum,
         claims: &BlockClaims,
         tail: &mut FileTail,
-        waiting: &mut Unacknowledged,
+        waiting: &mut PendingAcks,
     ) -> Result<()> {
         waiting.sequences.push(header.sequence);
         waiting.sync |= header.sync();
@@ -196,7 +196,7 @@ impl DataConnection<'_> {
         tail.write(claims.start.saturating_add(offset), data).await
     }
 
-    async fn acknowledge(&mut self, tail: &mut FileTail, waiting: &mut Unacknowledged, locations: usize) -> Result<()> {
+    async fn acknowledge(&mut self, tail: &mut FileTail, waiting: &mut PendingAcks, locations: usize) -> Result<()> {
         tail.flush(waiting.sync).await?;
         let ack = |sequence| PacketAck { sequence, statuses: vec![Status::Success.into(); locations] };
         let sequences = std::mem::take(waiting).sequences.into_iter();
