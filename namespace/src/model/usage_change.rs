@@ -5,7 +5,7 @@ use types::ByteSize;
 use crate::model::directory::DirectoryRow;
 use crate::model::inode::{Body, FileBody};
 
-/// What a change adds to the sums of every directory above it; taken away by [`UsageChange::negated`].
+/// The amounts that a change adds to the sums of each ancestor directory. [`UsageChange::negated`] reverses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct UsageChange {
     pub(crate) files: i64,
@@ -22,7 +22,7 @@ impl UsageChange {
         Self { files: 1, directories: 0, bytes: signed(file.length.get()), raw_bytes: signed(raw), guarded: 0 }
     }
 
-    /// What is no directory, by its counting name.
+    /// Returns the usage of one inode, or zero for a directory.
     pub(crate) fn of_one(body: &Body) -> Self {
         match body {
             Body::File(file) => Self::file(file),
