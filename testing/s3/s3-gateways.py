@@ -132,9 +132,9 @@ def puts_under_kills_are_whole_or_not_there():
     here = client(os.environ["AWS_ENDPOINT_URL"])
     here.create_bucket(Bucket=BUCKET)
     dice = random.Random(11)
-    # By key: every content that was ever sent, and those that may be there.
+    # By key: every content that was ever sent, and those that may be there, oldest first.
     sent: dict[str, list[bytes]] = {f"k/{at}": [] for at in range(8)}
-    allowed: dict[str, set[bytes | None]] = {key: {None} for key in sent}
+    allowed: dict[str, list[bytes | None]] = {key: [None] for key in sent}
     for round_ in range(4):
         process, there = another_gateway()
 
@@ -145,9 +145,9 @@ def puts_under_kills_are_whole_or_not_there():
                 try:
                     there.put_object(Bucket=BUCKET, Key=key, Body=content)
                 except (BotoCoreError, ClientError):
-                    allowed[key].add(content)
+                    allowed[key].append(content)
                     return
-                allowed[key] = {content}
+                allowed[key] = [content]
 
         with concurrent.futures.ThreadPoolExecutor(len(sent)) as pool:
             asked = [pool.submit(put, key) for key in sent]
@@ -169,7 +169,8 @@ def puts_under_kills_are_whole_or_not_there():
             except here.exceptions.NoSuchKey:
                 got = None
             assert got in contents, f"round {round_}: {key} is not what was acknowledged"
-            allowed[key] = {got}
+            # The last put of the killed gateway may still be waiting for its commit.
+            del contents[:contents.index(got)]
     for key in sent:
         here.delete_object(Bucket=BUCKET, Key=key)
     here.delete_bucket(Bucket=BUCKET)
