@@ -312,6 +312,14 @@ impl Cluster {
         Ok(())
     }
 
+    /// Kills every process, discards what these nodes have not synced to their disks, and starts them again.
+    pub fn cut_power_and_restart(&mut self, nodes: &[&str]) -> Result<()> {
+        // In the other order, a process could notice the failure of its disk, which it cannot in a power cut.
+        self.kill_all()?;
+        nodes.iter().try_for_each(|name| self.disk(name)?.cut_power())?;
+        nodes.iter().try_for_each(|name| self.disk(name)?.remount().and_then(|()| self.spawn(name)))
+    }
+
     /// The id of a running process.
     pub fn pid(&self, name: &str) -> Result<u32> {
         Ok(self.processes.get(name).with_context(|| format!("{name} does not run"))?.id())

@@ -104,12 +104,6 @@ fn options() -> Options {
         .with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
 }
 
-fn cut_power_and_restart(cluster: &mut Cluster) -> Result<()> {
-    NODES.into_iter().try_for_each(|name| cluster.disk(name)?.cut_power())?;
-    cluster.kill_all()?;
-    NODES.into_iter().try_for_each(|name| cluster.disk(name)?.remount().and_then(|()| cluster.spawn(name)))
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn power_cut_after_each_step_keeps_acknowledged_records() -> Result<()> {
     if skipped("power_cut_after_each_step_keeps_acknowledged_records", &[no_disks_here()]) {
@@ -127,20 +121,19 @@ async fn power_cut_after_each_step_keeps_acknowledged_records() -> Result<()> {
         files.push(file);
     }
     ensure!(journal_counts(&cluster).await? == (5, 1));
-    cut_power_and_restart(&mut cluster)?;
+    cluster.cut_power_and_restart(&NODES)?;
     until("recovery runs", async || Ok(cluster.ashlar(&["admin", "job", "resume", "recovery"]).is_ok())).await?;
     // This cut interrupts the recovery, and the next one follows it.
     for file in &files {
         file.journal.hand_over().await?;
     }
     for _ in 0..2 {
-        cut_power_and_restart(&mut cluster)?;
+        cluster.cut_power_and_restart(&NODES)?;
         cluster.until_healthy().await?;
         files.iter().try_for_each(|file| file.check(&cluster))?;
     }
     ensure!(journal_counts(&cluster).await? == (0, 0));
-    // A process may notice the failure of its disk before it is killed.
-    cluster.finish(&["Input/output error", "Read-only file system"]).await
+    cluster.finish(&[]).await
 }
 
 /// Flips a bit of a record in the only unfinished replica of a datanode.

@@ -49,16 +49,8 @@ async fn written(client: &Client, name: &str, pattern: Pattern, level: Durabilit
     Ok(writer)
 }
 
-/// Nothing reaches a disk any more, then every process dies, and everything starts from what the disks hold.
 async fn lose_power(cluster: &mut Cluster) -> Result<()> {
-    for name in NODES {
-        cluster.disk(name)?.cut_power()?;
-    }
-    cluster.kill_all()?;
-    for name in NODES {
-        cluster.disk(name)?.remount()?;
-        cluster.spawn(name)?;
-    }
+    cluster.cut_power_and_restart(&NODES)?;
     // Not until it is healthy: blocks of level memory may be lost for good.
     until("all datanodes are there", async || {
         let report = cluster.ashlar_raw(&["admin", "report", "--json"]);
@@ -131,16 +123,7 @@ async fn what_was_acknowledged_at_its_level_is_there_after_a_power_loss() -> Res
             .await?;
         client.close().await?;
     }
-    cluster
-        .finish(&[
-            "the volume has failed",
-            "the datanode failed",
-            "stable storage failed",
-            "panicked at",
-            "the namenode failed",
-            "audit log lines lost",
-        ])
-        .await
+    cluster.finish(&[]).await
 }
 
 /// A file of level memory may have lost everything. What is read of it is what was written, or an error.

@@ -40,8 +40,8 @@ async fn power_cut_keeps_synced_records_and_drops_the_zeros_ahead() -> Result<()
     let replica = std::fs::read_dir(cluster.root().join("dn1/writing"))?.next().context("it has a replica")??;
     ensure!(replica.metadata()?.len() > 1 << 20, "the replica has no zeros ahead");
 
-    cluster.disk("dn1")?.cut_power()?;
     cluster.kill("dn1")?;
+    cluster.disk("dn1")?.cut_power()?;
     cluster.disk("dn1")?.remount()?;
     cluster.spawn("dn1")?;
     until_zeros_are_allowed(&cluster).await?;
@@ -49,5 +49,5 @@ async fn power_cut_keeps_synced_records_and_drops_the_zeros_ahead() -> Result<()
     client.recover_lease(&path, true).await?;
     check_content(&mut client.open(&path).await?, pattern, LENGTH).await?;
     drop(writer);
-    cluster.finish(&["the volume has failed", "the datanode failed"]).await
+    cluster.finish(&[]).await
 }

@@ -142,12 +142,7 @@ async fn synced_writes_survive_a_power_cut_of_all_machines() -> Result<()> {
         let mut file = journaled(&cluster, &mount, &more.to_string()).await?;
         file.write_synced(more)?;
         mount.kill()?;
-        nodes.into_iter().try_for_each(|name| cluster.disk(name)?.cut_power())?;
-        cluster.kill_all()?;
-        for name in nodes {
-            cluster.disk(name)?.remount()?;
-            cluster.spawn(name)?;
-        }
+        cluster.cut_power_and_restart(&nodes)?;
         let content = file.content.clone();
         drop(file);
         cluster.until_healthy().await?;
@@ -155,8 +150,7 @@ async fn synced_writes_survive_a_power_cut_of_all_machines() -> Result<()> {
         ensure!(cat(&cluster, &format!("/d/{more}"))? == content, "after {more} more writes");
     }
     mount.finish().await?;
-    // A process may notice the failure of its disk before it is killed.
-    cluster.finish(&["Input/output error", "Read-only file system"]).await
+    cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
