@@ -1,6 +1,9 @@
 //! Generates the messages from `proto/`.
 
 fn main() -> std::io::Result<()> {
-    println!("cargo::rerun-if-changed=proto");
-    prost_build::compile_protos(&["proto/rpc.proto", "proto/blocks.proto", "proto/files.proto"], &["proto"])
+    let files = ["proto/rpc.proto", "proto/blocks.proto", "proto/files.proto"];
+    for file in files {
+        println!("cargo::rerun-if-changed={file}");
+    }
+    prost_build::compile_protos(&files, &["proto"])
 }
