@@ -30,6 +30,8 @@ impl Operation for CommitRecovery {
         if length < row.length {
             return Err(Error::BlockVisible { block, length: row.length }.into());
         }
+        // A gateway commits the first flush of a block, and acknowledges later ones ahead of their commit.
+        let may_be_acknowledged = open.lease.is_relayed.is_some() && row.length > ByteSize::ZERO;
         if length == ByteSize::ZERO || open.is_covered_inline(length)? {
             open.drop_block(txn, block, &row)?;
         } else {
@@ -38,6 +40,9 @@ impl Operation for CommitRecovery {
         match open.lease.writer {
             Some(_) => drop(open.release(txn)?),
             None => open.close(txn)?,
+        }
+        if may_be_acknowledged {
+            txn.waive_quotas();
         }
         Ok(Reply::Done)
     }

@@ -33,6 +33,7 @@ impl Operation for TakeLease {
         }
         let attributes = open.row.attributes(None);
         open.move_lease(txn, gateway);
+        open.lease.is_relayed = Some(true);
         open.save(txn)?;
         Ok(Reply::Created { attributes, block: None })
     }

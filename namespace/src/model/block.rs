@@ -193,6 +193,9 @@ pub(crate) struct LeaseRow {
     /// The session of the named writer to which the lease returns. From level 3 on.
     #[n(3)]
     pub(crate) writer: Option<SessionId>,
+    /// Set once a gateway has taken the lease, and never `false`. Gateways acknowledge bytes before their length is committed.
+    #[n(4)]
+    pub(crate) is_relayed: Option<bool>,
 }
 
 impl LeaseRow {
@@ -200,7 +203,7 @@ impl LeaseRow {
     pub(crate) const RECOVERY: SessionId = SessionId::new(0);
 
     pub(crate) const fn new(session: SessionId) -> Self {
-        Self { session, block: None, short: None, writer: None }
+        Self { session, block: None, short: None, writer: None, is_relayed: None }
     }
 
     /// Returns the session that has to renew the lease.

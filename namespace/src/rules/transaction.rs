@@ -129,6 +129,11 @@ impl<'a, V: View> Transaction<'a, V> {
         self.quotas.insert(directory);
     }
 
+    /// Lets the changes so far exceed quotas, because their bytes were already acknowledged.
+    pub(crate) fn waive_quotas(&mut self) {
+        self.quotas.clear();
+    }
+
     /// What counts in another directory since a name went is no growth there.
     pub(crate) fn note_handed_over(&mut self, directory: InodeId, files: i64, raw_bytes: i64) {
         let (all_files, all_bytes) = self.handed_over.entry(directory).or_default();

@@ -5,10 +5,10 @@ use types::Timestamp;
 
 use super::*;
 use crate::command::{
-    AddBlock, Append, BeginRecovery, CommitRecovery, ExpireCalls, ExpireSession, RecordCall, RecoverLease, Relay,
-    Request, TakeLease, Truncate,
+    AddBlock, Append, BeginRecovery, CommitRecovery, ExpireCalls, ExpireSession, Extend, RecordCall, RecoverLease,
+    Relay, Request, SetQuota, TakeLease, Truncate,
 };
-use crate::model::{CallId, ContentTerms, Principal, Rows};
+use crate::model::{CallId, ContentTerms, Principal, Quota, Rows};
 use crate::relay;
 
 const MINUTE: u64 = 60_000_000_000;
@@ -124,6 +124,26 @@ fn writer_that_is_fenced_during_a_recovery_stays_fenced() {
     gateways.recover(inode);
     assert_eq!(code(gateways.as_writer(1, "w", TakeLease { inode })), Code::LeaseLost);
     assert!(!gateways.cluster.stat("/f").writing);
+}
+
+#[test]
+fn recovery_exceeds_a_quota_only_after_the_first_flush() {
+    for is_flushed in [false, true] {
+        let (mut gateways, inode) = Gateways::streaming();
+        let block = BlockId::new(inode, 0);
+        if is_flushed {
+            gateways.send(0, None, Extend { inode, written: done(block, 1, &[1, 2, 3]) }).expect("flushed");
+        }
+        let quota = Quota { raw_bytes: Some(5), inodes: None };
+        gateways.cluster.run(SetQuota { place: at("/"), quota }).expect("set");
+        gateways.send(1, None, fence(at("/f"))).expect("fenced");
+        let Ok(Reply::Generation { generation }) = gateways.cluster.run(BeginRecovery { block }) else {
+            panic!("no recovery")
+        };
+        let recovered = BlockDone { generation, ..done(block, 10, &[1, 2]) };
+        let refusal = gateways.cluster.run(CommitRecovery { recovered }).err().map(|error| error.code());
+        assert_eq!(refusal, (!is_flushed).then_some(Code::QuotaExceeded));
+    }
 }
 
 #[test]

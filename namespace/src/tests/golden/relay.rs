@@ -19,7 +19,8 @@ fn relays_keep_their_bytes() {
     requests[0].relay = Some(Relay { writer: Some("w".to_owned()), call: Some(call) });
     let batch = Batch { requests: requests.into() };
     assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
-    let lease = LeaseRow { writer: Some(SessionId::new(5)), ..LeaseRow::new(SessionId::new(4)) };
+    let lease =
+        LeaseRow { writer: Some(SessionId::new(5)), is_relayed: Some(true), ..LeaseRow::new(SessionId::new(4)) };
     let client = "w".to_owned();
     let session =
         SessionRow { client, opened: time, ending: false, locks: 0, open_files: 0, owner: None, writer: Some(6) };
@@ -32,7 +33,7 @@ const GOLDEN: [&str; 5] = [
     "0181838509f6821901408107f68261778250010101010101010101010101010101010283\
      09f682190141824140038309f6821901428282500101010101010101010101010101010102\
      09",
-    "018404f6f605",
+    "018504f6f605f5",
     "0187617709f40000f606",
     "510000000677",
     "4000000008000000060101010101010101010101010101010100000002",
