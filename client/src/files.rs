@@ -13,6 +13,7 @@ pub(crate) mod reader;
 pub(crate) mod relay;
 pub(crate) mod session;
 pub(crate) mod snapshots;
+pub(crate) mod status;
 pub(crate) mod trash;
 pub(crate) mod unnamed;
 pub(crate) mod watcher;

@@ -80,6 +80,7 @@ pub use files::listing::Listing;
 pub use files::locations::ExtentLocation;
 pub use files::reader::FileReader;
 pub use files::relay::{CallId, NamedWriter, Relay};
+pub use files::status::InodeStatus;
 pub use files::trash::{BURIED, TrashItem, Trashed};
 pub use files::unnamed::SparseWriter;
 pub use files::watcher::Watcher;

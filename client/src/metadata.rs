@@ -275,7 +275,11 @@ impl Metadata {
 
     /// What is at a place in the end, if that is a symbolic link.
     pub(crate) async fn stat(&self, place: v1::Where) -> Result<Attributes, Fault> {
-        wire::attributes(follow::stat(self, place).await?)
+        wire::attributes(self.wire_stat(place).await?)
+    }
+
+    pub(crate) async fn wire_stat(&self, place: v1::Where) -> Result<v1::Attributes, Fault> {
+        follow::stat(self, place).await
     }
 
     /// Reads what only the leader has: locks, watches and reports of replicas. Nothing of it has a path.

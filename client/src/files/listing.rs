@@ -73,12 +73,22 @@ pub(crate) async fn page(
     after: Vec<u8>,
     searches_itself: bool,
 ) -> Result<(Vec<Entry>, bool), Fault> {
+    let (entries, more) = wire_page(client, place, after, searches_itself).await?;
+    Ok((entries.into_iter().map(wire::entry).collect::<Result<_, _>>()?, more))
+}
+
+pub(super) async fn wire_page(
+    client: &Client,
+    place: &Place,
+    after: Vec<u8>,
+    searches_itself: bool,
+) -> Result<(Vec<v1::Entry>, bool), Fault> {
     let list = v1::List { place: Some(wire::place(place)), after, limit: PAGE, searches_itself };
     match client.0.metadata.call(v1::op::Kind::List(list), Scope::Read).await?.0 {
         v1::reply::Result::Listing(page) => {
             // A page that is empty and promises more would be asked for again and again.
             let more = page.more && !page.entries.is_empty();
-            Ok((page.entries.into_iter().map(wire::entry).collect::<Result<_, _>>()?, more))
+            Ok((page.entries, more))
         }
         other => Err(Metadata::unexpected(&other)),
     }

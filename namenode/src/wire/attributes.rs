@@ -53,6 +53,7 @@ pub(crate) fn attributes(row: &row::Attributes) -> v1::Attributes {
         default_acl: matches!(row.lists, Some(row::Lists::Default | row::Lists::Both)),
         holes: row.holes.unwrap_or_default().get(),
         no_xattrs: row.no_xattrs,
+        allows_snapshots: row.allows_snapshots.is_some(),
     }
 }
 

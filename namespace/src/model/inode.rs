@@ -105,6 +105,9 @@ pub struct Attributes {
     #[n(22)]
     #[cbor(default)]
     pub no_xattrs: bool,
+    /// Present, and `true`, for a directory that allows snapshots.
+    #[n(23)]
+    pub allows_snapshots: Option<bool>,
 }
 
 /// The access control lists of an object, where it has any.
@@ -368,6 +371,7 @@ impl InodeRow {
             policy: directory.and_then(|row| row.policy),
             // Mounts ask for the right to write only if a file may have attributes, so a version must not claim to have none.
             no_xattrs: self.xattrs.is_none() && self.version.is_none(),
+            allows_snapshots: directory.is_some_and(|row| row.protection().allows_snapshots).then_some(true),
         };
         if let Some(directory) = directory {
             attributes.mtime = directory.mtime;

@@ -197,6 +197,7 @@ impl Model {
             lists: None,
             holes: None,
             no_xattrs: object.xattrs.is_empty(),
+            allows_snapshots: None,
             quota: self.quotas.get(&inode).copied().filter(|quota| *quota != Quota::default()),
         }
     }

@@ -87,7 +87,7 @@ impl ModelInode {
     fn read(view: &impl View, inode: InodeId) -> Self {
         let place = by_inode(inode);
         let stated = query::stat(view, Caller::SYSTEM, &place).expect("it has a name");
-        let attributes = Attributes { atime: Timestamp::EPOCH, writing: false, ..stated };
+        let attributes = Attributes { atime: Timestamp::EPOCH, writing: false, allows_snapshots: None, ..stated };
         let value = |name: Vec<u8>| (query::xattr(view, Caller::SYSTEM, &place, &name).expect("listed"), name);
         let xattrs = query::xattr_names(view, Caller::SYSTEM, &place).expect("names").into_iter().map(value).collect();
         let (mut entries, mut more) = (BTreeMap::<Vec<u8>, InodeId>::new(), attributes.kind == Kind::Directory);

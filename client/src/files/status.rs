@@ -1,0 +1,66 @@
+//! Attributes together with the properties that [`Attributes`] cannot gain without breaking its users.
+
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use proto::v1::reply::Result as Reply;
+use types::Name;
+
+use crate::client::Client;
+use crate::files::listing::wire_page;
+use crate::metadata::{Metadata, Scope};
+use crate::model::attributes::{Attributes, Entry};
+use crate::model::error::{Error, Fault};
+use crate::model::place::Place;
+use crate::model::wire;
+
+/// The attributes of an inode, and further properties.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct InodeStatus {
+    /// The result of [`Client::stat`].
+    pub attributes: Attributes,
+    /// Whether the inode is a directory that allows snapshots.
+    pub allows_snapshots: bool,
+}
+
+impl InodeStatus {
+    fn of(wire: v1::Attributes) -> Result<Self, Fault> {
+        Ok(Self { allows_snapshots: wire.allows_snapshots, attributes: wire::attributes(wire)? })
+    }
+}
+
+impl Client {
+    /// Returns the status of a file or directory, with the errors of [`Self::stat`].
+    pub async fn status(&self, at: impl Into<Place>) -> Result<InodeStatus, Error> {
+        let at = &at.into();
+        let found = self.0.metadata.wire_stat(wire::place(at)).await;
+        found.and_then(InodeStatus::of).map_err(|fault| Error::new("stat", at, fault))
+    }
+
+    /// Returns the status without following a final symbolic link, with the errors of [`Self::lstat`].
+    pub async fn link_status(&self, at: impl Into<Place>) -> Result<InodeStatus, Error> {
+        let at = &at.into();
+        let found = self.0.metadata.call(Op::Stat(v1::Stat { place: Some(wire::place(at)) }), Scope::Read).await;
+        let status = found.and_then(|(reply, _)| match reply {
+            Reply::Attributes(attributes) => InodeStatus::of(attributes),
+            other => Err(Metadata::unexpected(&other)),
+        });
+        status.map_err(|fault| Error::new("stat", at, fault))
+    }
+
+    /// Returns one page of a directory as [`Self::list_page`] does, with the status of each entry.
+    pub async fn status_page(
+        &self,
+        at: impl Into<Place>,
+        after: &[u8],
+    ) -> Result<(Vec<(Name, InodeStatus)>, bool), Error> {
+        let at = &at.into();
+        let entry = |entry: v1::Entry| {
+            let allows_snapshots = entry.attributes.as_ref().is_some_and(|attributes| attributes.allows_snapshots);
+            wire::entry(entry).map(|Entry { name, attributes }| (name, InodeStatus { attributes, allows_snapshots }))
+        };
+        let page = wire_page(self, at, after.to_vec(), false).await;
+        page.and_then(|(entries, more)| Ok((entries.into_iter().map(entry).collect::<Result<_, _>>()?, more)))
+            .map_err(|fault| Error::new("list", at, fault))
+    }
+}
