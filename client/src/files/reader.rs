@@ -4,6 +4,7 @@ mod ahead;
 mod attempt;
 mod blocks;
 mod choice;
+mod flushed;
 mod gather;
 mod map;
 mod near;
@@ -25,6 +26,7 @@ use crate::model::place::Place;
 use ahead::Ahead;
 pub(crate) use attempt::read_replica;
 use blocks::OpenFile;
+pub(crate) use flushed::flushed_length;
 use map::Piece;
 
 /// A file that is open for reading, created by [`Client::open`].
@@ -44,7 +46,12 @@ pub struct FileReader {
 
 impl FileReader {
     pub(crate) async fn open(client: Client, place: Place) -> Result<Self, Error> {
-        let file = OpenFile::open(client, &place).await.map_err(|fault| Error::new("open", &place, fault))?;
+        Self::open_flushed(client, place, 0).await
+    }
+
+    /// Opens a file that a writer may have flushed up to `length`.
+    pub(crate) async fn open_flushed(client: Client, place: Place, length: u64) -> Result<Self, Error> {
+        let file = OpenFile::open(client, &place, length).await.map_err(|fault| Error::new("open", &place, fault))?;
         Ok(Self::of(file))
     }
 

@@ -8,6 +8,7 @@ use types::{Code, InodeId, Timestamp};
 
 use crate::client::Client;
 use crate::files::content::{Edit, write_extents};
+use crate::files::reader::{FileReader, flushed_length};
 use crate::files::writer::FileWriter;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
@@ -36,6 +37,8 @@ impl From<CallId> for v1::CallId {
 #[derive(Debug, Clone)]
 pub struct Relay {
     client: Client,
+    /// Has the gateway's own rights.
+    gateway: Client,
     call: Option<CallId>,
 }
 
@@ -46,7 +49,7 @@ impl Client {
     ///
     /// - [`Code::NotSupported`] below cluster level 3.
     pub async fn relay(&self) -> Result<Relay, Error> {
-        let relay = Relay { client: self.clone(), call: None };
+        let relay = Relay { client: self.clone(), gateway: self.clone(), call: None };
         match relay.has_call(CallId { client: [0; 16], number: 0 }, None).await {
             // Older namenodes report an unknown operation as invalid.
             Err(error) if matches!(error.code(), Code::InvalidArgument | Code::NotSupported) => {
@@ -71,12 +74,35 @@ impl Relay {
     #[must_use]
     pub fn acting_for(&self, user: User, call: Option<CallId>) -> Self {
         let relay = call.map(|call| v1::Relay { writer: None, call: Some(call.into()) });
-        Self { client: self.client.speaking_for(user).relaying(relay), call }
+        Self { client: self.client.speaking_for(user).relaying(relay), gateway: self.gateway.clone(), call }
     }
 
     /// Returns the client for ordinary operations.
     pub fn client(&self) -> &Client {
         &self.client
+    }
+
+    /// Returns a length that covers every [`FileWriter::flush_replicas`] which ended before the attributes `file` were read.
+    ///
+    /// For a file that is being written, it queries the replicas of the open block.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::Io`] if none of these replicas responds.
+    pub async fn flushed_length(&self, file: &Attributes) -> Result<u64, Error> {
+        let length = match flushed_length(&self.client, file).await {
+            // The length is not a secret of the file.
+            Err(fault) if fault.code() == Code::Denied => flushed_length(&self.gateway, file).await,
+            length => length,
+        };
+        length.map_err(|fault| Error::new("find the length of", file.inode, fault))
+    }
+
+    /// Opens a file as [`Client::open`] does, with at least the `length` that [`Self::flushed_length`] has returned for it.
+    ///
+    /// The length does not apply to a file that has been closed since.
+    pub async fn open_flushed(&self, at: impl Into<Place>, length: u64) -> Result<FileReader, Error> {
+        FileReader::open_flushed(self.client.clone(), at.into(), length).await
     }
 
     /// Returns whether the user's call has succeeded, or was recorded with the same time `until`.
@@ -100,7 +126,12 @@ impl Relay {
     pub fn writer(&self, name: &str) -> NamedWriter {
         let relay = v1::Relay { writer: Some(name.to_owned()), call: self.call.map(Into::into) };
         let metadata = self.client.0.metadata.relaying(Some(relay));
-        NamedWriter { client: self.client.relaying(None), metadata, name: name.to_owned() }
+        NamedWriter {
+            client: self.client.relaying(None),
+            gateway: self.gateway.clone(),
+            metadata,
+            name: name.to_owned(),
+        }
     }
 }
 
@@ -111,6 +142,7 @@ impl Relay {
 #[derive(Debug)]
 pub struct NamedWriter {
     client: Client,
+    gateway: Client,
     metadata: Metadata,
     name: String,
 }
@@ -196,7 +228,14 @@ impl NamedWriter {
     /// earlier stream of the file.
     pub async fn stream(&self, inode: InodeId) -> Result<FileWriter, Error> {
         let take = Op::TakeLease(v1::TakeLease { inode: inode.get() });
-        FileWriter::at_end(&self.client, &self.metadata, take, inode.into(), AppendOptions::default()).await
+        FileWriter::at_end(
+            &self.client,
+            (&self.metadata, Some(&self.gateway)),
+            take,
+            inode.into(),
+            AppendOptions::default(),
+        )
+        .await
     }
 
     /// Closes a file that has no stream, and returns its attributes.

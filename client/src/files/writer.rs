@@ -120,18 +120,18 @@ impl FileWriter {
 
     pub(crate) async fn append(client: Client, place: Place, options: AppendOptions) -> Result<Self, Error> {
         let append = Op::Append(v1::Append { place: Some(wire::place(&place)) });
-        Self::at_end(&client, &client.0.metadata, append, place, options).await
+        Self::at_end(&client, (&client.0.metadata, None), append, place, options).await
     }
 
-    /// Continues a file whose lease `op` gives to the session.
+    /// Continues a file whose lease `op` gives to the session. A relayed stream has the gateway's own client beside `metadata`.
     pub(crate) async fn at_end(
         client: &Client,
-        metadata: &Metadata,
+        (metadata, gateway): (&Metadata, Option<&Client>),
         op: Op,
         place: Place,
         options: AppendOptions,
     ) -> Result<Self, Error> {
-        let started = append::start(client, metadata, op, options).await;
+        let started = append::start(client, (metadata, gateway), op, options).await;
         let (running, position) = started.map_err(|fault| Error::new("append to", &place, fault))?;
         let (state, options, shown) = (State::Running(running), CreateOptions::default(), place.to_string());
         Ok(Self { client: client.clone(), place: Some(place), meant_for: None, shown, options, state, position })
@@ -207,7 +207,7 @@ impl FileWriter {
     ///
     /// Returns the same errors as [`Self::write`].
     pub async fn flush(&mut self) -> Result<(), Error> {
-        self.flushed(false).await.map_err(|fault| Error::new("flush", &self.shown, fault))
+        self.flushed(false, false).await.map_err(|fault| Error::new("flush", &self.shown, fault))
     }
 
     /// Flushes the file and waits until the data is on the disks of all live datanodes of the pipeline.
@@ -218,7 +218,19 @@ impl FileWriter {
     ///
     /// Returns the same errors as [`Self::write`].
     pub async fn sync(&mut self) -> Result<(), Error> {
-        self.flushed(true).await.map_err(|fault| Error::new("sync", &self.shown, fault))
+        self.flushed(true, false).await.map_err(|fault| Error::new("sync", &self.shown, fault))
+    }
+
+    /// Waits until the replicas have all data written so far, on their disks if `sync` is set.
+    ///
+    /// A stream of a [`NamedWriter`](crate::NamedWriter) commits the new length up to a second later. Until then, recovery keeps the
+    /// data, and readers find it with [`Relay::flushed_length`](crate::Relay::flushed_length). Any other writer commits at once.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::write`].
+    pub async fn flush_replicas(&mut self, sync: bool) -> Result<(), Error> {
+        self.flushed(sync, true).await.map_err(|fault| Error::new("flush", &self.shown, fault))
     }
 
     /// Completes the file at the requested durability level and returns its attributes.
@@ -300,11 +312,11 @@ impl FileWriter {
         }
     }
 
-    async fn flushed(&mut self, sync: bool) -> Result<(), Fault> {
+    async fn flushed(&mut self, sync: bool, may_defer: bool) -> Result<(), Fault> {
         let State::Running(running) = &mut self.state else { return Ok(()) };
         running.send_tail().await?;
         let (done, waits) = oneshot::channel();
-        running.send(Command::Flush { sync, done }).await?;
+        running.send(Command::Flush { sync, may_defer, done }).await?;
         running.reply(waits).await
     }
 }

@@ -48,6 +48,7 @@ mod quickstart;
 mod quota;
 mod racks;
 mod random_writes;
+mod relayed_streams;
 mod restart;
 mod sessions;
 mod setrep;

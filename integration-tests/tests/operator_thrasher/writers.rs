@@ -201,8 +201,10 @@ pub(crate) async fn relay_stream(world: &mut World) -> Result<()> {
     let (first, second) = (gateways[0].relay().await?.writer("job"), gateways[1].relay().await?.writer("job"));
     let inode = first.create(client::Path::parse(path.as_bytes())?, &client::CreateOptions::default()).await?.inode;
     let mut abandoned = first.stream(inode).await?;
-    abandoned.write(content.slice(..300_000)).await?;
-    abandoned.flush().await?;
+    for part in [0..200_000, 200_000..300_000] {
+        abandoned.write(content.slice(part)).await?;
+        abandoned.flush_replicas(false).await?;
+    }
     let datanode = world.any_datanode();
     world.cluster.kill(datanode)?;
     world.out.insert(datanode);

@@ -83,11 +83,17 @@ impl RelayedWriter {
             {
                 self.world.violation("a fenced stream was closed");
             }
-            stream
-                .write(content.slice(stream.position() as usize..).slice(..self.rng.between(1, MAX_PIECE) as usize))
-                .await?;
-            stream.flush().await?;
+            // The second flush is not committed. It is synced, because all datanodes may lose power.
+            for _ in 0..2 {
+                let length = self.rng.between(1, MAX_PIECE / 2) as usize;
+                stream.write(content.slice(stream.position() as usize..).slice(..length)).await?;
+                stream.flush_replicas(true).await?;
+            }
             flushed = stream.position();
+            let reader = &self.gateways[(turn as usize + 1) % 2];
+            if reader.flushed_length(&reader.client().stat(inode).await?).await? < flushed {
+                self.world.violation("a reader does not see the flushed length of a relayed stream");
+            }
             if self.rng.roll(2) == 0 {
                 stream.close().await?;
             } else {

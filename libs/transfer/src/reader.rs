@@ -38,11 +38,12 @@ enum Phase {
 pub struct Reader {
     request: Read,
     phase: Phase,
+    replica_length: u64,
 }
 
 impl Reader {
     pub fn new(request: Read) -> Self {
-        Self { request, phase: Phase::Requested }
+        Self { request, phase: Phase::Requested, replica_length: 0 }
     }
 
     /// The frame that asks for the bytes.
@@ -53,6 +54,11 @@ impl Reader {
     /// Whether every byte was delivered.
     pub fn is_done(&self) -> bool {
         self.phase == Phase::Done
+    }
+
+    /// Returns the length of the whole replica as the datanode has reported it, or zero before its reply.
+    pub fn replica_length(&self) -> u64 {
+        self.replica_length
     }
 
     /// Takes the next frame, and gives the next bytes of the range that was asked for, verified.
@@ -88,6 +94,7 @@ impl Reader {
         if reply.offset.get() != first || reply.length.get() != end.saturating_sub(first) {
             return Err(ReadError::Protocol { problem: "the reply covers another range than the request" });
         }
+        self.replica_length = total;
         self.phase = if first >= end { Phase::Done } else { Phase::Pieces { next: first, end } };
         Ok(())
     }

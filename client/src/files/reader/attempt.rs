@@ -66,6 +66,33 @@ pub(crate) async fn read_replica(client: &Client, block: LocatedBlock, replica: 
     content.await.map_err(|error| error.to_string())
 }
 
+/// Returns the number of bytes that a replica has and serves.
+pub(super) async fn replica_length(
+    client: &Client,
+    block: &LocatedBlock,
+    replica: &Replica,
+) -> Result<u64, ReplicaError> {
+    let (pool, patience) = (&client.0.datanodes, Patience { timeout: client.0.config.read_timeout, watched: None });
+    let request = request(block, replica, ReadRange { offset: 0, length: 0 });
+    let (connection, reader) = ask(pool, replica, request, patience).await?;
+    if !reader.is_done() {
+        return Err(ReadError::Protocol { problem: "an empty read got no reply" }.into());
+    }
+    pool.put_back(connection);
+    Ok(reader.replica_length())
+}
+
+fn request(block: &LocatedBlock, replica: &Replica, wanted: ReadRange) -> Read {
+    Read {
+        block: block.block,
+        generation: block.generation,
+        storage: replica.hop.storage,
+        offset: BlockOffset::new(wanted.offset),
+        length: ByteSize::new(wanted.length),
+        token: block.token.clone(),
+    }
+}
+
 /// A read under way. Dropped before it is done, its connection is closed: what else would come over it is not known.
 #[derive(Debug)]
 pub(super) struct BlockRead {
@@ -90,15 +117,7 @@ impl BlockRead {
         let is_alternative = |other: &Replica| other.hop.address != address && !pool.is_suspect(other.hop.address);
         let patience =
             Patience { timeout: patience, watched: block.replicas.iter().any(is_alternative).then_some(address) };
-        let request = Read {
-            block: block.block,
-            generation: block.generation,
-            storage: replica.hop.storage,
-            offset: BlockOffset::new(wanted.offset),
-            length: ByteSize::new(wanted.length),
-            token: block.token.clone(),
-        };
-        let (connection, reader) = ask(&pool, &replica, request, patience).await?;
+        let (connection, reader) = ask(&pool, &replica, request(&block, &replica, wanted), patience).await?;
         let mut read = Self { connection, reader, load, patience, replica, block };
         match read.next().await? {
             Some(first) => {

@@ -27,17 +27,25 @@ pub(super) struct OpenFile {
     /// Of an object, whose etag was given out: how often its content had changed by then. With any other count the bytes are
     /// of another object.
     changes: Option<u64>,
+    /// The committed length at the time of opening, if the file was opened with a greater, flushed one.
+    committed: Option<u64>,
     /// Replicas on this machine.
     pub(super) near: LocalReplicas,
     extents: Mutex<ExtentCache>,
 }
 
 impl OpenFile {
-    pub(super) async fn open(client: Client, place: &Place) -> Result<Self, Fault> {
+    /// Opens a file. If it is being written, its open block is read up to the offset `flushed` of the file.
+    pub(super) async fn open(client: Client, place: &Place, flushed: u64) -> Result<Self, Fault> {
         let mut opened = ask(&client, wire::place(place), 0, MAX_PAGE).await?;
-        let attributes = opened.attributes.take().ok_or_else(|| broken("an open file has no attributes"))?;
+        let mut attributes = opened.attributes.take().ok_or_else(|| broken("an open file has no attributes"))?;
+        let is_ahead = attributes.writing && opened.inline.is_none() && (1..flushed).contains(&attributes.length);
+        let committed = is_ahead.then(|| std::mem::replace(&mut attributes.length, flushed));
+        if is_ahead {
+            lengthen(&mut opened, flushed);
+        }
         let file = Self::object(client, place.to_string(), wire::attributes(attributes)?, opened)?;
-        Ok(Self { changes: None, ..file })
+        Ok(Self { changes: None, committed, ..file })
     }
 
     /// An object that the namenode has described already. It is read as it is now, or not to its end.
@@ -54,7 +62,8 @@ impl OpenFile {
         let version = opened.changes.map(|changes| ContentVersion { changes, ctime: attributes.ctime });
         let pieces = read_map(opened.blocks, 0, opened.known_to)?;
         let extents = Mutex::new(ExtentCache::new(MapPage { pieces, range: 0..opened.known_to, version }));
-        Ok(Self { client, shown, attributes, inline, changes: opened.changes, near: LocalReplicas::default(), extents })
+        let (changes, near) = (opened.changes, LocalReplicas::default());
+        Ok(Self { client, shown, attributes, inline, changes, committed: None, near, extents })
     }
 
     /// See [`FileReader::after_commit`](super::FileReader::after_commit).
@@ -74,6 +83,7 @@ impl OpenFile {
             attributes: attributes.clone(),
             inline: None,
             changes: None,
+            committed: None,
             near: self.near.restricted_to(extents.blocks()),
             extents: Mutex::new(extents),
         })
@@ -117,7 +127,12 @@ impl OpenFile {
     }
 
     async fn fetch(&self, offset: u64, length: u64) -> Result<MapPage, Fault> {
-        let opened = ask(&self.client, wire::inode(self.attributes.inode), offset, length).await?;
+        // The namenode returns the open block only for a range with committed bytes.
+        let from = self.committed.map_or(offset, |committed| offset.min(committed - 1));
+        let mut opened = ask(&self.client, wire::inode(self.attributes.inode), from, length + (offset - from)).await?;
+        if self.committed.is_some() {
+            lengthen(&mut opened, self.length());
+        }
         if let (Some(expected), Some(found)) = (self.changes, opened.changes)
             && expected != found
         {
@@ -132,8 +147,8 @@ impl OpenFile {
             )));
         }
         let version = opened.changes.map(|changes| ContentVersion { changes, ctime });
-        let pieces = read_map(opened.blocks, offset, opened.known_to)?;
-        Ok(MapPage { pieces, range: offset..opened.known_to, version })
+        let pieces = read_map(opened.blocks, from, opened.known_to)?;
+        Ok(MapPage { pieces, range: from..opened.known_to, version })
     }
 
     fn extents(&self) -> MutexGuard<'_, ExtentCache> {
@@ -145,7 +160,17 @@ fn broken(problem: impl Into<String>) -> Fault {
     Fault::Protocol { peer: "the namenode".to_owned(), problem: problem.into() }
 }
 
-async fn ask(client: &Client, place: v1::Where, offset: u64, length: u64) -> Result<v1::Opened, Fault> {
+/// Extends the open block of a reply, if it has one, to the offset `flushed` of the file.
+fn lengthen(opened: &mut v1::Opened, flushed: u64) {
+    let Some(block) = opened.blocks.last_mut().filter(|block| block.writing) else { return };
+    block.length = block.length.max(flushed.saturating_sub(block.offset));
+    opened.known_to = opened.known_to.max(flushed);
+    if let Some(attributes) = &mut opened.attributes {
+        attributes.length = attributes.length.max(flushed);
+    }
+}
+
+pub(super) async fn ask(client: &Client, place: v1::Where, offset: u64, length: u64) -> Result<v1::Opened, Fault> {
     let reader = Some(client.0.config.reader());
     let open = v1::Open { place: Some(place), offset, length, reader };
     match client.0.metadata.call(v1::op::Kind::Open(open), Scope::Read).await?.0 {

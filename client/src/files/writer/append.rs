@@ -6,6 +6,7 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Answer;
 use tokio::time::Instant;
+use types::Code;
 
 use super::file::{FileTask, Naming};
 use super::{OpenedFile, Running, run};
@@ -24,7 +25,7 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Opens the file at its end, and starts the task that writes it. Gives the position, too.
 pub(super) async fn start(
     client: &Client,
-    metadata: &Metadata,
+    (metadata, gateway): (&Metadata, Option<&Client>),
     op: Op,
     options: AppendOptions,
 ) -> Result<(Running, u64), Fault> {
@@ -42,9 +43,16 @@ pub(super) async fn start(
     })?;
     let attributes = wire::attributes(attributes)?;
     let opened = OpenedFile { attributes: &attributes, session, durability: options.durability };
-    let mut running = run(client, FileTask::new(client.clone(), opened.facts(client), Naming::Named, None, None));
+    let task = FileTask::new(client.clone(), opened.facts(client), Naming::Named, None, None);
+    let repeated = Some(attributes.length.get()).filter(|length| *length <= MAX_INLINE).unwrap_or(0);
+    let mut running = run(client, if gateway.is_some() { task.relayed(repeated) } else { task });
     // If this fails, the task is left alone, and closes the file as it was.
-    if let Some(content) = inline(client, &attributes).await? {
+    let content = match (inline(client, &attributes).await, gateway) {
+        // The user may write the file without the right to read it. The content does not leave the gateway.
+        (Err(fault), Some(gateway)) if fault.code() == Code::Denied => inline(gateway, &attributes).await?,
+        (content, _) => content?,
+    };
+    if let Some(content) = content {
         let mut tail = client.0.buffers.take();
         tail.bytes_mut().extend_from_slice(&content);
         running.tail = Some(tail);

@@ -38,11 +38,14 @@ pub(super) const SETUPS: usize = 8;
 /// many, and chooses others.
 const SETUPS_WITHIN: Duration = Duration::from_secs(15);
 
+/// The longest time for which a relayed stream leaves a flushed length uncommitted.
+const COMMIT_DELAY: Duration = Duration::from_secs(1);
+
 /// What the handle asks for.
 #[derive(Debug)]
 pub(super) enum Command {
     Write(Bytes),
-    Flush { sync: bool, done: oneshot::Sender<()> },
+    Flush { sync: bool, may_defer: bool, done: oneshot::Sender<()> },
     Close { finish: Finish, done: oneshot::Sender<Closed> },
     Abort { done: oneshot::Sender<()> },
 }
@@ -134,6 +137,15 @@ pub(super) struct FileTask {
     begun: bool,
     /// The reason why the present block could not be ended. A pipeline is finished only once.
     end_fault: Option<Fault>,
+    /// Present for a relayed stream.
+    deferral: Option<CommitDeferral>,
+}
+
+/// Lets a relayed stream acknowledge flushes ahead of their commit. Readers and recovery get the length from the replicas.
+struct CommitDeferral {
+    /// The most bytes of the present block that repeat inline content. Readers do not see the block until more are committed.
+    repeated: u64,
+    due: Option<Instant>,
 }
 
 impl FileTask {
@@ -158,7 +170,13 @@ impl FileTask {
             in_need: false,
             begun: false,
             end_fault: None,
+            deferral: None,
         }
+    }
+
+    /// Makes this the task of a relayed stream, whose first block may repeat so many bytes of inline content.
+    pub(super) fn relayed(self, repeated: u64) -> Self {
+        Self { deferral: Some(CommitDeferral { repeated, due: None }), ..self }
     }
 
     /// Serves the handle until it closes, aborts, goes away, or something fails; the reason is then in `fault`.
@@ -183,8 +201,10 @@ impl FileTask {
         loop {
             match self.next(commands).await? {
                 Some(Command::Write(bytes)) => self.write(bytes).await?,
-                Some(Command::Flush { sync, done }) => {
-                    self.flush(sync).await?;
+                Some(Command::Flush { sync, may_defer, done }) => {
+                    if !(may_defer && self.flush_replicas(sync).await?) {
+                        self.flush(sync).await?;
+                    }
                     done.send(()).ok();
                 }
                 Some(Command::Close { finish, done }) => {
@@ -203,10 +223,13 @@ impl FileTask {
     async fn next(&mut self, commands: &mut mpsc::Receiver<Command>) -> Result<Option<Command>, Fault> {
         loop {
             let Some(pipeline) = &mut self.pipeline else { return Ok(commands.recv().await) };
-            let has_room = pipeline.has_room();
+            let (has_room, due) = (pipeline.has_room(), self.deferral.as_ref().and_then(|deferral| deferral.due));
             tokio::select! {
                 turned = pipeline.turn() => turned.map_err(fault)?,
                 command = commands.recv(), if has_room => return Ok(command),
+                () = async { tokio::time::sleep_until(due.expect("checked by the guard")).await }, if due.is_some() => {
+                    self.flush(true).await?;
+                }
             }
         }
     }
@@ -225,8 +248,26 @@ impl FileTask {
         Ok(())
     }
 
-    async fn flush(&mut self, sync: bool) -> Result<(), Fault> {
+    /// Flushes a relayed stream and defers the commit. Returns `false` if the commit is needed now.
+    async fn flush_replicas(&mut self, sync: bool) -> Result<bool, Fault> {
+        let (Some(pipeline), Some(deferral)) = (&mut self.pipeline, &mut self.deferral) else { return Ok(false) };
+        if self.in_need || self.extended <= deferral.repeated {
+            return Ok(false);
+        }
+        pipeline.flush(sync).await.map_err(fault)?;
+        if pipeline.length().get() > self.extended {
+            deferral.due.get_or_insert_with(|| Instant::now() + COMMIT_DELAY);
+        }
+        Ok(!pipeline.is_in_need())
+    }
+
+    async fn flush(&mut self, mut sync: bool) -> Result<(), Fault> {
         let Some(pipeline) = &mut self.pipeline else { return Ok(()) };
+        if let Some(deferral) = &mut self.deferral {
+            // Recovery waits for a replica with the committed length, so that length has to survive a power cut.
+            sync |= pipeline.length().get() > self.extended;
+            deferral.due = None;
+        }
         pipeline.flush(sync).await.map_err(fault)?;
         if pipeline.is_in_need() {
             // What one datanode has is not safe. Another block takes the place of this one, which is copied meanwhile.
@@ -339,6 +380,9 @@ impl FileTask {
         self.pipeline = None;
         self.begun = true;
         self.extended = 0;
+        if let Some(deferral) = &mut self.deferral {
+            *deferral = CommitDeferral { repeated: 0, due: None };
+        }
         Ok(())
     }
 

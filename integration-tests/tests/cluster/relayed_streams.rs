@@ -1,0 +1,104 @@
+//! Streams of HDFS gateways, whose flushes are acknowledged ahead of their commit.
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use client::{Client, CreateOptions, FileWriter, InodeId, Quota};
+use integration_tests::{Cluster, Options, Pattern, no_disks_here, skipped, until};
+use types::Path;
+
+const PIECE: usize = 100_001;
+const NODES: [&str; 4] = ["nn1", "dn1", "dn2", "dn3"];
+
+struct RelayedFile {
+    client: Client,
+    inode: InodeId,
+    stream: FileWriter,
+}
+
+impl RelayedFile {
+    /// Creates /file with one piece. That first flush is committed.
+    async fn create(cluster: &Cluster) -> Result<Self> {
+        let client = cluster.client().await?;
+        let writer = client.relay().await?.writer("job");
+        let inode = writer.create(Path::parse(b"/file")?, &CreateOptions::default()).await?.inode;
+        let mut file = Self { client, inode, stream: writer.stream(inode).await? };
+        file.flush_piece(false).await?;
+        Ok(file)
+    }
+
+    async fn flush_piece(&mut self, sync: bool) -> Result<()> {
+        let start = self.stream.position() as usize;
+        self.stream.write(content(start / PIECE + 1).slice(start..)).await?;
+        Ok(self.stream.flush_replicas(sync).await?)
+    }
+}
+
+fn content(pieces: usize) -> Bytes {
+    Pattern(1).bytes(0, pieces * PIECE)
+}
+
+fn options() -> Options {
+    Options { namenodes: 1, superuser: true, ..Options::default() }.with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
+}
+
+/// Takes the file from its writer, and returns its content.
+async fn recover(cluster: &Cluster) -> Result<Vec<u8>> {
+    until("the file is recovered", async || Ok(cluster.ashlar(&["fs", "recover", "-f", "/file"]).is_ok())).await?;
+    Ok(cluster.ashlar_raw(&["fs", "cat", "/file"]).stdout)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flush_is_readable_at_once_and_committed_later() -> Result<()> {
+    let mut cluster = Cluster::start(options()).await?;
+    let mut file = RelayedFile::create(&cluster).await?;
+    let gateway = cluster.client().await?.relay().await?;
+    for pieces in 2..=4 {
+        if pieces == 4 {
+            cluster.kill("dn2")?;
+        }
+        file.flush_piece(false).await?;
+        let length = gateway.flushed_length(&gateway.client().stat(file.inode).await?).await?;
+        let mut bytes = vec![0; pieces * PIECE];
+        gateway.open_flushed(file.inode, length).await?.read_at(0, &mut bytes).await?;
+        ensure!(length == bytes.len() as u64 && bytes == content(pieces), "after {pieces} pieces: {length} bytes");
+    }
+    until("the length is committed", async || {
+        Ok(file.client.stat(file.inode).await?.length.get() == file.stream.position())
+    })
+    .await?;
+    file.stream.close().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_keeps_flushes_beyond_a_quota() -> Result<()> {
+    let cluster = Cluster::start(options()).await?;
+    let mut file = RelayedFile::create(&cluster).await?;
+    file.client.set_quota(Path::parse(b"/")?, Quota { raw_bytes: Some(1), inodes: None }).await?;
+    file.flush_piece(true).await?;
+    ensure!(file.stream.close().await.is_err(), "the quota refuses the length");
+    ensure!(recover(&cluster).await? == content(2));
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn power_cut_keeps_syncs_and_does_not_block_recovery() -> Result<()> {
+    if skipped("power_cut_keeps_syncs_and_does_not_block_recovery", &[no_disks_here()]) {
+        return Ok(());
+    }
+    for syncs in [false, true] {
+        let options = options().with("ASHLAR_DATANODE__RESERVE", "4MiB").with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB");
+        let mut cluster =
+            Cluster::start(NODES.into_iter().fold(options, |options, name| options.on_disk(name, 192))).await?;
+        let mut file = RelayedFile::create(&cluster).await?;
+        file.flush_piece(syncs).await?;
+        file.flush_piece(false).await?;
+        cluster.cut_power_and_restart(&NODES)?;
+        cluster.until_healthy().await?;
+        let found = recover(&cluster).await?;
+        let least = if syncs { 2 * PIECE } else { PIECE };
+        ensure!(found.len() >= least && content(3).starts_with(&found), "{} bytes are left", found.len());
+        cluster.finish(&[]).await?;
+    }
+    Ok(())
+}
