@@ -14,7 +14,7 @@ mod xattr;
 
 use std::sync::Arc;
 
-use client::{CallId, Client, Relay};
+use client::{CallId, Client, FileReader, Relay};
 use tokio_util::sync::CancellationToken;
 
 use crate::identity::accounts::Accounts;
@@ -24,6 +24,7 @@ use crate::peers::Peers;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{Empty, NumberResponse, TextMessage, TokenMessage};
 use crate::settings::Settings;
+pub(crate) use listing::{ACL_FLAG, SNAPSHOT_FLAG};
 pub(crate) use names::creation_error;
 pub(crate) use paths::place;
 pub(crate) use writing::{CREATE, OVERWRITE};
@@ -69,6 +70,16 @@ impl Call {
 
     pub(crate) fn client(&self) -> &Client {
         self.relay.client()
+    }
+
+    /// Opens a file with all bytes that its writer has flushed.
+    pub(crate) async fn open(&self, path: &str) -> Result<FileReader> {
+        let file = self.client().open(place(path)?).await?;
+        let length = self.relay.flushed_length(file.attributes()).await.map_err(|error| error.about(path))?;
+        if length == file.attributes().length.get() {
+            return Ok(file);
+        }
+        Ok(self.relay.open_flushed(file.attributes().inode, length).await.map_err(|error| error.about(path))?)
     }
 
     /// Returns a client for the steps that prepare the one change which the id of the call stands for.

@@ -10,7 +10,9 @@ import org.apache.hadoop.conf.Configuration;
 import org.apache.hadoop.fs.*;
 import org.apache.hadoop.fs.permission.*;
 import org.apache.hadoop.hdfs.DistributedFileSystem;
+import org.apache.hadoop.hdfs.client.HdfsDataOutputStream;
 import org.apache.hadoop.hdfs.protocol.*;
+import org.apache.hadoop.hdfs.web.WebHdfsFileSystem;
 import org.apache.hadoop.ipc.Client;
 import org.apache.hadoop.security.UserGroupInformation;
 import org.apache.hadoop.util.ToolRunner;
@@ -20,6 +22,10 @@ import org.junit.Test;
 public class BehaviorTests extends Fixture {
     private static DistributedFileSystem unprivileged() throws Exception {
         return client(UserGroupInformation.createRemoteUser("nobody"));
+    }
+
+    private WebHdfsFileSystem web() throws IOException {
+        return (WebHdfsFileSystem) FileSystem.get(URI.create(fs.getConf().get("test.webhdfs")), fs.getConf());
     }
 
     private static String shell(String... arguments) throws Exception {
@@ -38,14 +44,37 @@ public class BehaviorTests extends Fixture {
         byte[] content = random(2 * MIB + 700);
         try (FSDataOutputStream out = create(file)) {
             int start = 0;
-            for (int end : new int[] {1, 511, 513, 20_000, 70_000, MIB, MIB + 1, content.length}) {
+            for (int end : new int[] {1, 511, 513, 20_000, 70_000, 70_001, 75_000, MIB, MIB + 1, MIB + 9, content.length}) {
                 out.write(content, start, end - start);
                 if (end % 2 == 0) out.hsync(); else out.hflush();
                 assertArrayEquals(Arrays.copyOf(content, end), read(client(), file));
+                assertArrayEquals(Arrays.copyOf(content, end), read(web(), file));
                 start = end;
             }
         }
         assertEquals(3, fs.getFileBlockLocations(file, 0, content.length).length);
+    }
+
+    @Test public void hsyncUpdatesTheLengthOnRequest() throws Exception {
+        try (FSDataOutputStream out = create(file)) {
+            for (int round = 1; round <= 5; round++) {
+                out.write(random(50_000));
+                ((HdfsDataOutputStream) out).hsync(EnumSet.of(HdfsDataOutputStream.SyncFlag.UPDATE_LENGTH));
+                assertEquals(round * 50_000, fs.getFileStatus(file).getLen());
+            }
+        }
+    }
+
+    @Test public void writeOnlyFileCanBeContinued() throws Exception {
+        write(file, new byte[10]);
+        fs.setPermission(file, new FsPermission("622"));
+        try (FSDataOutputStream out = unprivileged().append(file)) {
+            for (int round = 0; round < 2; round++) {
+                out.write(new byte[100_000]);
+                ((HdfsDataOutputStream) out).hsync(EnumSet.of(HdfsDataOutputStream.SyncFlag.UPDATE_LENGTH));
+            }
+        }
+        assertArrayEquals(new byte[200_010], read(fs, file));
     }
 
     @Test public void appendsAndTruncationsKeepUnalignedContent() throws Exception {
@@ -73,8 +102,10 @@ public class BehaviorTests extends Fixture {
     @Test public void recoverLeaseFencesTheWriterAndKeepsItsFlushedBytes() throws Exception {
         for (int length : new int[] {100, 200_000}) {
             FSDataOutputStream out = create(file);
-            out.write(random(length));
-            out.hflush();
+            for (int half = 0; half < 2; half++) {
+                out.write(random(length), half * length / 2, length / 2);
+                out.hflush();
+            }
             DistributedFileSystem other = client();
             assertFails("AlreadyBeingCreatedException", () -> other.append(file));
             assertFails("AlreadyBeingCreatedException", () -> other.create(file, false));
@@ -164,7 +195,10 @@ public class BehaviorTests extends Fixture {
         write(file, random(100_000));
         write(new Path(dir, "old/gone"), new byte[1]);
         assertFails("SnapshotException", () -> fs.createSnapshot(dir, "one"));
+        assertFalse(fs.getFileStatus(dir).isSnapshotEnabled());
         fs.allowSnapshot(dir);
+        assertTrue(fs.getFileStatus(dir).isSnapshotEnabled() && web().getFileStatus(dir).isSnapshotEnabled());
+        assertEquals(1, Arrays.stream(fs.listStatus(dir.getParent())).filter(FileStatus::isSnapshotEnabled).count());
         Path one = fs.createSnapshot(dir, "one");
         fs.delete(new Path(dir, "old/gone"), false);
         fs.rename(new Path(dir, "old"), new Path(dir, "new"));
@@ -175,6 +209,7 @@ public class BehaviorTests extends Fixture {
         assertEquals(List.of("+\t./old/added", "-\t./old/gone", "M\t.", "M\t./file", "M\t./old", "R\t./old -> ./new"),
             fs.getSnapshotDiffReport(dir, "one", "two").getDiffList().stream().map(Object::toString).sorted().toList());
         assertEquals(2, fs.getSnapshotListing(dir).length);
+        assertEquals(one, web().getSnapshotListing(dir)[0].getFullPath());
         assertEquals(dir, fs.getSnapshottableDirListing()[0].getFullPath());
         assertFails("SnapshotAccessControlException", () -> fs.delete(new Path(one, "file"), false));
         assertFails("SnapshotException", () -> fs.delete(dir, true));
@@ -201,7 +236,7 @@ public class BehaviorTests extends Fixture {
         write(file, random(2 * MIB + 700));
         String expected = "MD5-of-2048MD5-of-512CRC32C:ecc439eadd761aa44ad179c072c608f5";
         assertEquals(expected, fs.getFileChecksum(file).toString());
-        assertEquals(expected, FileSystem.get(URI.create(fs.getConf().get("test.webhdfs")), fs.getConf()).getFileChecksum(file).toString());
+        assertEquals(expected, web().getFileChecksum(file).toString());
         Configuration conf = new Configuration();
         conf.set("dfs.checksum.combine.mode", "COMPOSITE_CRC");
         java.util.zip.CRC32C crc = new java.util.zip.CRC32C();
@@ -210,7 +245,7 @@ public class BehaviorTests extends Fixture {
     }
 
     @Test public void hadoopsWebHdfsClientWorks() throws Exception {
-        FileSystem web = FileSystem.get(URI.create(fs.getConf().get("test.webhdfs")), fs.getConf());
+        FileSystem web = web();
         Path path = new Path(dir, "a b+c%d");
         try (FSDataOutputStream out = web.create(path)) { out.write(random(300_000), 0, 100); }
         try (FSDataOutputStream out = web.append(path)) { out.write(random(300_000), 100, 299_900); }
@@ -221,6 +256,10 @@ public class BehaviorTests extends Fixture {
         assertArrayEquals(new byte[] {0, -1}, web.getXAttr(path, "user.one"));
         web.modifyAclEntries(path, AclEntry.parseAclSpec("user:nobody:r--", true));
         assertEquals(fs.getAclStatus(path), web.getAclStatus(path));
+        web.setStoragePolicy(path, "HOT");
+        assertEquals("HOT", web.getStoragePolicy(path).getName());
+        assertTrue(web.getAllStoragePolicies().contains(web.getStoragePolicy(path)));
+        web.unsetStoragePolicy(path);
         assertFails("FileNotFoundException", () -> web.getFileStatus(file));
         assertTrue(web.rename(path, file) && web.delete(file, false));
     }

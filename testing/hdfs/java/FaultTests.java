@@ -60,9 +60,13 @@ public class FaultTests extends Fixture {
 
     @Test public void fileOfLostClientAndGatewayIsRecoveredWithItsSyncedBytes() throws Exception {
         FSDataOutputStream out = create(file);
-        out.write(random(200_000));
-        out.hsync();
+        // Only the replicas know of the second half.
+        for (int half = 0; half < 2; half++) {
+            out.write(random(200_000), half * 100_000, 100_000);
+            out.hsync();
+        }
         control("kill " + portOf(out));
+        assertArrayEquals(random(200_000), read(client(), file));
         recoverLease(client(), file);
         assertArrayEquals(random(200_000), read(fs, file));
         assertThrows(IOException.class, () -> { out.write(1); out.close(); });

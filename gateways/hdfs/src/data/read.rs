@@ -67,7 +67,8 @@ impl DataConnection<'_> {
             return Err(ExceptionClass::InvalidToken.with("the block token is not for reading"));
         }
         let at = claims.path.as_deref().map_or_else(|| Ok(Place::from(InodeId::new(claims.inode))), place)?;
-        Ok(OpenBlock { file: relay.client().open(at).await?, header, claims, since: Instant::now() })
+        let file = relay.open_flushed(at, claims.start.saturating_add(claims.length)).await?;
+        Ok(OpenBlock { file, header, claims, since: Instant::now() })
     }
 
     /// Returns whether the client has read everything and keeps the connection.

@@ -1,6 +1,7 @@
 //! Receives a block and appends it to its file.
 //!
-//! `hflush` has no flag: the client waits for its acknowledgements. So each one follows a flush, which many packets can share.
+//! `hflush` has no flag: the client waits for its acknowledgements. So each one follows a flush, which many packets can share. The
+//! flush involves only the datanodes, and the stream commits its length in the background.
 
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use client::{Code, FileWriter, InodeId, NamedWriter};
 
 use super::DataConnection;
+use crate::operations::streams::StreamTurn;
 use crate::protocol::checksum;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::frames::{self, Packet};
@@ -60,7 +62,12 @@ impl FileTail {
 
     async fn flush(&mut self, sync: bool) -> Result<()> {
         let Some(stream) = &mut self.stream else { return Ok(()) };
-        Ok(if sync { stream.sync().await } else { stream.flush().await }?)
+        Ok(stream.flush_replicas(sync).await?)
+    }
+
+    async fn commit(&mut self) -> Result<()> {
+        let Some(stream) = &mut self.stream else { return Ok(()) };
+        Ok(stream.flush().await?)
     }
 
     /// Commits the block and returns the lease to the writer.
@@ -98,13 +105,7 @@ impl DataConnection<'_> {
         let turn = state.streams.take_over(inode).await;
         state.metrics.streams.inc();
         let (mut waiting, locations) = (PendingAcks::default(), request.targets.len() + 1);
-        let interrupted = async {
-            tokio::select! {
-                () = turn.replaced.cancelled() => {}
-                () = state.stop.cancelled() => {}
-            }
-        };
-        let received = self.receive(&request, &claims, &mut tail, &mut waiting, interrupted).await;
+        let received = self.receive(&request, &claims, &mut tail, &mut waiting, &turn).await;
         if received.is_err() && self.has_responded {
             // The client removes the first location, and continues at the next one.
             let mut statuses = vec![Status::Success.into(); locations];
@@ -125,7 +126,7 @@ impl DataConnection<'_> {
         claims: &BlockClaims,
         tail: &mut FileTail,
         waiting: &mut PendingAcks,
-        interrupted: impl Future<Output = ()>,
+        turn: &StreamTurn<'_>,
     ) -> Result<()> {
         if request.stage() != WriteStage::Create {
             tail.stream().await?;
@@ -136,11 +137,16 @@ impl DataConnection<'_> {
         }
         self.respond(Status::Success, BlockResponse::default()).await?;
         self.reader.read_size = READ_SIZE;
-        let (mut interrupted, locations) = (std::pin::pin!(interrupted), request.targets.len() + 1);
+        let (stop, locations) = (&self.state.stop, request.targets.len() + 1);
+        let mut interrupted = std::pin::pin!(stop.run_until_cancelled(turn.replaced.cancelled()));
         loop {
             let timeout = if waiting.sequences.is_empty() { self.state.settings().idle_timeout } else { BATCH_DELAY };
             let packet = tokio::select! {
-                () = &mut interrupted => return Err(ExceptionClass::Io.with("the gateway stops, or a newer stream has replaced this one")),
+                _ = &mut interrupted => return Err(ExceptionClass::Io.with("the gateway stops, or a newer stream has replaced this one")),
+                () = turn.commit_requested.notified() => {
+                    tail.commit().await?;
+                    continue;
+                }
                 packet = tokio::time::timeout(timeout, self.reader.next(frames::packet)) => packet,
             };
             let packet = match packet {

@@ -1,6 +1,6 @@
 //! The status of files, and listings of directories.
 
-use client::{Attributes, Code, Entry, Kind, Timestamp};
+use client::{Attributes, Code, InodeStatus, Kind, Name, Timestamp};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 
@@ -15,6 +15,9 @@ use crate::protocol::messages::{
 pub(super) const MODE_BITS: u32 = 0o1777;
 /// Marks a file with an ACL in its permission, for clients before Hadoop 3.
 const ACL_BIT: u32 = 1 << 12;
+/// The flags of a status.
+pub(crate) const ACL_FLAG: u32 = 1;
+pub(crate) const SNAPSHOT_FLAG: u32 = 8;
 const CONCURRENT_ENTRIES: usize = 64;
 /// A batched listing ends with the page that reaches this number of entries.
 const BATCH_ENTRIES: usize = 1000;
@@ -32,44 +35,66 @@ pub(super) fn existing<T>(result: Result<T, client::Error>) -> Result<Option<T>>
     }
 }
 
+/// The names of the owner and the group of a file.
+struct OwnerNames {
+    ids: (u32, u32),
+    user: String,
+    group: String,
+}
+
+fn file_status(name: &[u8], attributes: &Attributes, allows_snapshots: bool, owner: &OwnerNames) -> FileStatus {
+    let (kind, length) = match attributes.kind {
+        Kind::Directory => (FileType::Directory, 0),
+        Kind::Symlink => (FileType::Symlink, 0),
+        _ => (FileType::File, attributes.length.get()),
+    };
+    let has_acl = attributes.access_acl || attributes.default_acl;
+    let allows_snapshots = allows_snapshots && !client::is_in_snapshot(attributes.inode);
+    FileStatus {
+        kind: kind.into(),
+        name: name.to_vec(),
+        length,
+        permission: Permission { mode: attributes.mode & MODE_BITS | if has_acl { ACL_BIT } else { 0 } },
+        owner: owner.user.clone(),
+        group: owner.group.clone(),
+        modified: millis(attributes.mtime),
+        accessed: millis(attributes.atime),
+        target: attributes.target.clone(),
+        replication: Some(attributes.replication.into()),
+        block_size: Some(attributes.block_size.get()),
+        locations: None,
+        id: Some(attributes.inode.get()),
+        children: Some(attributes.usage.map_or(0, |usage| i32::try_from(usage.entries).unwrap_or(i32::MAX))),
+        flags: Some(if has_acl { ACL_FLAG } else { 0 } | if allows_snapshots { SNAPSHOT_FLAG } else { 0 }),
+    }
+}
+
 impl Call {
-    pub(super) async fn status_of(&self, name: &[u8], attributes: &Attributes) -> Result<FileStatus> {
-        let (kind, length) = match attributes.kind {
-            Kind::Directory => (FileType::Directory, 0),
-            Kind::Symlink => (FileType::Symlink, 0),
-            _ => (FileType::File, attributes.length.get()),
-        };
-        let has_acl = attributes.access_acl || attributes.default_acl;
-        Ok(FileStatus {
-            kind: kind.into(),
-            name: name.to_vec(),
-            length,
-            permission: Permission { mode: attributes.mode & MODE_BITS | if has_acl { ACL_BIT } else { 0 } },
-            owner: self.accounts().user_name(attributes.uid).await?,
-            group: self.accounts().group_name(attributes.gid).await?,
-            modified: millis(attributes.mtime),
-            accessed: millis(attributes.atime),
-            target: attributes.target.clone(),
-            replication: Some(attributes.replication.into()),
-            block_size: Some(attributes.block_size.get()),
-            locations: None,
-            id: Some(attributes.inode.get()),
-            children: Some(attributes.usage.map_or(0, |usage| i32::try_from(usage.entries).unwrap_or(i32::MAX))),
-            flags: Some(has_acl.into()),
-        })
+    async fn owner_names(&self, &Attributes { uid, gid, .. }: &Attributes) -> Result<OwnerNames> {
+        let (user, group) = (self.accounts().user_name(uid).await?, self.accounts().group_name(gid).await?);
+        Ok(OwnerNames { ids: (uid, gid), user, group })
     }
 
-    async fn optional_status(&self, found: Result<Attributes, client::Error>) -> Result<StatusResponse> {
-        let Some(attributes) = existing(found)? else { return Ok(StatusResponse { status: None }) };
-        Ok(StatusResponse { status: Some(self.status_of(b"", &attributes).await?) })
+    /// Returns a status without the flag for snapshots.
+    pub(super) async fn status_of(&self, name: &[u8], attributes: &Attributes) -> Result<FileStatus> {
+        Ok(file_status(name, attributes, false, &self.owner_names(attributes).await?))
+    }
+
+    async fn full_status(&self, name: &[u8], found: &InodeStatus) -> Result<FileStatus> {
+        Ok(file_status(name, &found.attributes, found.allows_snapshots, &self.owner_names(&found.attributes).await?))
+    }
+
+    async fn optional_status(&self, found: Result<InodeStatus, client::Error>) -> Result<StatusResponse> {
+        let Some(found) = existing(found)? else { return Ok(StatusResponse { status: None }) };
+        Ok(StatusResponse { status: Some(self.full_status(b"", &found).await?) })
     }
 
     pub(crate) async fn file_info(&self, request: PathRequest) -> Result<StatusResponse> {
-        self.optional_status(self.client().stat(place(&request.path)?).await).await
+        self.optional_status(self.client().status(place(&request.path)?).await).await
     }
 
     pub(crate) async fn link_info(&self, request: PathRequest) -> Result<StatusResponse> {
-        self.optional_status(self.client().lstat(place(&request.path)?).await).await
+        self.optional_status(self.client().link_status(place(&request.path)?).await).await
     }
 
     pub(crate) async fn link_target(&self, request: PathRequest) -> Result<TextMessage> {
@@ -78,10 +103,10 @@ impl Call {
     }
 
     pub(crate) async fn located_file_info(&self, request: PathRequest) -> Result<StatusResponse> {
-        let Some(attributes) = existing(self.client().stat(place(&request.path)?).await)? else {
+        let Some(found) = existing(self.client().status(place(&request.path)?).await)? else {
             return Ok(StatusResponse { status: None });
         };
-        let entry = self.entry_status(&request.path, b"", attributes, true).await?;
+        let entry = self.entry_status(&request.path, b"", found, true).await?;
         Ok(StatusResponse { status: Some(entry) })
     }
 
@@ -90,12 +115,12 @@ impl Call {
         &self,
         path: &str,
         name: &[u8],
-        mut attributes: Attributes,
+        mut found: InodeStatus,
         with_locations: bool,
     ) -> Result<FileStatus> {
-        if attributes.kind == Kind::Symlink {
-            match self.client().stat(place(path)?).await {
-                Ok(target) => attributes = target,
+        if found.attributes.kind == Kind::Symlink {
+            match self.client().status(place(path)?).await {
+                Ok(target) => found = target,
                 Err(error)
                     if matches!(
                         error.code(),
@@ -104,31 +129,48 @@ impl Call {
                 Err(error) => return Err(error.into()),
             }
         }
-        let mut status = self.status_of(name, &attributes).await?;
+        let mut status = self.full_status(name, &found).await?;
         if with_locations && status.kind() == FileType::File {
-            status.locations = Some(self.locations_in_listing(path, &attributes).await?);
+            status.locations = Some(self.locations_in_listing(path, &found.attributes).await?);
         }
         Ok(status)
     }
 
     pub(crate) async fn listing(&self, request: ListingRequest) -> Result<ListingResponse> {
         let ListingRequest { path, after, with_locations } = &request;
-        let (entries, more) = match self.client().list_page(place(path)?, after).await {
+        let (entries, more) = match self.client().status_page(place(path)?, after).await {
             Ok(page) => page,
             Err(error) if error.code() == Code::NotFound => return Ok(ListingResponse { listing: None }),
             Err(error) if error.code() == Code::NotDirectory => {
                 // A file is listed as one entry without a name.
-                let file = self.client().stat(place(path)?).await?;
+                let file = self.client().status(place(path)?).await?;
                 let entries = vec![self.entry_status(path, b"", file, *with_locations).await?];
                 return Ok(ListingResponse { listing: Some(Listing { entries, remaining: 0 }) });
             }
             Err(error) => return Err(error.into()),
         };
-        let statuses = stream::iter(entries).map(|Entry { name, attributes }| async move {
-            self.entry_status(&paths::child(path, name.as_bytes()), name.as_bytes(), attributes, *with_locations).await
-        });
-        let entries = statuses.buffered(CONCURRENT_ENTRIES).try_collect().await?;
+        let entries = if *with_locations || entries.iter().any(|(_, found)| found.attributes.kind == Kind::Symlink) {
+            let statuses = stream::iter(entries).map(|(name, found)| async move {
+                self.entry_status(&paths::child(path, name.as_bytes()), name.as_bytes(), found, *with_locations).await
+            });
+            statuses.buffered(CONCURRENT_ENTRIES).try_collect().await?
+        } else {
+            self.plain_statuses(&entries).await?
+        };
         Ok(ListingResponse { listing: Some(Listing { entries, remaining: more.into() }) })
+    }
+
+    /// Converts entries that need no further query. Neighbors usually have the same owner.
+    async fn plain_statuses(&self, entries: &[(Name, InodeStatus)]) -> Result<Vec<FileStatus>> {
+        let (mut statuses, mut last) = (Vec::with_capacity(entries.len()), None::<OwnerNames>);
+        for (name, InodeStatus { attributes, allows_snapshots, .. }) in entries {
+            let owner = match last.take().filter(|last| last.ids == (attributes.uid, attributes.gid)) {
+                Some(owner) => owner,
+                None => self.owner_names(attributes).await?,
+            };
+            statuses.push(file_status(name.as_bytes(), attributes, *allows_snapshots, last.insert(owner)));
+        }
+        Ok(statuses)
     }
 
     pub(crate) async fn batched_listing(&self, request: BatchedListingRequest) -> Result<BatchedListingResponse> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use client::{Attributes, Code, ExtentLocation, InodeId, Kind};
+use client::{Attributes, ByteSize, Code, ExtentLocation, InodeId, Kind};
 
 use super::{Call, place};
 use crate::identity::{Proof, block_token};
@@ -134,13 +134,17 @@ impl Call {
 
     pub(crate) async fn block_locations(&self, request: LocationsRequest) -> Result<LocationsResponse> {
         let range = request.offset..request.offset.saturating_add(request.length);
-        let (file, extents) = self.client().locate(place(&request.path)?, range.clone()).await?;
+        let (mut file, extents) = self.client().locate(place(&request.path)?, range.clone()).await?;
+        file.length =
+            ByteSize::new(self.relay.flushed_length(&file).await.map_err(|error| error.about(&request.path))?);
         Ok(LocationsResponse { locations: Some(self.blocks(&request.path, &file, &extents, range)?) })
     }
 
     /// Returns the blocks of a file that the caller may list but perhaps not read. A read checks the permission again.
     pub(super) async fn locations_in_listing(&self, path: &str, file: &Attributes) -> Result<LocatedBlocks> {
-        let range = 0..file.length.get();
+        // One unavailable block must not fail a listing, whose lengths may lag.
+        let length = self.relay.flushed_length(file).await.map_or(file.length, ByteSize::new);
+        let (file, range) = (&Attributes { length, ..file.clone() }, 0..length.get());
         let extents = match file.kind == Kind::File && !range.is_empty() {
             false => Vec::new(),
             true => match self.client().locate(file.inode, range.clone()).await {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use client::InodeId;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio_util::sync::CancellationToken;
 
 #[derive(Debug, Default)]
@@ -14,6 +14,7 @@ pub(crate) struct Streams(Mutex<HashMap<InodeId, NewestStream>>);
 struct NewestStream {
     lock: Arc<tokio::sync::Mutex<()>>,
     replaced: CancellationToken,
+    commit_requested: Arc<Notify>,
 }
 
 /// The right to write a file, until it is dropped.
@@ -24,6 +25,8 @@ pub(crate) struct StreamTurn<'a> {
     guard: Option<OwnedMutexGuard<()>>,
     /// Cancelled when a newer stream waits.
     pub(crate) replaced: CancellationToken,
+    /// Notified when a client waits for the commit of the flushed length.
+    pub(crate) commit_requested: Arc<Notify>,
 }
 
 impl Streams {
@@ -33,15 +36,24 @@ impl Streams {
 
     /// Asks the present stream of a file to end, and waits until it has.
     pub(crate) async fn take_over(&self, inode: InodeId) -> StreamTurn<'_> {
-        let mut turn = StreamTurn { streams: self, inode, guard: None, replaced: CancellationToken::new() };
+        let (replaced, commit_requested) = (CancellationToken::new(), Arc::default());
+        let mut turn = StreamTurn { streams: self, inode, guard: None, replaced, commit_requested };
         let lock = {
             let mut entries = self.entries();
             let newest = entries.entry(inode).or_default();
             std::mem::replace(&mut newest.replaced, turn.replaced.clone()).cancel();
+            newest.commit_requested = turn.commit_requested.clone();
             newest.lock.clone()
         };
         turn.guard = Some(lock.lock_owned().await);
         turn
+    }
+
+    /// Asks the stream of a file, if this gateway has it, to commit its length now.
+    pub(crate) fn request_commit(&self, inode: InodeId) {
+        if let Some(newest) = self.entries().get(&inode) {
+            newest.commit_requested.notify_one();
+        }
     }
 }
 

@@ -3,6 +3,8 @@
 //! The cluster does not know the blocks of HDFS. A new block is a token for the bytes from the present end of the file, so the methods
 //! for blocks only check the lease.
 
+use std::time::{Duration, Instant};
+
 use client::{Attributes, ByteSize, Code, ContentOptions, CreateOptions, InodeId, NamedWriter};
 use tracing::warn;
 
@@ -26,6 +28,8 @@ pub(crate) const OVERWRITE: u32 = 2;
 /// The cluster needs a block size that is a multiple of this. Clients use the size that `create` returns.
 const BLOCK_ALIGNMENT: u64 = 4096;
 const ALL_OPEN_FILES: u32 = 1;
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Call {
     fn writer(&self, name: &str) -> NamedWriter {
@@ -153,15 +157,27 @@ impl Call {
         self.file_of_block(&request.writer, &request.block).await.map(|_| Empty {})
     }
 
-    /// Every acknowledged length is already committed.
+    /// For `UPDATE_LENGTH`, waits until the stream has committed the flushed length. The stream may be at another gateway.
     pub(crate) async fn fsync(&self, request: FsyncRequest) -> Result<Empty> {
-        let inode = self.inode(&request.path, request.id).await?;
-        Ok(self
-            .writer(&request.writer)
-            .file(inode, false)
-            .await
-            .map(|_| Empty {})
-            .map_err(|error| error.about(&request.path))?)
+        let (writer, inode) = (self.writer(&request.writer), self.inode(&request.path, request.id).await?);
+        let about_path = |error: client::Error| error.about(&request.path);
+        let mut file = writer.file(inode, false).await.map_err(about_path)?;
+        if request.last_block_length() < 0 {
+            return Ok(Empty {});
+        }
+        let (flushed, started) = (self.relay.flushed_length(&file).await.map_err(about_path)?, Instant::now());
+        if file.length.get() < flushed {
+            self.state.streams.request_commit(inode);
+        }
+        while file.length.get() < flushed {
+            if started.elapsed() >= COMMIT_TIMEOUT {
+                return Err(ExceptionClass::Retriable
+                    .with(format!("the stream of {} has not committed its length", request.path)));
+            }
+            tokio::time::sleep(started.elapsed().min(MAX_POLL_INTERVAL)).await;
+            file = writer.file(inode, false).await.map_err(about_path)?;
+        }
+        Ok(Empty {})
     }
 
     pub(crate) async fn complete(&self, request: CompleteRequest) -> Result<BoolResponse> {

@@ -19,7 +19,7 @@ use crate::protocol::messages::{BlockChecksumType, CreateRequest, Permission};
 const FILE_MODE: Permission = Permission { mode: 0o644 };
 
 pub(super) async fn open(call: &Call, query: &Query) -> Result<Response<Body>> {
-    let mut file = call.client().open(place(&query.path)?).await?;
+    let mut file = call.open(&query.path).await?;
     let (offset, size) = (query.value("offset")?.unwrap_or(0), file.attributes().length.get());
     if offset > size {
         return Err(
@@ -41,7 +41,7 @@ pub(super) async fn open(call: &Call, query: &Query) -> Result<Response<Body>> {
 }
 
 pub(super) async fn checksum(call: &Call, query: &Query) -> Result<Value> {
-    let mut file = call.client().open(place(&query.path)?).await?;
+    let mut file = call.open(&query.path).await?;
     let (length, block_size) = (file.attributes().length.get(), file.attributes().block_size.get().max(1));
     let mut blocks = Vec::new();
     for start in (0..length).step_by(block_size as usize) {

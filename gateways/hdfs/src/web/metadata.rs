@@ -97,6 +97,10 @@ pub(super) async fn run(call: &Call, method: &str, query: &Query) -> Result<Opti
             done(call.rename_snapshot(RenameSnapshotRequest { path, from, to }).await?)
         }
         ("DELETE", "DELETESNAPSHOT") => done(call.delete_snapshot(snapshot).await?),
+        ("PUT", "SETSTORAGEPOLICY") => {
+            done(call.set_storage_policy(PathAndName { path, name: Some(query.required("storagepolicy")?) }).await?)
+        }
+        ("POST", "UNSETSTORAGEPOLICY") => done(call.nothing_at(query.path_request()).await?),
         ("PUT", "RENEWDELEGATIONTOKEN") => Some(json!({"long": call.renew_token(token()?).await?.number})),
         ("PUT", "CANCELDELEGATIONTOKEN") => done(call.cancel_token(token()?).await?),
         _ => return Err(unknown(method, query)),
@@ -169,6 +173,18 @@ async fn get(call: &Call, query: &Query) -> Result<Value> {
                 json!({"dirStatus": status, "parentFullPath": parent, "snapshotNumber": found.count, "snapshotQuota": found.limit})
             });
             json!({"SnapshottableDirectoryList": directories.collect::<Value>()})
+        }
+        "GETSNAPSHOTLIST" => {
+            let snapshots = call.snapshots(request).await?.list.unwrap_or_default().snapshots;
+            json!({"SnapshotList": snapshots.iter().map(results::snapshot).collect::<Value>()})
+        }
+        "GETALLSTORAGEPOLICY" => {
+            let policies: Value =
+                call.storage_policies(Empty {}).await?.policies.iter().map(results::storage_policy).collect();
+            json!({"BlockStoragePolicies": {"BlockStoragePolicy": policies}})
+        }
+        "GETSTORAGEPOLICY" => {
+            json!({"BlockStoragePolicy": call.storage_policy(request).await?.policies.first().map(results::storage_policy)})
         }
         "GETDELEGATIONTOKEN" => {
             let renewer = TextMessage { text: query.text("renewer").unwrap_or_else(|| call.login.name.clone()) };

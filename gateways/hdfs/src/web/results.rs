@@ -4,9 +4,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
+use crate::operations::{ACL_FLAG, SNAPSHOT_FLAG};
 use crate::protocol::exception::Result;
 use crate::protocol::messages::{
-    AclEntry, AclStatus, ContentSummary, Difference, FileStatus, FileType, LocatedBlock, Token, Xattr,
+    AclEntry, AclStatus, ContentSummary, Difference, FileStatus, FileType, LocatedBlock, SnapshotStatus, StoragePolicy,
+    Token, Xattr,
 };
 use crate::protocol::writable;
 
@@ -35,8 +37,10 @@ pub(super) fn status(status: &FileStatus) -> Value {
         "storagePolicy": 0,
         "type": kind,
     });
-    if status.flags() & 1 != 0 {
-        value["aclBit"] = true.into();
+    for (flag, key) in [(ACL_FLAG, "aclBit"), (SNAPSHOT_FLAG, "snapshotEnabled")] {
+        if status.flags() & flag != 0 {
+            value[key] = true.into();
+        }
     }
     if let Some(target) = &status.target {
         value["symlink"] = text(target);
@@ -113,6 +117,23 @@ pub(super) fn difference(difference: &Difference) -> Value {
     });
     let Difference { path, from, to, .. } = difference;
     json!({"SnapshotDiffReport": {"diffList": entries.collect::<Value>(), "fromSnapshot": from, "snapshotRoot": path, "toSnapshot": to}})
+}
+
+pub(super) fn snapshot(snapshot: &SnapshotStatus) -> Value {
+    let directory = snapshot.directory.strip_suffix(b"/").unwrap_or(&snapshot.directory);
+    let path = text(&[directory, b"/.snapshot/", &snapshot.status.name].concat());
+    json!({"snapshotID": snapshot.id, "deletionStatus": "ACTIVE", "fullPath": path, "dirStatus": status(&snapshot.status)})
+}
+
+pub(super) fn storage_policy(policy: &StoragePolicy) -> Value {
+    json!({
+        "id": policy.id,
+        "name": policy.name,
+        "storageTypes": vec!["DISK"; policy.creation.types.len()],
+        "creationFallbacks": [],
+        "replicationFallbacks": [],
+        "copyOnCreateFile": false,
+    })
 }
 
 pub(super) fn token(token: &Token) -> Value {
