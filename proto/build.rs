@@ -13,6 +13,7 @@ fn main() -> std::io::Result<()> {
         "policies",
         "upgrade",
         "backup",
+        "classes",
         "describe",
         "space",
         "identities",
@@ -20,6 +21,7 @@ fn main() -> std::io::Result<()> {
         "relay",
         "sessions",
         "snapshots",
+        "stripes",
         "versions",
     ]
     .map(|name| root.join(format!("ashlar/v1/{name}.proto")));

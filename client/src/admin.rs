@@ -3,6 +3,8 @@
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod balance;
+pub(crate) mod class_cache;
+pub(crate) mod classes;
 pub(crate) mod examine;
 pub(crate) mod fsck;
 pub(crate) mod identities;
@@ -15,6 +17,7 @@ pub(crate) mod report;
 pub(crate) mod sessions;
 pub(crate) mod space;
 pub(crate) mod status;
+pub(crate) mod stripes;
 pub(crate) mod upgrade;
 pub(crate) mod users;
 pub(crate) mod volumes;
@@ -34,7 +37,7 @@ use crate::metadata::other_server;
 use crate::model::attributes::Defaults;
 use crate::model::config::Config;
 use crate::model::error::{Error, Fault};
-use status::MemberStatus;
+use status::{DetailedStatus, MemberStatus};
 
 /// A member that does not answer by then is reported as such.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -93,6 +96,11 @@ impl Admin {
 
     /// Returns the address of each configured namenode, with its status or the error of the request.
     pub async fn status(&self) -> Vec<(String, Result<MemberStatus, Error>)> {
+        let answers = self.detailed_status().await.into_iter();
+        answers.map(|(address, status)| (address, status.map(|status| status.member))).collect()
+    }
+
+    async fn detailed_status(&self) -> Vec<(String, Result<DetailedStatus, Error>)> {
         let asked = self.config.namenodes.iter().map(|address| async move {
             let answer = within(self.patience(), while_reachable(address, self.member_status(address))).await;
             (address.clone(), answer.map_err(|fault| Error::new("get the status of", address, fault)))
@@ -101,17 +109,20 @@ impl Admin {
     }
 
     /// As [`Self::status`], including the members that are not configured.
-    pub(crate) async fn status_of_all_members(&self) -> Vec<(String, Result<MemberStatus, Error>)> {
-        let mut answers = self.status().await;
+    pub(crate) async fn status_of_all_members(&self) -> Vec<(String, Result<DetailedStatus, Error>)> {
+        let mut answers = self.detailed_status().await;
         // Members that the configuration does not list are known to those it does.
-        let known = answers.iter().filter_map(|(_, status)| status.as_ref().ok()).flat_map(|status| &status.members);
+        let known =
+            answers.iter().filter_map(|(_, status)| status.as_ref().ok()).flat_map(|status| &status.member.members);
         let mut others: Vec<_> = known.map(|member| member.address.clone()).collect();
         // Of a member that has just been added, others may not know the address yet.
         others.retain(|address| !address.is_empty() && !self.config.namenodes.contains(address));
         others.sort();
         others.dedup();
         if !others.is_empty() {
-            answers.extend(Admin::unconnected(&Config { namenodes: others, ..self.config.clone() }).status().await);
+            answers.extend(
+                Admin::unconnected(&Config { namenodes: others, ..self.config.clone() }).detailed_status().await,
+            );
         }
         answers
     }
@@ -329,7 +340,7 @@ impl Admin {
         Ok(AdminClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE))
     }
 
-    async fn member_status(&self, address: &str) -> Result<MemberStatus, Fault> {
+    async fn member_status(&self, address: &str) -> Result<DetailedStatus, Fault> {
         let asked = async {
             let answer = self.dial(address).await?.status(v1::StatusRequest {}).await;
             answer.map_err(|status| failed(&status))
@@ -343,7 +354,7 @@ impl Admin {
                 });
             }
         };
-        status::status(answer.into_inner())
+        status::detailed(answer.into_inner())
     }
 
     async fn transfer_from(&self, address: &str, node: Option<NodeId>) -> Result<(NodeId, u64), Fault> {

@@ -64,6 +64,8 @@ pub(crate) struct ClientState {
     /// Blocks taken in advance.
     pub(crate) spares: Arc<Spares>,
     pub(crate) remembered: Arc<Remembered>,
+    /// The class of everything that this handle creates; `None` leaves it to the directory.
+    pub(crate) storage_class: Option<Arc<str>>,
     /// The writers' tasks: each ends soon after its handle, in order.
     pub(crate) tasks: TaskTracker,
 }
@@ -129,6 +131,7 @@ impl Client {
             buffers,
             spares: Arc::default(),
             remembered: Arc::default(),
+            storage_class: None,
             tasks: TaskTracker::new(),
         })))
     }
@@ -173,12 +176,30 @@ impl Client {
         self.sharing(self.0.metadata.under_session(session), self.0.config.clone())
     }
 
+    /// Returns a client that shares this connection and creates everything in another storage class.
+    pub(crate) fn storing_in(&self, storage_class: Option<Arc<str>>) -> Self {
+        if storage_class == self.0.storage_class {
+            return self.clone();
+        }
+        let state = self.shared_state(self.0.metadata.clone(), self.0.config.clone());
+        Self(Arc::new(ClientState { storage_class, ..state }))
+    }
+
+    /// Returns the class of this handle as a request carries it.
+    pub(crate) fn wire_class(&self) -> String {
+        self.0.storage_class.as_deref().unwrap_or_default().to_owned()
+    }
+
     fn sharing(&self, metadata: Metadata, config: Config) -> Self {
+        Self(Arc::new(self.shared_state(metadata, config)))
+    }
+
+    fn shared_state(&self, metadata: Metadata, config: Config) -> ClientState {
         let ClientState { datanodes, write_memory, read_memory, buffers, spares, remembered, tasks, .. } = &*self.0;
         let (datanodes, buffers, tasks) = (Arc::clone(datanodes), buffers.clone(), tasks.clone());
         let (write_memory, read_memory) = (write_memory.clone(), read_memory.clone());
         let (spares, remembered) = (Arc::clone(spares), Arc::clone(remembered));
-        Self(Arc::new(ClientState {
+        ClientState {
             config,
             metadata,
             datanodes,
@@ -187,8 +208,9 @@ impl Client {
             buffers,
             spares,
             remembered,
+            storage_class: self.0.storage_class.clone(),
             tasks,
-        }))
+        }
     }
 
     /// Closes the session and immediately releases its remaining leases.

@@ -14,6 +14,7 @@ pub(crate) mod relay;
 pub(crate) mod session;
 pub(crate) mod snapshots;
 pub(crate) mod status;
+pub(crate) mod storage_class;
 pub(crate) mod trash;
 pub(crate) mod unnamed;
 pub(crate) mod watcher;

@@ -7,6 +7,7 @@ mod assessment;
 mod finding;
 mod findings;
 mod look;
+mod media;
 mod occupancy;
 mod overview;
 mod probe;
@@ -28,6 +29,7 @@ pub use crate::admin::report::Duplicate;
 pub use assessment::{AddressOrigin, Assessment};
 pub use finding::{Cause, HealthFinding, Severity};
 pub use look::leader_first;
+pub use media::MediumSpace;
 pub use occupancy::{DetailedOverview, Occupancy};
 pub use overview::{Blocks, Datanodes, MemberLine, Overview, Space};
 

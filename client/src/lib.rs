@@ -52,8 +52,12 @@ pub use admin::Admin;
 pub use admin::audit::AuditEntry;
 pub use admin::backup::Backup;
 pub use admin::balance::{BalanceOptions, BalanceOutline, BalanceVolume};
+pub use admin::class_cache::ClassCache;
+pub use admin::classes::{ClassUsage, StageUsage};
 pub use admin::examine::{BrokenLink, DatanodeSigns, Examined, StuckFile};
-pub use admin::fsck::{CheckedBlock, Finding, Found, Fsck, Looked, ReplicaPlace};
+pub use admin::fsck::{
+    BlockCondition, CheckedBlock, CheckedStripe, DetailedFinding, Finding, Found, Fsck, Looked, ReplicaPlace,
+};
 pub use admin::identities::{ExpelledNode, Invitation, JoinedNode, KeyOwner, ParseInvitationError};
 pub use admin::incidents::{Incident, IncidentKind};
 pub use admin::jobs::{
@@ -68,6 +72,7 @@ pub use admin::status::{
     DatanodeReport, Held, Liveness, LogStatistics, Member, MemberStatus, Redundancy, SafeMode, ScrubPass, Service,
     StorageReport, Tally,
 };
+pub use admin::stripes::{BacklogReason, CodingBacklog, StripeCount, StripeSummary};
 pub use admin::upgrade::{NodeLevel, UpgradeStatus};
 pub use admin::users::{NamedUser, UserChange};
 pub use admin::volumes::{VolumeDetails, VolumeDrain};
@@ -101,6 +106,7 @@ pub use model::snapshot::{
     Snapshot, SnapshotDirectory, SnapshotOrigin, SnapshotSchedule, SnapshotSpace, SnapshotSummary, is_in_snapshot,
     snapshots_of,
 };
+pub use model::storage_class::{ClassCatalog, ClassProgress};
 pub use replication::mirror::{Mirror, MirrorOptions, MirrorRound};
 pub use replication::progress::TransferProgress;
 pub use replication::verify::MirrorMismatch;
@@ -109,6 +115,7 @@ pub use replication::verify::MirrorMismatch;
 pub use bytes::Bytes;
 pub use tls::{Credentials, KeyPair, PublicKey};
 pub use types::acl::Acl;
+pub use types::storage_class::{ClassError, ClassStage, CodeChoice, ErasureCode, Medium, StorageClass};
 pub use types::{
     BlockId, ByteSize, ClusterId, ClusterLevel, Code, DiskId, ErrorKind, GenStamp, InodeId, JobId, Name, NodeId, Path,
     SessionId, SnapshotId, StorageId, Timestamp, TrashId, VersionId,

@@ -1,6 +1,7 @@
 //! The metadata side: operations go to one task, which owns the stream to the leader. Queries may go to another, with a
 //! stream to any member.
 
+mod classes;
 mod connection;
 pub(crate) mod credentials;
 mod deferred;
@@ -21,12 +22,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use types::{ClusterId, Code, SessionId};
+use types::{ClusterId, ClusterLevel, Code, SessionId};
 
 use crate::model::attributes::{Attributes, Defaults};
 use crate::model::config::{Config, ReadFrom};
 use crate::model::error::Fault;
 use crate::model::wire;
+use classes::ClassState;
 use connection::{Connection, Lead, Welcome};
 use credentials::NamenodeConnector;
 use deferred::Deferral;
@@ -95,6 +97,7 @@ pub(crate) struct Metadata {
     deferral: Arc<OnceLock<Arc<Deferral>>>,
     connector: NamenodeConnector,
     snapshot_inodes: Arc<SnapshotInodes>,
+    classes: Arc<ClassState>,
 }
 
 impl Metadata {
@@ -113,7 +116,9 @@ impl Metadata {
         let connection =
             Connection::new((config.clone(), connector.clone()), receiver, Some(lead), stop.clone(), newest.clone());
         let mut tasks = vec![AbortOnDropHandle::new(tokio::spawn(connection.run()))];
-        let Welcome { cluster, defaults, acts_for } = welcome.await.map_err(|_| Fault::Closed)??;
+        let Welcome { cluster, defaults, acts_for, level } = welcome.await.map_err(|_| Fault::Closed)??;
+        let classes = Arc::<ClassState>::default();
+        classes.record_level(level);
         let reads = (config.read_from == ReadFrom::Any).then(|| {
             let (reads, receiver) = mpsc::channel(QUEUE);
             let connection =
@@ -140,6 +145,7 @@ impl Metadata {
             deferral: Arc::default(),
             connector,
             snapshot_inodes: Arc::default(),
+            classes,
         })
     }
 
@@ -225,6 +231,30 @@ impl Metadata {
         &self.snapshot_inodes
     }
 
+    pub(crate) fn classes(&self) -> &ClassState {
+        &self.classes
+    }
+
+    /// Fails below cluster level 3, where an older namenode would ignore the class in a request.
+    pub(crate) async fn require_classes(&self) -> Result<(), Fault> {
+        // The level may have been raised since the handshake.
+        if !self.classes.is_supported() {
+            Box::pin(self.classes.refresh_level(self.leader_level())).await;
+        }
+        self.classes.is_supported().then_some(()).ok_or_else(|| Fault::Refused {
+            code: Code::NotSupported,
+            message: "storage classes need cluster level 3; see `ashlar admin upgrade`".to_owned(),
+        })
+    }
+
+    /// Returns the level that the leader reports on a new stream, if it replies.
+    async fn leader_level(&self) -> Option<u32> {
+        let (cluster, level) = (self.cluster.as_bytes().to_vec(), ClusterLevel::HIGHEST.get());
+        let hello = v1::Hello { protocol: proto::PROTOCOL, cluster, level, ..v1::Hello::default() };
+        let (_, stream) = dial::dial(self.connector.clone(), self.leader()?, hello, LEAVING).await;
+        Some(stream.ok()?.welcome.level)
+    }
+
     pub(crate) fn connector(&self) -> &NamenodeConnector {
         &self.connector
     }
@@ -270,7 +300,7 @@ impl Metadata {
 
     /// Sends one operation and waits for its answer, as [`Self::ask`] does. Symbolic links on the way are followed.
     pub(crate) async fn call(&self, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
-        follow::call(self, op, scope).await
+        follow::call(self, op, scope).await.inspect(|(reply, _)| self.classes.record_reply(reply))
     }
 
     /// What is at a place in the end, if that is a symbolic link.
@@ -397,6 +427,7 @@ impl Metadata {
             v1::reply::Result::Path(_) => "path",
             v1::reply::Result::Leases(_) => "leases",
             v1::reply::Result::VersionPage(_) => "version page",
+            v1::reply::Result::ClassProgress(_) => "class progress",
         };
         Fault::Protocol { peer: "the namenode".to_owned(), problem: format!("unexpected reply of kind {name:?}") }
     }

@@ -9,4 +9,5 @@ pub(crate) mod options;
 pub(crate) mod place;
 pub(crate) mod placement;
 pub(crate) mod snapshot;
+pub(crate) mod storage_class;
 pub(crate) mod wire;

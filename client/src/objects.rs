@@ -8,6 +8,7 @@ mod attribute;
 mod condition;
 #[doc(hidden)]
 pub mod fuzzing;
+mod listing;
 mod properties;
 mod reader;
 mod sparse;
@@ -30,6 +31,7 @@ use crate::model::{error, wire};
 
 pub use crate::files::writer::StoredPart;
 pub use condition::Condition;
+pub use listing::{ClassifiedKeyPage, KeyItem, KeyPage, ListKeys};
 pub use properties::{Algorithm, Checksum, Properties};
 pub use reader::ObjectReader;
 pub use sparse::SparseObjectWriter;
@@ -132,53 +134,6 @@ impl Source {
     }
 }
 
-/// The parameters of [`Objects::list`]. Empty byte strings are ignored.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ListKeys {
-    /// The prefix that listed keys must start with.
-    pub prefix: Vec<u8>,
-    /// The delimiter: keys that contain it after `prefix` are grouped into one common prefix.
-    pub delimiter: Vec<u8>,
-    /// The cursor: keys and prefixes up to and including this value are skipped.
-    pub after: Vec<u8>,
-    /// The maximum number of items, capped at [`MAX_KEYS`].
-    pub max: u32,
-}
-
-/// One page of a key listing.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeyPage {
-    /// The objects and common prefixes, in byte order.
-    pub items: Vec<KeyItem>,
-    /// Whether more items follow this page.
-    pub more: bool,
-}
-
-/// One item of a key listing.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum KeyItem {
-    /// An object.
-    Object {
-        /// The full key.
-        key: Vec<u8>,
-        /// The attributes of the object's inode.
-        attributes: Box<Attributes>,
-        /// The etag of the object.
-        etag: String,
-    },
-    /// A common prefix that stands for a group of keys.
-    Prefix(Vec<u8>),
-}
-
-impl KeyItem {
-    /// Returns the key of an object, or the common prefix.
-    pub fn name(&self) -> &[u8] {
-        match self {
-            Self::Object { key, .. } | Self::Prefix(key) => key,
-        }
-    }
-}
-
 /// The metadata of a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bucket {
@@ -258,6 +213,11 @@ impl Client {
 }
 
 impl Objects {
+    /// Returns an object API that gives a storage class to every new object; see [`Client::with_storage_class`].
+    pub async fn with_storage_class(&self, class: &str) -> Result<Self, Error> {
+        self.0.with_storage_class(class).await.map(Self)
+    }
+
     /// Creates a bucket backed by the directory at `place`, creating the directory if it does not exist.
     ///
     /// # Errors
@@ -399,7 +359,8 @@ impl Objects {
         lock: ObjectLock,
     ) -> Result<Versioned<Stored>, Error> {
         let ownership = Some(wire::ownership(&self.0.0.config.user, writer::FILE_MODE, None, None));
-        let copy = v1::CopyOf { source: Some(from.wire()), ownership, layout: None };
+        let layout = Some(v1::Layout { storage_class: self.0.wire_class(), ..v1::Layout::default() });
+        let copy = v1::CopyOf { source: Some(from.wire()), ownership, layout };
         let publish = writer::publish(bucket, key, Some(v1::publish::Content::Copied(copy)), options);
         let stored =
             writer::stored(&self.0, Op::Publish(v1::Publish { lock: versions::wire_lock(lock), ..publish }), lock)
@@ -532,43 +493,6 @@ impl Objects {
         done.map(|_| ()).map_err(|fault| Error::new("rename", show(bucket, from), fault))
     }
 
-    /// Returns one page of keys, in byte order of the full keys. Only the last page is shorter than the limit.
-    ///
-    /// # Errors
-    ///
-    /// - [`Code::NoSuchBucket`] if the bucket does not exist.
-    /// - [`Code::Denied`] if the user may not list the bucket.
-    pub async fn list(&self, bucket: &str, list: ListKeys) -> Result<KeyPage, Error> {
-        let mut items = Vec::new();
-        let ListKeys { prefix, delimiter, after, max } = list;
-        let (path_prefix, mut after) = (key::to_path(&prefix), key::to_path(&after));
-        let max = max.min(MAX_KEYS);
-        loop {
-            let left = max - u32::try_from(items.len()).unwrap_or(max);
-            let op = v1::ListKeys {
-                bucket: bucket.to_owned(),
-                prefix: path_prefix.clone(),
-                delimiter: delimiter.clone(),
-                after,
-                max: left,
-            };
-            let page = match self.0.0.metadata.call(Op::ListKeys(op), Scope::Read).await {
-                Ok((v1::reply::Result::KeyPage(page), _)) => Ok(page),
-                Ok((other, _)) => Err(Metadata::unexpected(&other)),
-                Err(fault) => Err(fault),
-            };
-            let page = page.map_err(|fault| Error::new("list", bucket, fault))?;
-            let read: Result<Vec<KeyItem>, Fault> = page.items.into_iter().map(item).collect();
-            let read = read.map_err(|fault| Error::new("list", bucket, fault))?;
-            // The path of `a//b` begins with `a/.`, and the key does not.
-            items.extend(read.into_iter().filter(|item| item.name().starts_with(&prefix)));
-            match page.resume {
-                Some(resume) if (items.len() as u64) < u64::from(max) => after = resume,
-                resume => return Ok(KeyPage { items, more: resume.is_some() }),
-            }
-        }
-    }
-
     /// Stores an access key for a fixed principal, with the encrypted secret `sealed`. Requires the superuser.
     pub async fn put_access_key(&self, id: &str, user: &User, sealed: Vec<u8>) -> Result<(), Error> {
         let principal = Some(wire::principal(user));
@@ -646,16 +570,6 @@ fn access_key(wire: v1::AccessKey) -> Result<AccessKey, Fault> {
     let name = Some(wire.user).filter(|name| !name.is_empty());
     let user = User { uid, gid, groups };
     Ok(AccessKey { id: wire.id, user, name, disabled: wire.disabled, sealed: wire.sealed, created })
-}
-
-fn item(wire: v1::KeyItem) -> Result<KeyItem, Fault> {
-    match wire.kind.ok_or_else(|| error::broken("a listed key is empty"))? {
-        v1::key_item::Kind::Prefix(prefix) => Ok(KeyItem::Prefix(key::from_path(&prefix))),
-        v1::key_item::Kind::Key(v1::Key { key, attributes, etag }) => {
-            let attributes = attributes.ok_or_else(|| error::broken("a listed key has no attributes"))?;
-            Ok(KeyItem::Object { key: key::from_path(&key), attributes: Box::new(wire::attributes(attributes)?), etag })
-        }
-    }
 }
 
 fn show(bucket: &str, key: &[u8]) -> String {

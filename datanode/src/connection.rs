@@ -282,8 +282,12 @@ impl FrameWriter {
     }
 
     pub(crate) async fn send_packet(&mut self, packet: &Packet) -> Result<(), ConnectionError> {
-        let head = packet.head();
-        let mut parts = [&head[..], &packet.words, &packet.data].map(IoSlice::new);
+        self.send_parts([&packet.head(), &packet.words, &packet.data]).await
+    }
+
+    /// Sends the head, the checksums and the data of a frame without copying them.
+    pub(crate) async fn send_parts(&mut self, parts: [&[u8]; 3]) -> Result<(), ConnectionError> {
+        let mut parts = parts.map(IoSlice::new);
         let mut left = &mut parts[..];
         while !left.is_empty() {
             let sent = in_time(self.stream.write_vectored(left)).await?;

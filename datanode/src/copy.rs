@@ -5,7 +5,8 @@ use types::{BlockId, ByteSize, Code, GenStamp, StorageId};
 
 use crate::making::{Begun, Making};
 use crate::node::Node;
-use crate::pull::{Part, Pulled, Source, pull};
+use crate::pull::{Part, Pulled, pull};
+use crate::source::Source;
 
 /// A task, read.
 #[derive(Debug, Clone)]

@@ -3,10 +3,13 @@
 
 use std::path::Path;
 
+use prost::Message as _;
+use proto::v1;
 use types::{StorageId, Timestamp};
 
 use crate::replica::{Header, container, final_path, parse_name};
 use crate::store::ScrubRecord;
+use crate::stripe::StripeLayout;
 
 /// Puts the input at the beginning of zeros, with their CRC-32 behind them.
 fn with_checksum(input: &[u8], length: usize) -> Option<Vec<u8>> {
@@ -46,5 +49,19 @@ pub fn scrub_record(input: &[u8]) -> bool {
     let storage = StorageId::from_bytes(bytes[16..32].try_into().expect("16 bytes"));
     let Ok(record) = ScrubRecord::decode(&bytes, storage) else { return false };
     assert_eq!(ScrubRecord::decode(&record.encode(), storage), Ok(record));
+    true
+}
+
+pub fn stripe_layout(input: &[u8]) -> bool {
+    let Ok(wire) = v1::StripeLayout::decode(input) else { return false };
+    let Ok(layout) = StripeLayout::read(&wire) else { return false };
+    let whole = 0..layout.column_length;
+    for (column, blocks) in wire.data.iter().enumerate() {
+        assert_eq!(layout.stored_bytes(column, &whole), blocks.blocks.iter().map(|block| block.length).sum::<u64>());
+        for (block, _) in layout.blocks_in(column, &whole) {
+            assert_eq!(layout.member(block.id).map(|member| member.extent()), Some(block.extent()));
+        }
+    }
+    assert!(layout.parity(0).length <= transfer::message::MAX_BLOCK.get());
     true
 }

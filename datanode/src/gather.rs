@@ -5,7 +5,8 @@ use types::{BlockId, ByteSize, Code, GenStamp, StorageId};
 
 use crate::making::{Begun, Making};
 use crate::node::Node;
-use crate::pull::{Part, Source, pull};
+use crate::pull::{Part, pull};
+use crate::source::Source;
 
 /// The most parts of one block.
 const MAX_PARTS: usize = 1024;

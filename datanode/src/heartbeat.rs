@@ -208,6 +208,7 @@ impl Reporter {
             reads: Some(self.node.client_reads.wire()),
             writes: Some(self.node.client_writes.wire()),
             stopping: false,
+            suspects: news.suspects.clone(),
         }
     }
 
@@ -287,14 +288,7 @@ impl Reporter {
         info!(pass = scrub.pass, "full scrub requested");
         self.node.volumes.values().for_each(|volume| volume.scrub_now(scrub.pass));
         let task = Some(v1::Task { kind: Some(v1::task::Kind::Scrub(scrub)) });
-        self.node.add_result(v1::TaskResult {
-            task,
-            error: None,
-            bad_sources: Vec::new(),
-            offered: None,
-            gathered: None,
-            records: None,
-        });
+        self.node.add_result(v1::TaskResult { task, ..v1::TaskResult::default() });
     }
 
     async fn register(&mut self) {

@@ -9,10 +9,12 @@
 //! 5. A result or a damaged replica is told until a leader has heard it.
 
 mod advertise;
+mod coding;
 mod connection;
 mod copy;
 mod direct;
 mod disk;
+mod erasure;
 mod foreground;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -32,12 +34,16 @@ mod replica;
 mod scrub;
 mod server;
 mod settings;
+mod source;
 mod store;
+mod stripe;
+mod suspects;
 mod tasks;
 mod throttle;
 mod tokens;
 mod unreachable;
 mod volume_monitor;
+mod volume_setting;
 mod volumes;
 mod write_behind;
 
@@ -52,11 +58,13 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
+use types::storage_class::ErasureCode;
 use types::{NodeId, StorageId};
 
 pub use identity::{IdentityError, adopt, format};
 pub use probe::Probe;
 pub use settings::{Config, Settings};
+pub use volume_setting::VolumeSetting;
 
 use crate::local::LocalListener;
 use crate::metrics::Metrics;
@@ -80,6 +88,8 @@ pub enum StartError {
     Resolve { address: NodeAddress, reason: std::io::Error },
     #[error("cannot listen on {}: {reason}", path.display())]
     ListenLocal { path: PathBuf, reason: std::io::Error },
+    #[error("the self-test of erasure code {0} gave wrong bytes; check the processor and the memory of this machine")]
+    SelfTest(ErasureCode),
 }
 
 /// Why a running datanode had to stop.
@@ -104,6 +114,7 @@ impl Datanode {
     /// Opens the volumes, serves, and begins to report. What happens is counted, and shown by `registry`.
     pub async fn start(config: Config, registry: &mut Registry) -> Result<Self, StartError> {
         config.check().map_err(StartError::Config)?;
+        erasure::self_test().map_err(StartError::SelfTest)?;
         let volume_failed = Arc::new(Notify::new());
         let volumes = Volumes::open(&config, &volume_failed)?;
         let Config { cluster, namenodes, credentials, settings } = config;
@@ -119,7 +130,7 @@ impl Datanode {
             Arc::new(Namenodes::new(namenodes, namenodes::recorded(volumes.opened.values()), credentials.as_ref()));
         let local = LocalListener::open(&settings, &volumes).await?;
         let told = local.as_ref().map(LocalListener::told);
-        let node = Arc::new(Node::new(cluster, settings, address, told, volumes, metrics));
+        let node = Arc::new(Node::new(cluster, settings, address, told, volumes, Arc::clone(&namenodes), metrics));
         let mut monitor = volume_monitor::VolumeMonitor::default();
         node.set_reports(monitor.reports(&node).await);
 

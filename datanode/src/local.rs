@@ -39,7 +39,7 @@ impl LocalListener {
             return Self::at(&settings.local_socket).await.map(Some).map_err(failed);
         }
         let is_there = |path: &&PathBuf| volumes.opened.values().any(|volume| volume.root == **path);
-        let Some(volume) = settings.volumes.iter().find(is_there) else { return Ok(None) };
+        let Some(volume) = settings.volumes.iter().map(|volume| &volume.path).find(is_there) else { return Ok(None) };
         let path = volume.join(NAME);
         match Self::at(&path).await {
             Ok(listener) => Ok(Some(listener)),

@@ -40,6 +40,10 @@ pub(crate) struct Metrics {
     pub(crate) received: Counter,
     pub(crate) sent: Counter,
     pub(crate) copied: Counter,
+    pub(crate) encoded: Counter,
+    pub(crate) stripe_checked: Counter,
+    pub(crate) decoded: Counter,
+    pub(crate) decode_mismatches: Counter,
     pub(crate) scrubbed: Counter,
     pub(crate) scrub_damaged: Counter,
     pub(crate) dropped_tasks: Counter,
@@ -47,6 +51,7 @@ pub(crate) struct Metrics {
     pub(crate) cluster_level: Gauge,
     writes: Family<Outcome, Counter>,
     reads: Family<Outcome, Counter>,
+    decodes: Family<Outcome, Counter>,
     local_opens: Family<Outcome, Counter>,
     heartbeats: Family<Outcome, Counter>,
     tasks: Family<Task, Counter>,
@@ -70,6 +75,12 @@ impl Metrics {
         to.register("received_bytes", "Bytes of blocks received from writers", metrics.received.clone());
         to.register("sent_bytes", "Bytes of blocks sent to readers", metrics.sent.clone());
         to.register("copied_bytes", "Bytes of blocks pulled from other datanodes", metrics.copied.clone());
+        to.register("encoded_bytes", "Bytes of data for which parity was computed", metrics.encoded.clone());
+        to.register("stripe_checked_bytes", "Bytes of data whose parity was checked", metrics.stripe_checked.clone());
+        to.register("decoded_bytes", "Bytes decoded from stripes and sent to readers", metrics.decoded.clone());
+        to.register("decodes", "Finished reads from the decoder, by result", metrics.decodes.clone());
+        let help = "Decoded pieces that did not match their writer's checksums";
+        to.register("decode_mismatches", help, metrics.decode_mismatches.clone());
         to.register("scrub_bytes", "Bytes read and checked by the scrubber", metrics.scrubbed.clone());
         to.register("scrub_damaged", "Damaged replicas found by the scrubber", metrics.scrub_damaged.clone());
         to.register(
@@ -124,6 +135,10 @@ impl Metrics {
         self.reads.get_or_create(&outcome(refused)).inc();
     }
 
+    pub(crate) fn decoded_read(&self, refused: Option<Code>) {
+        self.decodes.get_or_create(&outcome(refused)).inc();
+    }
+
     pub(crate) fn opened_locally(&self, refused: Option<Code>) {
         self.local_opens.get_or_create(&outcome(refused)).inc();
     }
@@ -142,6 +157,8 @@ impl Metrics {
             Some(v1::task::Kind::Offer(_)) => "offer",
             Some(v1::task::Kind::End(_)) => "end",
             Some(v1::task::Kind::Scrub(_)) => "scrub",
+            Some(v1::task::Kind::EncodeStripe(_)) => "encode_stripe",
+            Some(v1::task::Kind::CheckStripe(_)) => "check_stripe",
             None => return,
         };
         let Outcome { result } = outcome(result.error.as_ref().map(v1::Error::typed_code));
@@ -188,17 +205,11 @@ mod tests {
         // A family shows itself with its first member.
         metrics.wrote(None);
         metrics.read(None);
+        metrics.decoded_read(None);
         metrics.opened_locally(None);
         metrics.heartbeat(None);
         let task = Some(v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub::default())) });
-        metrics.did(&v1::TaskResult {
-            task,
-            error: None,
-            bad_sources: Vec::new(),
-            offered: None,
-            gathered: None,
-            records: None,
-        });
+        metrics.did(&v1::TaskResult { task, ..v1::TaskResult::default() });
         let (volume, report) = report(1, false);
         metrics.show(volume, &report);
         let mut told = telemetry::text(&registry);
@@ -216,14 +227,7 @@ mod tests {
         metrics.wrote(None);
         metrics.read(Some(Code::NoSuchBlock));
         let task = Some(v1::Task { kind: Some(v1::task::Kind::Delete(v1::DeleteReplica::default())) });
-        metrics.did(&v1::TaskResult {
-            task,
-            error: None,
-            bad_sources: Vec::new(),
-            offered: None,
-            gathered: None,
-            records: None,
-        });
+        metrics.did(&v1::TaskResult { task, ..v1::TaskResult::default() });
         let text = telemetry::text(&registry);
         for line in [
             "ashlar_datanode_scrub_bytes_total 7",

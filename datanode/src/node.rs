@@ -12,14 +12,18 @@ use proto::v1;
 use tokio::sync::watch;
 use transfer::Buffers;
 use types::inventory::Bucket;
+use types::storage_class::Medium;
 use types::{BlockId, ClusterId, GenStamp, NodeId, StorageId, Term};
 
 use crate::connection::Peers;
 use crate::foreground::Served;
 use crate::metrics::Metrics;
+use crate::namenodes::Namenodes;
 use crate::pace::Pace;
 use crate::settings::Settings;
 use crate::store::{Report, Volume};
+use crate::stripe::{DecodeSlots, StripeLocator};
+use crate::suspects::Suspects;
 use crate::throttle::{LongestWait, Throttle};
 use crate::tokens::Tokens;
 use crate::volumes::{UnavailableVolume, Volumes};
@@ -42,6 +46,10 @@ pub(crate) struct Node {
     /// Of copies that have a rate to keep.
     pub(crate) pace: Pace,
     pub(crate) tokens: Tokens,
+    pub(crate) stripes: StripeLocator,
+    pub(crate) decode_slots: DecodeSlots,
+    /// Replicas that decoded reads found missing or damaged, until a leader has received them.
+    pub(crate) suspects: Arc<Suspects>,
     /// Changes when the namenodes should hear from this node before the next heartbeat is due.
     pub(crate) news: watch::Sender<u64>,
     pub(crate) metrics: Metrics,
@@ -128,6 +136,7 @@ impl<T: Clone> Queue<T> {
 pub(crate) struct HeartbeatContent {
     pub(crate) results: Vec<v1::TaskResult>,
     pub(crate) pages: Vec<v1::BucketPage>,
+    pub(crate) suspects: Vec<v1::SuspectReplica>,
     until: (u64, u64),
 }
 
@@ -138,6 +147,7 @@ impl Node {
         address: SocketAddr,
         local: Option<v1::LocalSocket>,
         volumes: Volumes,
+        namenodes: Arc<Namenodes>,
         metrics: Metrics,
     ) -> Self {
         // As many as the chains of a busy node have on their way.
@@ -160,6 +170,9 @@ impl Node {
         let throttle = Mutex::new(Throttle::new(settings.copy_rate.get(), settings.copy_patience));
         Self {
             cluster,
+            stripes: StripeLocator::new(cluster, namenodes),
+            decode_slots: DecodeSlots::new(settings.max_decodes),
+            suspects: Arc::default(),
             settings,
             instance,
             address: Mutex::new(address),
@@ -246,14 +259,25 @@ impl Node {
                 obstacle: report.and_then(|report| report.obstacle.clone()).unwrap_or_default(),
                 stalled: report.is_some_and(|report| report.stalled),
                 drain: None,
+                medium: self.medium(&volume.root).into(),
             }
         });
         let unavailable = self.unavailable.iter().map(|volume| v1::VolumeDetails {
             path: path(&volume.path),
             failure: volume.reason.clone(),
+            medium: self.medium(&volume.path).into(),
             ..Default::default()
         });
         opened.chain(unavailable).collect()
+    }
+
+    fn medium(&self, path: &Path) -> v1::Medium {
+        let setting = self.settings.volumes.iter().find(|volume| volume.path == path);
+        match setting.map(|volume| volume.medium).unwrap_or_default() {
+            Medium::Ssd => v1::Medium::Ssd,
+            Medium::Hdd => v1::Medium::Hdd,
+            Medium::Archive => v1::Medium::Archive,
+        }
     }
 
     /// Returns whether every volume has failed.
@@ -352,11 +376,12 @@ impl Node {
         let said = self.said();
         let (results, results_until) = said.results.first(PER_HEARTBEAT);
         let (pages, pages_until) = said.pages.first(PAGES_PER_HEARTBEAT);
-        HeartbeatContent { results, pages, until: (results_until, pages_until) }
+        HeartbeatContent { results, pages, suspects: self.suspects.list(), until: (results_until, pages_until) }
     }
 
     /// A leader has heard them.
     pub(crate) fn heard(&self, news: &HeartbeatContent) {
+        self.suspects.remove(&news.suspects);
         let mut said = self.said();
         said.results.heard(news.until.0);
         said.pages.heard(news.until.1);

@@ -1,18 +1,16 @@
 //! Pulls bytes of a replica from another node.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use proto::{WireError, v1};
-use tls::PublicKey;
 use tokio::time::timeout;
 use transfer::{Frame, Read, ReadError, Reader};
 use types::token::Token;
 use types::{BlockId, BlockOffset, ByteSize, Code, ErrorKind, GenStamp, StorageId};
 
-use crate::connection::{Connection, ConnectionError, Peer};
+use crate::connection::{Connection, ConnectionError};
 use crate::making::Making;
 use crate::node::Node;
+use crate::source::Source;
 
 /// A source that sends nothing for so long is given up.
 const SOURCE_DEADLINE: Duration = Duration::from_secs(30);
@@ -26,21 +24,6 @@ pub(crate) struct Part {
     pub(crate) length: ByteSize,
     pub(crate) sources: Vec<Source>,
     pub(crate) token: Token,
-}
-
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Source {
-    storage: StorageId,
-    peer: Peer,
-}
-
-impl Source {
-    pub(crate) fn read(location: &v1::Location) -> Result<Self, WireError> {
-        let key = proto::location_key(location)?.map(PublicKey::from_bytes);
-        let address = location.transfer.parse::<SocketAddr>().ok();
-        let wrong = WireError { field: "Location.transfer", problem: "is not ip:port" };
-        Ok(Self { storage: proto::location_storage(location)?, peer: Peer { address: address.ok_or(wrong)?, key } })
-    }
 }
 
 /// Why a part could not be pulled, and the sources whose bytes did not verify, or that do not have what they should.

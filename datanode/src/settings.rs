@@ -9,6 +9,7 @@ use tls::{Credentials, NodeAddress};
 use types::{ByteSize, ClusterId};
 
 use crate::identity;
+use crate::volume_setting::VolumeSetting;
 
 /// Everything that a datanode needs to start.
 #[derive(Debug, Clone)]
@@ -34,7 +35,7 @@ pub struct Settings {
     /// Where the machine stands, such as `/room1/rack7`.
     pub rack: String,
     /// The directories that replicas are kept in, one for each disk.
-    pub volumes: Vec<PathBuf>,
+    pub volumes: Vec<VolumeSetting>,
     /// The Unix socket where readers on this machine get the open files of replicas. Empty: `local.sock` in the first
     /// volume that can be opened.
     pub local_socket: PathBuf,
@@ -56,6 +57,8 @@ pub struct Settings {
     pub threads_per_volume: usize,
     /// Copies for repair that are made at a time.
     pub max_copies: usize,
+    /// The most pieces of 256 KiB that are decoded from stripes at a time.
+    pub max_decodes: usize,
     /// The most that is copied for repair in a second,
     pub copy_rate: ByteSize,
     /// and less while what clients do waits longer than this for a disk.
@@ -86,6 +89,7 @@ impl Default for Settings {
             idle_timeout: Duration::from_secs(600),
             threads_per_volume: 4,
             max_copies: 4,
+            max_decodes: 32,
             copy_rate: ByteSize::gib(1),
             copy_patience: Duration::from_millis(50),
             inventory_interval: Duration::from_secs(6 * 3600),
@@ -97,7 +101,7 @@ impl Default for Settings {
 impl Config {
     /// What is wrong with the directories that it names, as the datanode would find out at its start.
     pub fn check_files(&self) -> Vec<String> {
-        let checked = self.settings.volumes.iter().map(|volume| identity::check(volume, self.cluster));
+        let checked = self.settings.volumes.iter().map(|volume| identity::check(&volume.path, self.cluster));
         checked.filter_map(Result::err).map(|error| error.to_string()).collect()
     }
 
@@ -112,6 +116,7 @@ impl Config {
             max_connections,
             threads_per_volume,
             max_copies,
+            max_decodes,
             inventory_interval,
             scrub_interval,
             ..
@@ -149,6 +154,7 @@ impl Config {
             ("max_connections", max_connections),
             ("threads_per_volume", threads_per_volume),
             ("max_copies", max_copies),
+            ("max_decodes", max_decodes),
         ] {
             if *value == 0 {
                 return Err(format!("{name} must not be zero"));

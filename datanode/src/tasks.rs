@@ -13,6 +13,7 @@ use types::inventory::Bucket;
 use types::journal::RecordHeader;
 use types::{BlockId, ByteSize, Code, GenStamp, StorageId, Term};
 
+use crate::coding;
 use crate::copy::{self, Copy};
 use crate::gather::{self, Gather, Gathered};
 use crate::node::Node;
@@ -43,6 +44,8 @@ enum Key {
     Copy(StorageId, BlockId, GenStamp),
     Gather(StorageId, BlockId, GenStamp),
     Check(StorageId, BlockId, GenStamp),
+    EncodeStripe(StorageId, BlockId, GenStamp),
+    CheckStripe(StorageId, BlockId, GenStamp),
     Offer(StorageId, BlockId, GenStamp),
     End(StorageId, BlockId, GenStamp, ByteSize),
 }
@@ -91,7 +94,9 @@ impl Tasks {
         };
         let queue = match key {
             Key::Delete(..) => &self.deletes,
-            Key::Copy(..) | Key::Gather(..) | Key::Check(..) => &self.copies,
+            Key::Copy(..) | Key::Gather(..) | Key::Check(..) | Key::EncodeStripe(..) | Key::CheckStripe(..) => {
+                &self.copies
+            }
             Key::Offer(..) | Key::End(..) => &self.takeovers,
         };
         if !self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone()) {
@@ -117,6 +122,8 @@ fn key(task: &v1::Task) -> Result<Key, String> {
         Some(v1::task::Kind::Check(task)) => (&task.storage, task.block, task.generation),
         Some(v1::task::Kind::Offer(task)) => (&task.storage, task.block, task.generation),
         Some(v1::task::Kind::End(task)) => (&task.storage, task.block, task.generation),
+        Some(v1::task::Kind::EncodeStripe(task)) => (&task.storage, task.block, task.generation),
+        Some(v1::task::Kind::CheckStripe(task)) => (&task.storage, task.block, task.generation),
         Some(v1::task::Kind::Scrub(_)) => return Err("a scrub does not refer to a single replica".to_owned()),
         None => return Err("unknown task kind".to_owned()),
     };
@@ -128,6 +135,8 @@ fn key(task: &v1::Task) -> Result<Key, String> {
         Some(v1::task::Kind::Copy(_)) => Ok(Key::Copy(storage, block, generation)),
         Some(v1::task::Kind::Gather(_)) => Ok(Key::Gather(storage, block, generation)),
         Some(v1::task::Kind::Check(_)) => Ok(Key::Check(storage, block, generation)),
+        Some(v1::task::Kind::EncodeStripe(_)) => Ok(Key::EncodeStripe(storage, block, generation)),
+        Some(v1::task::Kind::CheckStripe(_)) => Ok(Key::CheckStripe(storage, block, generation)),
         Some(v1::task::Kind::Offer(_)) => Ok(Key::Offer(storage, block, generation)),
         Some(v1::task::Kind::End(task)) => Ok(Key::End(storage, block, generation, ByteSize::new(task.length))),
         Some(v1::task::Kind::Scrub(_)) | None => Err("unknown task kind".to_owned()),
@@ -160,6 +169,12 @@ pub(crate) async fn run(node: Arc<Node>, work: Work, stop: CancellationToken) {
                     match &queued.task.kind {
                         Some(v1::task::Kind::Check(check)) => check_task(&node, &queued, check).await,
                         Some(v1::task::Kind::Gather(gather)) => gather_task(&node, &queued, gather).await,
+                        Some(v1::task::Kind::EncodeStripe(task)) => {
+                            stripe_task(&node, queued.term, coding::run_encode(&node, task)).await;
+                        }
+                        Some(v1::task::Kind::CheckStripe(task)) => {
+                            stripe_task(&node, queued.term, coding::run_check(&node, task)).await;
+                        }
                         Some(
                             v1::task::Kind::Copy(_)
                             | v1::task::Kind::Delete(_)
@@ -291,6 +306,12 @@ async fn gather_task(node: &Node, queued: &Queued, task: &v1::GatherReplica) {
     let task = v1::GatherReplica { pieces: Vec::new(), ..task.clone() };
     let task = Some(v1::Task { kind: Some(v1::task::Kind::Gather(task)) });
     node.add_result(v1::TaskResult { task, error, gathered: Some(gathered), ..v1::TaskResult::default() });
+}
+
+async fn stripe_task(node: &Node, term: Term, work: impl Future<Output = v1::TaskResult>) {
+    if node.is_current(term) {
+        node.add_result(work.await);
+    }
 }
 
 /// One step of ending a replica whose writer is lost.

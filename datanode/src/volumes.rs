@@ -12,6 +12,7 @@ use types::{NodeId, StorageId};
 use crate::identity::{self, IdentityError};
 use crate::settings::{Config, Settings};
 use crate::store::Volume;
+use crate::volume_setting::VolumeSetting;
 
 #[derive(Debug, Default)]
 pub(crate) struct Volumes {
@@ -34,7 +35,7 @@ impl Volumes {
         let Settings { threads_per_volume, reserve, ref volumes, .. } = config.settings;
         let mut found = Self::default();
         let mut first = None;
-        for path in volumes {
+        for VolumeSetting { path, .. } in volumes {
             match Volume::open(path, config.cluster, threads_per_volume, reserve, Arc::clone(failed)) {
                 Ok(volume) => found.add(volume)?,
                 Err(reason) if reason.is_of_the_disk() => {
@@ -89,7 +90,7 @@ mod tests {
     const CLUSTER: ClusterId = ClusterId::from_bytes([1; 16]);
 
     fn open(paths: &[PathBuf]) -> Result<Volumes, IdentityError> {
-        let settings = Settings { volumes: paths.to_vec(), ..Settings::default() };
+        let settings = Settings { volumes: paths.iter().cloned().map(Into::into).collect(), ..Settings::default() };
         let namenodes = vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into()];
         Volumes::open(&Config { cluster: CLUSTER, namenodes, credentials: None, settings }, &Arc::new(Notify::new()))
     }

@@ -30,6 +30,47 @@ groups:
         annotations:
           summary: "{{ $value }} blocks have had too few replicas for an hour."
           runbook: Repair makes no progress. See whether there are enough datanodes with room, and why copies fail.
+      - alert: AshlarStripesWithoutMargin
+        expr: sum(max by (margin) (ashlar_namenode_stripes{margin=~"-1|0"})) > 0
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} stripes cannot survive the loss of another host."
+          runbook: Stop no datanode, and bring back those that are dead. `ashlar admin doctor` shows whether the rebuild is stuck.
+      - alert: AshlarStripesDegraded
+        expr: max(ashlar_namenode_stripes_degraded) > 0
+        for: 2h
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} stripes are degraded, and some have been for two hours."
+          runbook: "`ashlar admin doctor` names the cause. If the number is falling, the rebuild is in progress."
+      - alert: AshlarStripesStuck
+        expr: max(ashlar_namenode_stripes_stuck) > 0
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} stripes cannot be rebuilt, moved or retired."
+          runbook: Return absent datanodes to service, add a datanode on a new host, or free space.
+      - alert: AshlarWrongParity
+        expr: max(delta(ashlar_namenode_parity_mismatches[1h])) > 0
+        labels: { severity: page }
+        annotations:
+          summary: A check has found wrong parity, and coding is paused.
+          runbook: The log of the leader names the datanodes. Test the memory of their hosts before you resume the task `coding`.
+      - alert: AshlarCodingBlocked
+        expr: max by (reason) (ashlar_namenode_coding_waiting_bytes{reason!~"queued|too_few_blocks"}) > 0
+        for: 6h
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} bytes are due to be coded and keep their replicas: {{ $labels.reason }}."
+          runbook: "`ashlar admin doctor` names the class and the remedy."
+      - alert: AshlarReplicasMisplaced
+        expr: max(ashlar_namenode_misplaced_bytes) > 0 and max(ashlar_namenode_misplaced_bytes) >= max(ashlar_namenode_misplaced_bytes offset 6h)
+        for: 6h
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} bytes are on other media than their classes request, and the amount is not falling."
+          runbook: "`ashlar admin doctor` names a medium that is missing or full."
       - alert: AshlarReplicasDamaged
         expr: max(ashlar_namenode_corrupt_replicas) > 0 or sum(increase(ashlar_datanode_scrub_damaged_total[1h])) > 0
         for: 15m

@@ -206,6 +206,7 @@ impl Cluster {
         let role = match &name[..2] {
             "nn" => "namenode",
             "dn" => "datanode",
+            "hd" => "hdfs",
             _ => "s3",
         };
         let log = File::options().create(true).append(true).open(self.log(name))?;

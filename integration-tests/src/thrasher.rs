@@ -1,4 +1,4 @@
-//! What a thrasher needs to know without a cluster: what was acknowledged, what may be seen, and which faults come when.
+//! The parts of the thrashers: the record of acknowledged data, the plan of faults, and the setup of erasure coding.
 //!
 //! Invariants, cited by tests:
 //! 1. Whatever may be at a path is in the ledger before the operation that brings it is sent, and stays in it until the
@@ -7,8 +7,9 @@
 //! 3. A path whose state is not known is not worked on any more: what comes later could not be told from what came late.
 //! 4. The same seed gives the same faults at the same times.
 //! 5. No fault is beyond what is promised: no more than two datanodes and one namenode are out at a time, and of a block with
-//!    three whole replicas one is damaged, once.
+//!    three whole replicas one is damaged, once. Of a stripe, one block is damaged, once.
 
+mod coding;
 mod content;
 mod damage;
 mod dice;
@@ -16,6 +17,7 @@ mod ledger;
 mod plan;
 mod work;
 
+pub use coding::{ListedStripe, Stripes, fast_coding, name_on_disk, parity_names, set_default_stage, stripes_in};
 pub use content::Content;
 pub use damage::{Damage, Replica, Replicas};
 pub use dice::SeededRng;

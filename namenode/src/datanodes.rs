@@ -4,15 +4,17 @@
 
 mod load;
 mod locations;
+mod media;
 pub(crate) mod racks;
 mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::{Duration, Instant};
 
 use namespace::balance::foreground::{self, Foreground};
+use namespace::class::ClassTable;
 use namespace::placement::{Candidate, Policy};
 use namespace::query::KeyedNode;
 use namespace::repair::drain::Tally;
@@ -132,6 +134,7 @@ struct DatanodeTable {
 #[derive(Debug)]
 pub(crate) struct Datanodes {
     known: Mutex<DatanodeTable>,
+    classes: RwLock<Arc<ClassTable>>,
     /// The silence of a node that has not been heard yet counts from then.
     started: Instant,
     suspect_after: Duration,
@@ -173,6 +176,7 @@ impl Datanodes {
     pub(crate) fn open(cluster: ClusterId, settings: &Settings) -> Result<Self, String> {
         Ok(Self {
             known: Mutex::default(),
+            classes: RwLock::default(),
             started: Instant::now(),
             suspect_after: settings.datanodes.suspect_after,
             dead_after: settings.datanodes.dead_after,
@@ -211,6 +215,15 @@ impl Datanodes {
     /// Takes the drained volumes of the state.
     pub(crate) fn load_drains(&self, volumes: BTreeSet<StorageId>) {
         self.known().draining_volumes = volumes;
+    }
+
+    /// Takes the storage classes of the state.
+    pub(crate) fn load_classes(&self, classes: ClassTable) {
+        *self.classes.write().expect("no holder of this lock panics") = Arc::new(classes);
+    }
+
+    pub(crate) fn classes(&self) -> Arc<ClassTable> {
+        self.classes.read().expect("no holder of this lock panics").clone()
     }
 
     /// Returns the number and the host of a datanode, for messages.
@@ -385,6 +398,7 @@ impl Datanodes {
                     location: BlockLocation { node: row.id, storage: *storage },
                     host: row.host.clone(),
                     rack: row.rack.clone(),
+                    medium: media::of_volume(heard.and_then(|heard| heard.volume(*storage))),
                     capacity: ByteSize::new(report.map_or(0, |report| report.capacity)),
                     free: ByteSize::new(report.map_or(0, |report| report.free)),
                     writers: heard.map_or(0, |heard| heard.writers),
@@ -422,7 +436,8 @@ impl Datanodes {
         facts
     }
 
-    fn facts(&self, dead_after: Duration) -> Facts {
+    /// Returns the facts in which a node is dead when it has been silent for this long.
+    pub(crate) fn facts(&self, dead_after: Duration) -> Facts {
         let known = self.known();
         let members = Self::members(&known).map(|(_, heard, candidate)| {
             let liveness = self.volume_liveness(heard, candidate.location.storage, dead_after);
@@ -443,6 +458,8 @@ impl Datanodes {
             standings,
             draining_volumes: known.draining_volumes.clone(),
             policy: self.policy,
+            classes: ClassTable::clone(&self.classes()),
+            now,
         }
     }
 

@@ -15,6 +15,7 @@
 
 mod active_settings;
 mod audit;
+mod class_usage;
 mod clients;
 mod clock;
 mod config_check;

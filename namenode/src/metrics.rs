@@ -4,6 +4,7 @@
 mod journals;
 mod observed;
 mod snapshots;
+mod stripes;
 
 use std::fmt;
 use std::sync::Arc;
@@ -206,6 +207,7 @@ impl Metrics {
                 Some(v1::task::Kind::Offer(_)) => "offer",
                 Some(v1::task::Kind::End(_)) => "end",
                 Some(v1::task::Kind::Scrub(_)) => "scrub",
+                Some(v1::task::Kind::EncodeStripe(_) | v1::task::Kind::CheckStripe(_)) => "encode",
                 None => continue,
             };
             self.tasks.handed.get_or_create(&Kind { kind }).inc();

@@ -99,6 +99,7 @@ impl Reader {
             let applied = self.progress.applied.get();
             let state = self.store.state();
             let snapshot = Recent::new(state.snapshot());
+            let classes = &*self.datanodes.classes();
             let (mut results, ancestry) = (QueryResults::default(), AncestryCache::default());
             for (tag, query, principal) in queries {
                 let principal = principal.as_deref();
@@ -106,7 +107,7 @@ impl Reader {
                 let (datanodes, watches) = (&*self.datanodes, &*self.watches);
                 let guard = DelegationGuard::new(&snapshot).map_err(|error| error.to_string())?;
                 let state = &CachingView { view: &guard, ancestry: &ancestry };
-                let ctx = Context { state, committed: &snapshot, caller, stream, session, datanodes, watches };
+                let ctx = Context { state, committed: &snapshot, caller, stream, session, datanodes, classes, watches };
                 let result = match query.answer(&ctx) {
                     Ok(answer) => answer,
                     Err(QueryError::Refused(error)) => v1::reply::Result::Error(wire::refusal(&error)),

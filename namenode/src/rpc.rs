@@ -6,6 +6,7 @@ pub(crate) mod access;
 mod admin;
 mod backup;
 mod balance;
+mod classes;
 mod datanodes;
 mod examine;
 mod fsck;

@@ -189,6 +189,19 @@ section! {
             compaction_rate: ByteSize = ByteSize::mib(32),
         }
 
+        /// Erasure coding.
+        coding: CodingSettings {
+            /// Time between two scans for blocks that are due to be coded.
+            coding_interval: Duration = Duration::from_secs(60),
+            /// The most that each datanode reads in a second to code stripes and to change media; zero: no limit.
+            coding_rate: ByteSize = ByteSize::mib(64),
+            /// A stripe that can lose two more hosts is rebuilt only when a datanode has been silent for this long.
+            rebuild_delay: Duration = Duration::from_secs(900),
+            /// A stripe is dissolved when this percentage of its data is deleted,
+            stripe_dead_share: u8 = 25,
+            /// or when any of it has been deleted for this long.
+            stripe_dead_age: Duration = Duration::from_secs(30 * 24 * 3600),
+        }
         /// Raft, its log, and how the state is flushed.
         log: LogSettings {
             /// The unit of Raft's time: heartbeats every 2, elections after 16 to 32 of them.
@@ -314,6 +327,9 @@ impl Config {
         }
         if audit.audit_size.get() == 0 {
             return Err("audit_size must not be zero".to_owned());
+        }
+        if !(1..=100).contains(&self.settings.coding.stripe_dead_share) {
+            return Err("stripe_dead_share must be from 1 to 100".to_owned());
         }
         if log.tick.is_zero() {
             return Err("tick must not be zero".to_owned());

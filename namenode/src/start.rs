@@ -174,6 +174,7 @@ fn open_datanodes(config: &Config, store: &Store) -> Result<Datanodes, StartErro
     datanodes.load(namespace::query::nodes(store).map_err(unreadable)?);
     datanodes.load_keys(namespace::query::keyed_nodes(store).map_err(unreadable)?);
     datanodes.load_drains(namespace::query::draining_volumes(store).map_err(unreadable)?);
+    datanodes.load_classes(namespace::class::ClassTable::load(store).map_err(unreadable)?);
     datanodes.tokens.load(namespace::query::token_keys(store).map_err(unreadable)?);
     Ok(datanodes)
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod bad_input;
+mod classes;
 mod client;
 mod cluster;
 mod compaction;

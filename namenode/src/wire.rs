@@ -2,6 +2,7 @@
 
 mod attributes;
 mod audit;
+pub(crate) mod classes;
 mod content;
 mod datanodes;
 mod delegations;
@@ -14,6 +15,7 @@ pub(crate) mod relay;
 mod reply;
 mod sessions;
 pub(crate) mod snapshots;
+mod stripes;
 mod trash;
 mod uploads;
 mod users;
@@ -29,6 +31,7 @@ use namespace::lock::{LockKind, LockRequest};
 use namespace::placement;
 use namespace::row::{self, Quota};
 use proto::{WireError, v1};
+use types::storage_class::ClassId;
 use types::{Code, InodeId, MAX_PATH, Timestamp};
 
 use crate::queries::Query;
@@ -36,7 +39,9 @@ use crate::settings::Settings;
 
 pub(crate) use attributes::spread_of;
 pub(crate) use content::size;
-pub(crate) use datanodes::{Offered, Replica, TaskOutcome, bad_replica, heartbeat, node_row, service, task_outcome};
+pub(crate) use datanodes::{
+    Offered, Replica, StripeFailure, TaskOutcome, bad_replica, heartbeat, node_row, service, suspect, task_outcome,
+};
 pub(crate) use delegations::{AuditedChange, commit_deferred};
 pub(crate) use fields::MAX_LABEL;
 use fields::{
@@ -51,6 +56,7 @@ pub(crate) use reply::{
     done, extents, in_force, listing, opened, refusal, renewed, reply, stated, supergroup, xattr, xattr_names,
 };
 pub(crate) use sessions::{changes, lock_holder, lock_request};
+pub(crate) use stripes::{check_order, encode_order, sign_encoding, sign_layout, stripe_layout};
 pub(crate) use trash::trash_page;
 pub(crate) use uploads::{parts, uploads};
 pub(crate) use users::users;
@@ -95,6 +101,8 @@ pub(crate) struct Targets {
     pub(crate) client_host: String,
     /// How the blocks are to be spread, where the command does not say it.
     pub(crate) spread: Option<placement::Policy>,
+    /// The class of the blocks, where the command does not name their file.
+    pub(crate) class: Option<ClassId>,
 }
 
 /// An operation that makes no sense, with the code for its sender.
@@ -149,6 +157,7 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
                 exclude: few(create.exclude, "Create.exclude")?,
                 client_host: create.client_host,
                 spread: None,
+                class: None,
             };
             let command = Command::Create(Create {
                 destination: create.destination.map(|wire| destination(wire, "Create.destination")).transpose()?,
@@ -159,8 +168,12 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
             return Ok(ClientRequest::Command(command, create.with_block.then_some(targets)));
         }
         Kind::AddBlock(add) => {
-            let targets =
-                Targets { exclude: few(add.exclude, "AddBlock.exclude")?, client_host: add.client_host, spread: None };
+            let targets = Targets {
+                exclude: few(add.exclude, "AddBlock.exclude")?,
+                client_host: add.client_host,
+                spread: None,
+                class: None,
+            };
             let command = Command::AddBlock(AddBlock {
                 inode: inode(add.inode, "AddBlock.inode")?,
                 previous: add.previous.map(|wire| block_done(wire, "AddBlock.previous")).transpose()?,
@@ -216,6 +229,7 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         }),
         Kind::SetTtl(set) => Command::SetTtl(SetTtl { place: place(set.place, "SetTtl.place")?, ttl_nanos: set.ttl }),
         Kind::SetDirectoryPolicy(set) => set_directory_policy(set)?,
+        Kind::SetFileClass(wire) => classes::set_file_class(wire)?,
         Kind::Trash(wire) => trash::trash(wire, settings)?,
         Kind::RestoreTrash(restore) => trash::restore(restore)?,
         Kind::EmptyTrash(empty) => trash::empty(&empty),
@@ -358,6 +372,7 @@ fn set_directory_policy(set: v1::SetDirectoryPolicy) -> Result<Command, WireErro
             DirectorySetting::Replication { count: Some(count) }
         }
         Setting::Spread(rule) => DirectorySetting::Spread { rule: spread_rule(rule, "SetDirectoryPolicy.spread")? },
+        Setting::StorageClass(_) => DirectorySetting::Class { class: None },
     };
     Ok(Command::SetDirectoryPolicy(SetDirectoryPolicy {
         place: place(set.place, "SetDirectoryPolicy.place")?,
@@ -414,14 +429,14 @@ mod tests {
         else {
             panic!("must be taken");
         };
-        assert_eq!(layout, Layout { replication: 3, block_size: ByteSize::mib(128), spread: None });
+        assert_eq!(layout, Layout { replication: 3, block_size: ByteSize::mib(128), spread: None, class: None });
         assert_eq!(destination.place.base, InodeId::ROOT);
         put.content = vec![0; (16 << 10) + 1].into();
         assert_eq!(code(Some(Kind::PutInline(put.clone()))), Code::TooLarge);
         put.content = Default::default();
-        put.layout = Some(v1::Layout { replication: 256, block_size: 0 });
+        put.layout = Some(v1::Layout { replication: 256, block_size: 0, ..Default::default() });
         assert_eq!(code(Some(Kind::PutInline(put.clone()))), Code::InvalidArgument);
-        put.layout = Some(v1::Layout { replication: 1, block_size: 5000 });
+        put.layout = Some(v1::Layout { replication: 1, block_size: 5000, ..Default::default() });
         assert_eq!(code(Some(Kind::PutInline(put))), Code::InvalidArgument);
     }
 }

@@ -5,10 +5,12 @@
 //! 1. What a peer sends is checked when it is converted: a missing field, an id of the wrong length or an unknown code is
 //!    a typed error, never a panic and never a default that means something else.
 
+mod classes;
 mod convert;
 mod secret;
 mod versions;
 
+pub use classes::{class_name, medium};
 pub use convert::{WireError, block_id, cluster_id, error, location_key, location_storage, storage_id};
 pub use secret::{token, token_key};
 

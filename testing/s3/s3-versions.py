@@ -390,7 +390,7 @@ def lifecycle_rules_are_stored_and_validated():
         (400, "InvalidRequest", {"Filter": {"Tag": tag}, "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1}}),
         (400, "InvalidRequest", {"Filter": {"ObjectSizeLessThan": 9}, "Expiration": {"ExpiredObjectDeleteMarker": True}}),
         (400, "InvalidRequest", {"Filter": {"And": {"Tags": [tag, tag]}}}),
-        (501, "NotImplemented", {"Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]})]
+        (400, "InvalidStorageClass", {"Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]})]
     for status, code, change in invalid:
         refused(status, code, configure, {**valid, **change})
     assert s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"] == rules

@@ -1,9 +1,11 @@
 //! What is kept with an object, as the interface and as S3 clients see it: the same.
 
-use client::objects::{Found, Properties, TAGS};
+use client::objects::{Found, Objects, Properties, TAGS};
+use object_store::path::Path;
 use object_store::{Attribute, AttributeValue, Attributes, Result, TagSet};
+use types::Code;
 
-use crate::error::not_supported;
+use crate::error::{not_supported, told};
 
 const STANDARD: &str = "STANDARD";
 
@@ -20,11 +22,22 @@ pub(crate) fn to_properties(attributes: &Attributes) -> Result<Properties> {
             Attribute::Metadata(name) => {
                 properties.metadata.insert(name.to_ascii_lowercase(), value);
             }
-            Attribute::StorageClass if value == STANDARD => {}
+            // It is not a property; see `storing_in`.
+            Attribute::StorageClass => {}
             other => return Err(not_supported(&format!("the attribute {other:?} with the value {value:?}"))),
         }
     }
     Ok(properties)
+}
+
+/// Returns an object API whose new objects get the storage class in the attributes, if they name one.
+pub(crate) async fn storing_in(objects: &Objects, location: &Path, attributes: &Attributes) -> Result<Objects> {
+    let Some(class) = attributes.get(&Attribute::StorageClass) else { return Ok(objects.clone()) };
+    match objects.with_storage_class(class).await {
+        // Below cluster level 3, all objects have this class.
+        Err(error) if error.code() == Code::NotSupported && class.as_ref() == STANDARD => Ok(objects.clone()),
+        objects => objects.map_err(|error| told(location, error)),
+    }
 }
 
 pub(crate) fn of(found: &Found) -> Attributes {
@@ -60,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_a_place_is_kept_and_what_has_none_is_refused() {
+    fn attributes_become_properties() {
         let kept = Attributes::from_iter([
             (Attribute::ContentType, "text/html"),
             (Attribute::CacheControl, "no-store"),
@@ -72,8 +85,8 @@ mod tests {
         let properties = to_properties(&kept).expect("all have a place");
         assert_eq!(properties.metadata["key"], "value");
         assert_eq!(properties.content_type.as_deref(), Some("text/html"));
-        assert!(to_properties(&Attributes::from_iter([(Attribute::StorageClass, "GLACIER")])).is_err());
-        assert!(to_properties(&Attributes::from_iter([(Attribute::StorageClass, "STANDARD")])).is_ok());
+        let class = Attributes::from_iter([(Attribute::StorageClass, "STANDARD_IA")]);
+        assert_eq!(to_properties(&class).ok(), Some(Properties::default()));
         let mut tags = TagSet::default();
         assert_eq!(of_tags(&tags), Vec::new());
         tags.push("a b", "1");

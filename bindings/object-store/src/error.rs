@@ -8,9 +8,10 @@ pub(crate) const NAME: &str = "Ashlar";
 
 /// The error of an operation on what is at a location.
 pub(crate) fn told(location: &Path, error: client::Error) -> Error {
-    let (path, code) = (location.to_string(), error.code());
+    let (path, code, is_unknown_class) = (location.to_string(), error.code(), error.is_unknown_class());
     let source = error.into();
     match code {
+        _ if is_unknown_class => Error::NotSupported { source },
         Code::NotFound => Error::NotFound { path, source },
         Code::PreconditionFailed => Error::Precondition { path, source },
         Code::Denied | Code::NotPermitted => Error::PermissionDenied { path, source },

@@ -110,9 +110,10 @@ impl ObjectStore for AshlarStore {
             attributes: attributes::of_tags(&tags),
             condition,
         };
+        let objects = attributes::storing_in(&self.objects, location, &attributes).await?;
         let put = async {
             let length = payload.content_length() as u64;
-            let mut writer = self.objects.writer(&self.bucket, location.as_ref().as_bytes(), Some(length)).await?;
+            let mut writer = objects.writer(&self.bucket, location.as_ref().as_bytes(), Some(length)).await?;
             for bytes in payload {
                 writer.write(bytes).await?;
             }
@@ -136,7 +137,9 @@ impl ObjectStore for AshlarStore {
     ) -> Result<Box<dyn MultipartUpload>> {
         let PutMultipartOptions { tags, attributes, extensions: _ } = options;
         let properties = attributes::to_properties(&attributes)?;
-        let upload = multipart::Upload::begin(self, location, properties, attributes::of_tags(&tags)).await?;
+        let store =
+            Self { objects: attributes::storing_in(&self.objects, location, &attributes).await?, ..self.clone() };
+        let upload = multipart::Upload::begin(&store, location, properties, attributes::of_tags(&tags)).await?;
         Ok(Box::new(upload))
     }
 

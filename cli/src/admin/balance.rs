@@ -1,15 +1,15 @@
 //! `ashlar admin balance`
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use client::health::{Facts, leader_first};
-use client::{Admin, BalanceOptions, BalanceOutline, Config, JobState, Liveness, Service};
+use client::{Admin, BalanceOptions, BalanceOutline, Config, Liveness, Service};
 use serde::Serialize;
 use types::ByteSize;
 
-use super::job::{Shown, progress};
+use super::follow::{FollowOptions, follow, new_token};
 use super::{admin, nodes};
-use crate::base::exit::{Failure, complain};
+use crate::base::exit::Failure;
 use crate::base::output::{Align, Output, Sizes, Table, count};
 
 #[derive(Debug, clap::Args)]
@@ -34,11 +34,6 @@ pub(crate) struct BalanceArgs {
     #[arg(long)]
     json: bool,
 }
-
-/// Between two looks at how far it is.
-const LOOK: Duration = Duration::from_millis(500);
-/// Between two lines that say so.
-const LINE: Duration = Duration::from_secs(10);
 
 /// `5%`, `5` or `2.5%` in parts of a thousand.
 fn permille(text: &str) -> Result<u32, String> {
@@ -66,47 +61,8 @@ pub(crate) async fn run(config: Config, args: BalanceArgs) -> Result<(), Failure
         show(&outline, &admin, &mut out).await?;
         out.flush()?;
     }
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let token = u64::try_from(since.as_nanos()).unwrap_or(u64::MAX).max(1);
-    let id = admin.balance(options, token).await?;
-    let mut job = admin.job(id).await?;
-    if args.no_wait {
-        if args.json {
-            out.json(&Shown::of(&job))?;
-        } else {
-            out.line(format!("{id} is already running; see ashlar admin job show {}", id.get()))?;
-        }
-        return out.flush();
-    }
-    let mut said = Instant::now();
-    while !job.state.has_ended() {
-        tokio::time::sleep(LOOK).await;
-        // No leader answers for a while: the next one goes on.
-        if let Ok(now) = admin.job(id).await {
-            job = now;
-        }
-        if said.elapsed() >= LINE {
-            said = Instant::now();
-            let parts = [progress(&job), job.note.clone()];
-            let line = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
-            complain(if line.is_empty() { "the leader is starting the job" } else { &line });
-        }
-    }
-    if args.json {
-        out.json(&Shown::of(&job))?;
-        out.flush()?;
-    }
-    let result = job.result.clone().unwrap_or_default();
-    match job.state {
-        JobState::Done if args.json => Ok(()),
-        JobState::Done => {
-            out.line(result)?;
-            out.flush()
-        }
-        JobState::Failed | JobState::Cancelled | JobState::Running | JobState::Paused => {
-            Err(Failure::Failed(format!("{id} {}: {result}", job.state.word())))
-        }
-    }
+    let id = admin.balance(options, new_token()).await?;
+    follow(&admin, id, FollowOptions { no_wait: args.no_wait, json: args.json }).await
 }
 
 /// A plan as `--json` prints it. The keys are an interface.

@@ -2,7 +2,10 @@
 
 use std::io::IsTerminal as _;
 
-use client::{Admin, CheckedBlock, Config, Finding, Found, IncidentKind, Looked, ReplicaPlace};
+use client::{
+    Admin, BlockCondition, CheckedBlock, CheckedStripe, Config, DetailedFinding, Finding, Found, IncidentKind, Looked,
+    ReplicaPlace,
+};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use types::Timestamp;
@@ -36,18 +39,21 @@ struct Tally {
     broken: u64,
     missing: u64,
     under_replicated: u64,
+    degraded: u64,
     corrupt_replicas: u64,
     unverified_replicas: u64,
 }
 
 impl Tally {
-    fn add(&mut self, what: &Found) {
+    fn add(&mut self, what: &Found, stripe: Option<&CheckedStripe>) {
         match what {
             Found::Broken(_) => self.broken += 1,
             Found::Block(block) if block.writing => {}
             Found::Block(block) => {
-                self.missing += u64::from(block.live == 0);
-                self.under_replicated += u64::from(block.live > 0 && block.live < block.wanted);
+                let condition = block.condition(stripe);
+                self.missing += u64::from(condition == BlockCondition::Missing);
+                self.under_replicated += u64::from(condition == BlockCondition::UnderReplicated);
+                self.degraded += u64::from(condition == BlockCondition::Degraded);
                 self.corrupt_replicas += (block.bad.len() + block.found_bad.len()) as u64;
                 self.unverified_replicas += block.unverified.len() as u64;
             }
@@ -62,11 +68,12 @@ impl Tally {
         if self.healthy() {
             return "healthy".to_owned();
         }
-        let Self { broken, missing, under_replicated, corrupt_replicas, unverified_replicas } = self;
+        let Self { broken, missing, under_replicated, degraded, corrupt_replicas, unverified_replicas } = self;
         let parts = [
             (broken, "broken invariant", "broken invariants"),
             (missing, "missing block", "missing blocks"),
             (under_replicated, "under-replicated block", "under-replicated blocks"),
+            (degraded, "degraded block", "degraded blocks"),
             (corrupt_replicas, "damaged copy", "damaged copies"),
             (unverified_replicas, "copy that could not be read", "copies that could not be read"),
         ];
@@ -82,14 +89,15 @@ pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), Failure> {
     let mut array = args.json.then(JsonArray::default);
     let bar = spinner();
     let mut fsck = Admin::unconnected(&config).fsck(&args.path.path, args.blocks, args.verify).await?;
-    while let Some((findings, so_far)) = fsck.next().await? {
+    while let Some((findings, so_far)) = fsck.next_detailed().await? {
         looked = so_far;
-        for finding in &findings {
-            tally.add(&finding.what);
+        for DetailedFinding { finding, stripe, .. } in &findings {
+            let stripe = stripe.as_ref();
+            tally.add(&finding.what, stripe);
             let terminal = out.is_terminal();
             bar.suspend(|| match &mut array {
-                Some(array) => array.push(&mut out, &Json::of(finding)),
-                None => out.line(shown(&line(finding, sizes), terminal)),
+                Some(array) => array.push(&mut out, &Json::of(finding, stripe)),
+                None => out.line(shown(&line(finding, stripe, sizes), terminal)),
             })?;
         }
         bar.set_message(checked(looked, sizes));
@@ -144,25 +152,34 @@ fn checked(looked: Looked, sizes: Sizes) -> String {
     )
 }
 
-fn line(finding: &Finding, sizes: Sizes) -> Vec<u8> {
+fn line(finding: &Finding, stripe: Option<&CheckedStripe>, sizes: Sizes) -> Vec<u8> {
     let mut line = finding.path.clone();
     line.extend_from_slice(b": ");
     let what = match &finding.what {
         Found::Broken(what) => format!("BROKEN {what}"),
-        Found::Block(block) => describe(block, sizes),
+        Found::Block(block) => describe(block, stripe, sizes),
     };
     line.extend_from_slice(what.as_bytes());
     line
 }
 
-fn describe(checked: &CheckedBlock, sizes: Sizes) -> String {
+fn describe(checked: &CheckedBlock, stripe: Option<&CheckedStripe>, sizes: Sizes) -> String {
     let CheckedBlock { block, offset, length, wanted, live, unreachable, replicas, bad, found_bad, unverified, .. } =
         checked;
-    let state = match checked {
-        CheckedBlock { writing: true, .. } => "being written".to_owned(),
-        CheckedBlock { live: 0, .. } => "MISSING no good copy can be read".to_owned(),
-        _ if live < wanted => format!("SHORT {live} of {wanted} copies"),
-        _ => format!("{live} copies"),
+    let state = match (checked.condition(stripe), stripe) {
+        (BlockCondition::Writing, _) => "being written".to_owned(),
+        (BlockCondition::Missing, None) => "MISSING no good copy can be read".to_owned(),
+        (BlockCondition::UnderReplicated, _) => format!("SHORT {live} of {wanted} copies"),
+        (_, None) => format!("{live} copies"),
+        (condition, Some(CheckedStripe { id, data, parity, margin, decodable, .. })) => {
+            let stripe = format!("{id} ({data}+{parity}, margin {margin})");
+            match condition {
+                BlockCondition::Missing => format!("MISSING no good copy, and {stripe} cannot decode it"),
+                BlockCondition::Degraded if *decodable => format!("DEGRADED readable by decoding {stripe}"),
+                BlockCondition::Degraded => format!("DEGRADED readable, in {stripe}"),
+                _ => format!("coded in {stripe}"),
+            }
+        }
     };
     let mut text = format!("{block} at {offset} ({}): {state}", sizes.show(length.get()));
     if *unreachable > 0 {
@@ -213,6 +230,8 @@ struct JsonBlock {
     bad: Vec<u64>,
     found_bad: Vec<u64>,
     unverified: Vec<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stripe: Option<CheckedStripe>,
 }
 
 #[derive(Debug, Serialize)]
@@ -232,7 +251,7 @@ struct Summary {
 }
 
 impl Json {
-    fn of(finding: &Finding) -> Self {
+    fn of(finding: &Finding, stripe: Option<&CheckedStripe>) -> Self {
         let (path, inode) =
             (String::from_utf8_lossy(&finding.path).into_owned(), finding.inode.map(types::InodeId::get));
         let nodes = |places: &[ReplicaPlace]| places.iter().map(|place| place.node.get()).collect();
@@ -252,6 +271,7 @@ impl Json {
                     bad: nodes(&block.bad),
                     found_bad: nodes(&block.found_bad),
                     unverified: nodes(&block.unverified),
+                    stripe: stripe.copied(),
                 };
                 Self { path, inode, broken: None, block: Some(json) }
             }
@@ -261,6 +281,7 @@ impl Json {
 
 #[cfg(test)]
 mod tests {
+    use client::health::sample::checked_stripe;
     use types::{BlockId, ByteSize, GenStamp, InodeId, NodeId};
 
     use super::*;
@@ -286,7 +307,7 @@ mod tests {
     #[test]
     fn each_finding_is_a_line_that_says_what_is_wrong() {
         let of = |what| Finding { path: b"/a".to_vec(), inode: None, what };
-        let text = |what| String::from_utf8(line(&of(what), Sizes::Human)).expect("text");
+        let text = |what| String::from_utf8(line(&of(what), None, Sizes::Human)).expect("text");
         assert_eq!(text(Found::Broken("so".to_owned())), "/a: BROKEN so");
         let id = block(0, 0).block;
         assert_eq!(
@@ -302,14 +323,31 @@ mod tests {
     }
 
     #[test]
+    fn decodable_block_is_degraded_and_not_missing() {
+        let mut tally = Tally::default();
+        for (live, margin, decodable, state) in [
+            (1, 3, false, "coded in stripe_42 (6+3, margin 3)"),
+            (1, 2, false, "DEGRADED readable, in stripe_42 (6+3, margin 2)"),
+            (0, 0, true, "DEGRADED readable by decoding stripe_42 (6+3, margin 0)"),
+            (0, -1, false, "MISSING no good copy, and stripe_42 (6+3, margin -1) cannot decode it"),
+        ] {
+            let block = CheckedBlock { wanted: 1, unreachable: 0, ..block(live, 0) };
+            let stripe = checked_stripe(margin, decodable);
+            assert_eq!(describe(&block, Some(&stripe), Sizes::Human), format!("{} at 0 (10B): {state}", block.block));
+            tally.add(&Found::Block(block), Some(&stripe));
+        }
+        assert_eq!(tally.line(), "1 missing block, 2 degraded blocks");
+    }
+
+    #[test]
     fn what_is_being_written_is_not_counted_as_wrong() {
         let mut tally = Tally::default();
-        tally.add(&Found::Block(CheckedBlock { writing: true, ..block(0, 0) }));
-        tally.add(&Found::Block(block(3, 0)));
+        tally.add(&Found::Block(CheckedBlock { writing: true, ..block(0, 0) }), None);
+        tally.add(&Found::Block(block(3, 0)), None);
         assert!(tally.healthy());
-        tally.add(&Found::Block(block(0, 1)));
-        tally.add(&Found::Block(block(1, 0)));
-        tally.add(&Found::Broken(String::new()));
+        tally.add(&Found::Block(block(0, 1)), None);
+        tally.add(&Found::Block(block(1, 0)), None);
+        tally.add(&Found::Broken(String::new()), None);
         assert_eq!(tally.line(), "1 broken invariant, 1 missing block, 1 under-replicated block, 1 damaged copy");
     }
 }

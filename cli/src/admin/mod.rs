@@ -4,9 +4,11 @@ mod acknowledge;
 mod backup;
 mod balance;
 mod check_config;
+mod class;
 mod cluster_key;
 mod doctor;
 mod expel;
+mod follow;
 mod fsck;
 mod invite;
 mod job;
@@ -89,6 +91,8 @@ enum Command {
     Job(job::JobArgs),
     /// Show or set cluster-wide and per-directory policies
     Policy(policy::PolicyArgs),
+    /// Define and list storage classes: media and erasure codes by the age of data
+    Class(class::ClassArgs),
     /// Enter or leave read-only safe mode
     Safemode(safemode::SafemodeArgs),
     /// Add, list, change, disable and remove users
@@ -162,6 +166,7 @@ async fn without_session(config: Config, command: Command) -> Result<(), Failure
         Command::Expel(args) => expel::run(config, args).await,
         Command::Maintenance(args) => service::maintenance(config, args).await,
         Command::Job(args) => job::run(config, args).await,
+        Command::Class(args) => class::run(config, args).await,
         Command::Safemode(args) => safemode::run(config, args).await,
         Command::Undelete(_)
         | Command::Reclaim(_)

@@ -11,7 +11,7 @@ use crate::base::output::Output;
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Checks that all data stays readable, writes stay possible and the namenodes keep their majority, without these nodes and \
-those that are silent or in maintenance. Exit code 3 if not. It changes nothing."
+those that are silent or in maintenance. Erasure-coded data counts as readable if it can be decoded. Exit code 3 if not. It changes nothing."
 )]
 pub(crate) struct OkToStopArgs {
     /// Datanodes by ID or host, and namenodes by name (nn2) or address

@@ -6,6 +6,7 @@ use std::time::Duration;
 use client::health::{Facts, leader_first};
 use client::{Client, Config, DatanodeReport, DirectorySetting, InForce, Liveness, PolicyState, Service, Spread};
 use serde::Serialize;
+use serde_json::json;
 use types::{ByteSize, Path};
 
 use super::admin;
@@ -14,12 +15,16 @@ use crate::base::output::{Align, Output, Table, count};
 use crate::cluster::remote::{self, RemotePath};
 use crate::cluster::session;
 
+/// The default class of a cluster that sets none.
+const STANDARD: &str = "STANDARD";
+
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "replication and block_size are the defaults for new files. trash_expiry applies to files removed from now on. \
                   delete_grace applies to files deleted from now on, and also to earlier ones if it is shortened. A policy takes effect \
-                  immediately on every namenode and overrides its configuration. With --path, replication and spread apply to new files \
-                  below a directory; for each of them the nearest ancestor that sets it wins. Existing files keep their settings."
+                  immediately on every namenode and overrides its configuration. With --path, replication, spread and class apply to new files \
+                  below a directory; for each of them the nearest ancestor that sets it wins. Existing files keep their settings. \
+                  Without --path, class applies to all files that name no class, including existing ones."
 )]
 pub(crate) struct PolicyArgs {
     #[command(subcommand)]
@@ -39,6 +44,8 @@ enum Name {
     DeleteGrace,
     /// Placement of replicas across racks, for new files below a directory
     Spread,
+    /// Storage class; see `ashlar admin class ls`
+    Class,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -57,9 +64,9 @@ enum Command {
     Set {
         /// Policy name
         name: Name,
-        /// A number, a size such as 128MiB, or a duration such as 24h. For spread: two-racks, or spread for one rack per replica
+        /// A number, a size such as 128MiB, a duration such as 24h, or the name of a class. For spread: two-racks, or spread for one rack per replica
         value: String,
-        /// Set replication or spread for new files below this directory
+        /// Set replication, spread or class for new files below this directory
         #[arg(long, value_name = "DIR", value_parser = remote::argument())]
         path: Option<RemotePath>,
     },
@@ -81,6 +88,7 @@ impl Name {
             Self::TrashExpiry => "trash_expiry",
             Self::DeleteGrace => "delete_grace",
             Self::Spread => "spread",
+            Self::Class => "class",
         }
     }
 
@@ -95,6 +103,7 @@ impl Name {
                 u64::try_from(time.as_nanos()).map_err(|_| wrong("a shorter duration"))
             }
             Self::Spread => Err(self.only_elsewhere()),
+            Self::Class => unreachable!("a class is set by name"),
         }
     }
 
@@ -117,6 +126,7 @@ impl Name {
                 Ok(DirectorySetting::Spread(spread.transpose()?))
             }
             Self::BlockSize | Self::TrashExpiry | Self::DeleteGrace => Err(self.only_elsewhere()),
+            Self::Class => unreachable!("a class is set by name"),
         }
     }
 
@@ -128,7 +138,10 @@ impl Name {
                     .to_owned()
             }
             _ => {
-                format!("{}: this is a cluster-wide setting; directories only have replication and spread", self.text())
+                format!(
+                    "{}: this is a cluster-wide setting; directories only have replication, spread and class",
+                    self.text()
+                )
             }
         })
     }
@@ -175,6 +188,8 @@ pub(crate) async fn run(config: Config, args: PolicyArgs) -> Result<(), Failure>
         Command::Ls { path: Some(path), json } => {
             session::run(config, async move |client| list(client, &path.path, json).await).await
         }
+        Command::Set { name: Name::Class, value, path } => set_class(config, Some(&value), path).await,
+        Command::Unset { name: Name::Class, path } => set_class(config, None, path).await,
         Command::Set { name, value, path: Some(path) } => {
             let setting = name.setting(Some(&value))?;
             session::run(config, async move |client| set(client, name, &path.path, setting).await).await
@@ -185,6 +200,25 @@ pub(crate) async fn run(config: Config, args: PolicyArgs) -> Result<(), Failure>
         }
         command => session::until_interrupted(of_cluster(config, command)).await,
     }
+}
+
+async fn set_class(config: Config, class: Option<&str>, directory: Option<RemotePath>) -> Result<(), Failure> {
+    let upper = class.map(str::to_ascii_uppercase);
+    let message = match directory {
+        Some(RemotePath { path, .. }) => {
+            session::run(config, async |client| Ok(client.set_directory_class(&path, class).await?)).await?;
+            upper.map_or(format!("{path} no longer sets class"), |class| {
+                format!("class is {class} for new files below {path}")
+            })
+        }
+        None => {
+            session::until_interrupted(async { Ok(admin(&config).set_default_class(class).await?) }).await?;
+            format!("class is {} for all files that name no class", upper.as_deref().unwrap_or(STANDARD))
+        }
+    };
+    let mut out = Output::stdout();
+    out.line(message)?;
+    out.flush()
 }
 
 async fn list(client: &Client, path: &Path, json: bool) -> Result<(), Failure> {
@@ -199,6 +233,7 @@ async fn list(client: &Client, path: &Path, json: bool) -> Result<(), Failure> {
     let rows = [
         row("replication", replication, Some(defaults.replication.to_string())),
         row("spread", spread, defaults.spread.map(|spread| spread.to_string())),
+        row("class", client.directory_class(path).await?, Some(client.admin().storage_classes().await?.default)),
     ];
     let mut out = Output::stdout();
     if json {
@@ -269,9 +304,12 @@ async fn of_cluster(config: Config, command: Command) -> Result<(), Failure> {
     let mut out = Output::stdout();
     match command {
         Command::Ls { json, .. } => {
-            let policies = admin.policies().await?;
+            let (policies, class) = (admin.policies().await?, admin.storage_classes().await?.default);
             if json {
-                out.json(&policies.iter().map(Shown::of).collect::<Vec<_>>())?;
+                // Its value is not a number, so scripts see it only in a cluster that uses it.
+                let class = (class != STANDARD)
+                    .then(|| json!({"name": "class", "value": class, "set": class, "configured": STANDARD}));
+                out.json(&policies.iter().map(|policy| json!(Shown::of(policy))).chain(class).collect::<Vec<_>>())?;
             } else {
                 let mut table = Table::new(&[Align::Left, Align::Left, Align::Left]);
                 table.row(["POLICY", "VALUE", "ORIGIN"]);
@@ -280,6 +318,7 @@ async fn of_cluster(config: Config, command: Command) -> Result<(), Failure> {
                     let value = policy.set.unwrap_or(policy.configured);
                     table.row([policy.name.clone(), show(&policy.name, value), said.to_owned()]);
                 }
+                table.row(["class", &class, if class == STANDARD { "built in" } else { "the cluster" }]);
                 table.print(&mut out)?;
             }
         }

@@ -1,7 +1,7 @@
 //! `ashlar admin report`
 
 use client::health::{Assessment, Occupancy};
-use client::{Admin, Config, DatanodeReport, Liveness, Service};
+use client::{Admin, Config, DatanodeReport, Liveness, Service, VolumeDetails};
 use serde::Serialize;
 
 use super::{nodes, reclaim};
@@ -21,6 +21,7 @@ pub(crate) struct ReportArgs {
 pub(crate) async fn run(config: Config, args: ReportArgs) -> Result<(), Failure> {
     let cluster = Assessment::ask(&config).await;
     let occupancy = cluster.detailed_overview().occupancy;
+    let volumes = cluster.volumes;
     let report = match cluster.facts.datanodes {
         Ok(report) => report,
         // Asked again for the complete error.
@@ -28,7 +29,10 @@ pub(crate) async fn run(config: Config, args: ReportArgs) -> Result<(), Failure>
     };
     let mut out = Output::stdout();
     if args.json {
-        out.json(&Report { datanodes: report.iter().map(Datanode::of).collect(), occupancy })?;
+        out.json(&Report {
+            datanodes: report.iter().map(|datanode| Datanode::of(datanode, &volumes)).collect(),
+            occupancy,
+        })?;
     } else if report.is_empty() {
         out.line("no datanode has registered yet")?;
     } else {
@@ -77,6 +81,7 @@ struct Datanode {
 #[derive(Debug, Serialize)]
 struct Volume {
     storage: String,
+    medium: &'static str,
     capacity: u64,
     used: u64,
     free: u64,
@@ -88,12 +93,14 @@ struct Volume {
 }
 
 impl Datanode {
-    fn of(report: &DatanodeReport) -> Self {
+    fn of(report: &DatanodeReport, details: &[VolumeDetails]) -> Self {
+        let medium = |storage| details.iter().find(|found| found.storage == Some(storage)).map(|found| found.medium);
         let volumes: Vec<_> = report
             .storages
             .iter()
             .map(|storage| Volume {
                 storage: storage.storage.to_string(),
+                medium: medium(storage.storage).unwrap_or_default().name(),
                 capacity: storage.capacity.get(),
                 used: storage.used.get(),
                 free: storage.free.get(),
@@ -136,7 +143,7 @@ fn table(report: &[DatanodeReport], sizes: Sizes) -> Table {
         "VOLUMES",
     ]);
     for report in report {
-        let datanode = Datanode::of(report);
+        let datanode = Datanode::of(report, &[]);
         let failed = datanode.volumes.iter().filter(|volume| volume.failed).count();
         let volumes = match failed {
             0 => datanode.volumes.len().to_string(),

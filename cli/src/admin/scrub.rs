@@ -1,6 +1,6 @@
 //! `ashlar admin scrub`
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use client::health::{Facts, leader_first};
 use client::{Config, DatanodeReport, Liveness, Service};
@@ -8,6 +8,7 @@ use serde::Serialize;
 use types::NodeId;
 
 use super::admin;
+use super::follow::{FollowOptions, follow, new_token};
 use crate::base::exit::{Failure, complain};
 use crate::base::output::{Output, Sizes, count};
 
@@ -15,6 +16,9 @@ use crate::base::output::{Output, Sizes, count};
 pub(crate) struct ScrubArgs {
     /// ID or host name of a datanode; by default all datanodes
     node: Option<String>,
+    /// Check the parity of all stripes against their data, instead of each replica against its checksums
+    #[arg(long, conflicts_with = "node")]
+    stripes: bool,
     /// Return without waiting for the job to finish
     #[arg(long)]
     no_wait: bool,
@@ -33,8 +37,11 @@ const AGAIN: Duration = Duration::from_secs(5);
 pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), Failure> {
     let leader = Facts::ask_namenodes(&config).await.leader_address();
     let admin = admin(&leader_first(&config, leader));
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let pass = u64::try_from(since.as_nanos()).unwrap_or(u64::MAX).max(1);
+    let pass = new_token();
+    if args.stripes {
+        let job = admin.scrub_stripes(pass).await?;
+        return follow(&admin, job, FollowOptions { no_wait: args.no_wait, json: args.json }).await;
+    }
     let node = match &args.node {
         Some(name) => Some(match name.parse() {
             Ok(number) => NodeId::new(number),

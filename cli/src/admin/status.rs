@@ -1,5 +1,7 @@
 //! `ashlar admin status`
 
+mod coding;
+
 use client::Config;
 use client::health::{Assessment, Datanodes, DetailedOverview, Health, Overview, Severity, Space};
 
@@ -39,7 +41,7 @@ pub(crate) async fn run(config: Config, args: StatusArgs) -> Result<(), Failure>
 }
 
 fn lines(
-    DetailedOverview { overview, occupancy, writable, findings, .. }: &DetailedOverview,
+    DetailedOverview { overview, occupancy, writable, writable_coded, erasure_coding, media, findings, .. }: &DetailedOverview,
     sizes: Sizes,
 ) -> Vec<String> {
     let mut lines = vec![overview.health.word().to_owned()];
@@ -88,7 +90,8 @@ fn lines(
         }
     }
     if let Some(writable) = writable {
-        row("writable", format!("{} of new files", sizes.show(*writable)));
+        let coded = writable_coded.map(|bytes| format!(" at once, and about {} as they are coded", sizes.show(bytes)));
+        row("writable", format!("{} of new files{}", sizes.show(*writable), coded.unwrap_or_default()));
     }
     row(
         "files",
@@ -116,6 +119,15 @@ fn lines(
             },
         ),
     );
+    let mut sections = vec![("media", coding::media(media, erasure_coding.as_ref(), sizes))];
+    if let Some(summary) = erasure_coding {
+        sections.push(("stripes", coding::stripes(summary)));
+        sections.push(("coded", coding::coded_bytes(summary, sizes)));
+        sections.push(("not coded", coding::backlog(summary, sizes)));
+    }
+    for (name, section) in sections {
+        section.into_iter().enumerate().for_each(|(at, line)| row(if at == 0 { name } else { "" }, line));
+    }
     row("sessions", thousands(overview.sessions));
     lines
 }
@@ -139,11 +151,41 @@ fn member_lines(overview: &Overview) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use client::RemovedSpace;
-    use client::health::sample::healthy;
+    use client::health::sample::{backlog, coded, healthy};
+    use client::{BacklogReason, RemovedSpace, StripeSummary};
     use types::ByteSize;
 
     use super::*;
+
+    #[test]
+    fn stripes_and_media_add_rows_only_when_used() {
+        let screen = |cluster: &Assessment| lines(&cluster.detailed_overview(), Sizes::Human);
+        let mut unused = Assessment::from(healthy());
+        let plain = screen(&unused);
+        unused.stripes = Some(StripeSummary::default());
+        assert_eq!(screen(&unused), plain);
+
+        let mut cluster = coded(&[(2, 7), (3, 1200)]);
+        let summary = cluster.stripes.as_mut().expect("the sample has stripes");
+        (summary.retiring, summary.misplaced_bytes) = (2, 5 << 20);
+        summary.waiting = vec![backlog(BacklogReason::Queued, 1 << 30)];
+        let added: Vec<_> = screen(&cluster).into_iter().filter(|line| !plain.contains(line)).collect();
+        assert_eq!(
+            added,
+            [
+                "degraded",
+                "  - 7 stripes degraded: all data survives the loss of 2 more hosts",
+                "media       hdd: 3.00GiB used, 150GiB free of 300GiB on 3 hosts",
+                "            5.00MiB on other media than requested",
+                "stripes     7 of 6+3: margin 2, degraded",
+                "            1,200 of 6+3: margin 3",
+                "            2 retiring, 0 stuck",
+                "coded       5.00GiB live, 1.00GiB dead, 3.00GiB parity",
+                "            1.80 raw bytes for each live byte",
+                "not coded   1.00GiB in 8 blocks of class WARM: queued",
+            ]
+        );
+    }
 
     #[test]
     fn one_screen_tells_all() {

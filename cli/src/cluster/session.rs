@@ -29,6 +29,19 @@ pub(crate) async fn run(config: Config, work: impl AsyncFnOnce(&Client) -> Resul
     done
 }
 
+/// Returns a client that creates files in the storage class of the option `--class`, if that is given.
+pub(crate) async fn with_class(client: &Client, class: Option<&str>) -> Result<Client, Failure> {
+    let Some(class) = class else { return Ok(client.clone()) };
+    Ok(client.with_storage_class(&known_class(client, class).await?.name).await?)
+}
+
+/// Returns the storage class with this name, or an error that lists all classes.
+pub(crate) async fn known_class(client: &Client, name: &str) -> Result<client::StorageClass, Failure> {
+    let catalog = client.admin().storage_classes().await?;
+    let unknown = || Failure::Failed(format!("{name:?} is not a storage class; use one of {}", catalog.names()));
+    catalog.find(name).cloned().ok_or_else(unknown)
+}
+
 /// Closes the session of a client. A session that cannot be closed expires by itself.
 pub(crate) async fn close(client: &Client) {
     let close = async {

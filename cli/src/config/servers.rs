@@ -48,8 +48,8 @@ impl File {
         if let Some(settings) = &mut self.datanode {
             for volume in &mut settings.volumes {
                 // Namenodes report these to people who do not know the working directory of this process.
-                let path = base.join(&*volume);
-                *volume = std::path::absolute(&path).unwrap_or(path);
+                let path = base.join(&volume.path);
+                volume.path = std::path::absolute(&path).unwrap_or(path);
             }
             if !settings.local_socket.as_os_str().is_empty() {
                 // Releases before 0.2 resolved it from the working directory.

@@ -107,7 +107,7 @@ fn relative_paths_are_seen_from_the_file() {
     let (namenode, datanode) = (file.namenode.expect("given"), file.datanode.expect("given"));
     assert_eq!((namenode.member.dir, namenode.datanodes.rack_map), (PathBuf::from("d/nn1"), Some("d/racks".into())));
     let volume = std::path::absolute("d/a").expect("there is a working directory");
-    assert_eq!(datanode.volumes, [volume.as_path(), Path::new("/b")]);
+    assert_eq!(datanode.volumes, [volume, "/b".into()].map(Into::into));
     assert_eq!(datanode.local_socket, Path::new("d/s"));
 }
 
@@ -133,7 +133,7 @@ fn text_from_outside_is_read_as_what_is_wanted() {
     ];
     let file = read("[namenode]\n[datanode]\n", Path::new("f"), variables, &[]).expect("legal");
     let (namenode, datanode) = (file.namenode.expect("given"), file.datanode.expect("given"));
-    assert_eq!(datanode.volumes, [Path::new("/a"), Path::new("/b")]);
+    assert_eq!(datanode.volumes, ["/a", "/b"].map(|path| Path::new(path).to_owned().into()));
     assert_eq!(datanode.rack, "12");
     assert_eq!((namenode.files.replication, namenode.files.block_size), (2, types::ByteSize::mib(1)));
     assert_eq!(file.log.format, LogFormat::Json);

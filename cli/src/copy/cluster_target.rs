@@ -118,10 +118,21 @@ impl Task {
             let extras = Extras::of_remote(client, &there.inode.into(), &there, Keep::Attributes).await?;
             (source, keep) = (Source::replaced(&there, extras, source.mode), Keep::Attributes);
         }
-        let copy = self.file(from, to, source.create_options(keep, self.options(attributes))).await?;
+        let task = Self { client: self.client_for_copy_of(from).await?, ..self.clone() };
+        let copy = task.file(from, to, source.create_options(keep, self.options(attributes))).await?;
         source.preserve(client, copy, keep).await.map_err(|error| error.about(to))?;
         progress.file_done();
         Ok(())
+    }
+
+    /// Returns a client that gives a copy the storage class of its source, if attributes are preserved.
+    async fn client_for_copy_of(&self, from: &Found) -> Result<Client, Failure> {
+        if self.args.keep() != Keep::Permissions
+            && let Some(class) = self.client.status(from.place()).await?.storage_class
+        {
+            return Ok(self.client.with_storage_class(&class).await?);
+        }
+        Ok(self.client.clone())
     }
 
     fn options(&self, attributes: &Attributes) -> CreateOptions {

@@ -18,6 +18,7 @@ mod put;
 mod quota;
 mod recover;
 mod rm;
+mod setclass;
 mod setrep;
 mod snapshot;
 mod stat;
@@ -95,6 +96,8 @@ enum Command {
     Chown(chown::ChownArgs),
     /// Change the number of replicas of files
     Setrep(setrep::SetrepArgs),
+    /// Change the storage class of files
+    Setclass(setclass::SetclassArgs),
     /// Update timestamps, and create missing files
     Touch(touch::TouchArgs),
     /// Shrink or extend files
@@ -131,6 +134,7 @@ pub(crate) async fn run(args: FsArgs) -> Result<(), Failure> {
         Command::Chmod(args) => chmod::run(client, args).await,
         Command::Chown(args) => chown::run(client, args).await,
         Command::Setrep(args) => setrep::run(client, &cluster, args).await,
+        Command::Setclass(args) => setclass::run(client, &config, args).await,
         Command::Touch(args) => touch::run(client, args).await,
         Command::Truncate(args) => truncate::run(client, args).await,
         Command::Recover(args) => recover::run(client, args).await,

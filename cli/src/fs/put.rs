@@ -12,6 +12,7 @@ use crate::base::exit::Failure;
 use crate::base::failures::Failures;
 use crate::base::progress::Progress;
 use crate::cluster::remote::{self, Follow, RemotePath};
+use crate::cluster::session;
 use crate::copy::args::CopyArgs;
 use crate::copy::destination::{JustMade, Placement, Wanted};
 use crate::copy::local::{self, SourceTotals};
@@ -36,6 +37,9 @@ pub(crate) struct PutArgs {
     /// Number of replicas of each block [default: the cluster's setting]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..))]
     replication: Option<u8>,
+    /// Storage class [default: that of the directory or the cluster]
+    #[arg(long, value_name = "NAME")]
+    class: Option<String>,
     /// Maximum block size [default: the cluster's setting]
     #[arg(long, value_name = "SIZE")]
     block_size: Option<ByteSize>,
@@ -73,6 +77,7 @@ impl Copy {
 }
 
 pub(crate) async fn run(client: &Client, args: PutArgs) -> Result<(), Failure> {
+    let client = &session::with_class(client, args.class.as_deref()).await?;
     let is_new_name = args.copy.no_target_directory();
     let wanted = super::mv::wanted(client, &args.destination, args.sources.len() > 1, is_new_name).await?;
     let mut failures = Failures::default();

@@ -1,6 +1,7 @@
 //! `ashlar fs stat`
 
-use client::{Client, DirectoryPolicy, Kind};
+use client::{ClassProgress, Client, Code, DirectoryPolicy, Kind};
+use serde::Serialize;
 use types::ByteSize;
 
 use super::object::{Object, mode_text};
@@ -23,6 +24,48 @@ pub(crate) struct StatArgs {
     json: bool,
 }
 
+/// The storage class of a file or directory. The keys are an interface.
+#[derive(Debug, Default, Serialize)]
+struct ClassDetails {
+    /// The class that a file names, or that a directory itself sets for new files.
+    class: Option<String>,
+    /// The cluster's default, for a file that names no class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    default_class: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    class_progress: Option<ClassProgress>,
+}
+
+impl ClassDetails {
+    async fn of(client: &Client, found: &Found, default: &mut Option<String>) -> Result<Self, client::Error> {
+        let kind = found.attributes.kind;
+        if kind != Kind::File && found.attributes.policy.is_none() {
+            return Ok(Self::default());
+        }
+        let class = client.status(found.place()).await?.storage_class;
+        if kind != Kind::File {
+            return Ok(Self { class, ..Self::default() });
+        }
+        let class_progress = match client.class_progress(found.place()).await {
+            Err(error) if error.code() == Code::NotSupported => return Ok(Self::default()),
+            Err(error) if error.is_read_only() => None,
+            progress => Some(progress?),
+        };
+        if class.is_none() && default.is_none() {
+            *default = Some(client.admin().storage_classes().await?.default);
+        }
+        Ok(Self { default_class: default.clone().filter(|_| class.is_none()), class, class_progress })
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct StatView {
+    #[serde(flatten)]
+    object: Object,
+    #[serde(flatten)]
+    class: ClassDetails,
+}
+
 pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), Failure> {
     let mut failures = Failures::default();
     let mut out = Output::stdout();
@@ -31,16 +74,24 @@ pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), Failure> 
     if !args.json && !found.is_empty() {
         load_cluster_users(client).await?;
     }
+    let mut default_class = None;
     for (at, found) in found.iter().enumerate() {
+        let class = match ClassDetails::of(client, found, &mut default_class).await {
+            Ok(class) => class,
+            Err(error) => {
+                failures.add(error.into())?;
+                continue;
+            }
+        };
         if args.json {
-            json.push(&mut out, &Object::new(&found.path.to_bytes(), &found.attributes))?;
+            json.push(&mut out, &StatView { object: Object::new(&found.path.to_bytes(), &found.attributes), class })?;
             continue;
         }
         if at > 0 {
             out.line("")?;
         }
         out.line(shown(&found.path.to_bytes(), out.is_terminal()))?;
-        table(found, Sizes::exact(args.bytes)).print(&mut out)?;
+        table(found, &class, Sizes::exact(args.bytes)).print(&mut out)?;
     }
     if args.json {
         json.end(&mut out)?;
@@ -49,7 +100,16 @@ pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), Failure> 
     failures.result()
 }
 
-fn table(Found { attributes, .. }: &Found, sizes: Sizes) -> Table {
+fn coded_share(progress: ClassProgress, sizes: Sizes) -> String {
+    let percent = u128::from(progress.coded_bytes) * 100 / u128::from(progress.bytes.max(1));
+    let share = format!("{percent}% ({} of {})", sizes.show(progress.coded_bytes), sizes.show(progress.bytes));
+    match progress.waiting_bytes {
+        0 => share,
+        waiting => format!("{share}; {} waiting to be moved or converted", sizes.show(waiting)),
+    }
+}
+
+fn table(Found { attributes, .. }: &Found, details: &ClassDetails, sizes: Sizes) -> Table {
     let mut table = Table::new(&[Align::Left, Align::Left]).indented(2);
     let mut row = |name: &str, value: String| table.row([name.to_owned(), value]);
     let size = |bytes: u64| match sizes {
@@ -84,6 +144,13 @@ fn table(Found { attributes, .. }: &Found, sizes: Sizes) -> Table {
             row("length", format!("{}{writing}", size(attributes.length.get())));
             row("replication", attributes.replication.to_string());
             row("block size", attributes.block_size.to_string());
+            let default = details.default_class.as_ref().map(|name| format!("{name} (the cluster's default)"));
+            if let Some(class) = details.class.clone().or(default) {
+                row("class", class);
+            }
+            if let Some(progress) = details.class_progress.filter(|progress| progress.bytes > 0) {
+                row("coded", coded_share(progress, sizes));
+            }
         }
     }
     if let Some(spread) = attributes.spread {
@@ -92,6 +159,7 @@ fn table(Found { attributes, .. }: &Found, sizes: Sizes) -> Table {
     if let Some(DirectoryPolicy { replication, spread }) = attributes.policy {
         let copies = replication.map(|count| format!("replication {count}"));
         let said = copies.into_iter().chain(spread.map(|spread| format!("spread {spread}")));
+        let said = said.chain(details.class.as_ref().map(|class| format!("class {class}")));
         row("for new files below", said.collect::<Vec<_>>().join(", "));
     }
     if let Some(ttl) = attributes.ttl {

@@ -37,6 +37,7 @@ impl fmt::Display for LongPath {
 }
 
 /// One object to change.
+#[derive(Clone)]
 pub(super) struct Visited {
     /// What to change.
     pub(super) place: Place,

@@ -323,7 +323,7 @@ mod tests {
         );
         let settings = load("dn1").datanode.expect("a datanode's");
         assert_eq!((settings.rack.as_str(), settings.listen), ("/r1", address("127.0.2.1:9866")));
-        assert_eq!(settings.volumes, [dir.path().join("dn1/dn1")]);
+        assert_eq!(settings.volumes, [dir.path().join("dn1/dn1").into()]);
         assert_eq!(load("dn1").http.listen, Some(([127, 0, 2, 1], 9766).into()));
         let page = load("meta").http;
         let secrets = dir.path().join("meta/secrets.key");

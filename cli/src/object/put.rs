@@ -9,6 +9,7 @@ use types::Code;
 
 use super::name::ObjectName;
 use crate::base::exit::{Failure, advise};
+use crate::cluster::session;
 use crate::copy::upload::{SparsePiece, StandardInput, pieces, sparse_length, sparse_pieces};
 
 #[derive(Debug, clap::Args)]
@@ -25,10 +26,14 @@ pub(super) struct PutArgs {
     /// Fail unless the existing object has this ETag
     #[arg(long, value_name = "ETAG")]
     if_match: Option<String>,
+    /// Storage class [default: that of the directory or the cluster]
+    #[arg(long, value_name = "NAME")]
+    class: Option<String>,
 }
 
 pub(super) async fn run(client: &Client, args: PutArgs) -> Result<(), Failure> {
-    let PutArgs { from, to, if_absent, if_match } = args;
+    let PutArgs { from, to, if_absent, if_match, class } = args;
+    let client = &session::with_class(client, class.as_deref()).await?;
     let condition = match if_match {
         Some(etag) => Some(Condition::Matches(vec![etag.trim_matches('"').to_owned()])),
         None => if_absent.then_some(Condition::Absent),

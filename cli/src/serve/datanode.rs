@@ -89,11 +89,10 @@ fn add_volume(file: &File, config: &Path, command: &Command) -> Result<(), Failu
     let (cluster, _) = file.membership(config)?;
     let Some(settings) = &file.datanode else { return Err(file.other_role(config, "datanode").into()) };
     let directory = std::path::absolute(directory).map_err(|error| Failure::local(directory, &error))?;
+    let volumes: Vec<_> = settings.volumes.iter().map(|volume| volume.path.clone()).collect();
     let result = match command {
         Command::Format { .. } => datanode::format(&directory, cluster).map(|_| "a new, empty volume"),
-        Command::Adopt { .. } => {
-            datanode::adopt(&directory, cluster, &settings.volumes).map(|_| "adopted, with its replicas")
-        }
+        Command::Adopt { .. } => datanode::adopt(&directory, cluster, &volumes).map(|_| "adopted, with its replicas"),
     };
     let result = result.map_err(|error| Failure::Failed(error.to_string()))?;
     let mut out = Output::stdout();
@@ -104,7 +103,7 @@ fn add_volume(file: &File, config: &Path, command: &Command) -> Result<(), Failu
             directory.display()
         ))?;
     }
-    out.line(match settings.volumes.contains(&directory) {
+    out.line(match volumes.contains(&directory) {
         true => "restart the datanode to use it".to_owned(),
         false => format!("to use it, add it to `volumes` in {}, and restart the datanode", config.display()),
     })?;

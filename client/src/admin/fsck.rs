@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use proto::v1;
+use serde::Serialize;
 use tonic::Streaming;
-use types::{BlockId, ByteSize, GenStamp, InodeId, NodeId, Path};
+use types::{BlockId, ByteSize, GenStamp, InodeId, NodeId, Path, StripeId};
 
 use crate::admin::Admin;
 use crate::model::error::broken;
@@ -62,6 +63,62 @@ pub struct CheckedBlock {
     pub unverified: Vec<ReplicaPlace>,
 }
 
+/// The stripe of an erasure-coded block. Such a block wants one replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct CheckedStripe {
+    /// The id of the stripe.
+    pub id: StripeId,
+    /// The number of data columns.
+    pub data: u32,
+    /// The number of parity columns.
+    pub parity: u32,
+    /// The number of further hosts whose loss the stripe survives; negative if some of its data cannot be decoded.
+    pub margin: i32,
+    /// Whether the block has no live replica but can be decoded.
+    pub decodable: bool,
+}
+
+/// A [`Finding`] with the stripe of its block.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DetailedFinding {
+    /// The finding.
+    pub finding: Finding,
+    /// The stripe, if the finding is an erasure-coded block.
+    pub stripe: Option<CheckedStripe>,
+}
+
+/// The readability and redundancy of a block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BlockCondition {
+    /// The block is not committed yet.
+    Writing,
+    /// The block has all its replicas, or its stripe has all its columns.
+    Healthy,
+    /// The block can be read, and has too few replicas.
+    UnderReplicated,
+    /// The block can be read or decoded, and its stripe survives fewer losses than its code provides for.
+    Degraded,
+    /// The block has no live replica and cannot be decoded.
+    Missing,
+}
+
+impl CheckedBlock {
+    /// Returns the condition of the block, given its stripe if it has one.
+    pub fn condition(&self, stripe: Option<&CheckedStripe>) -> BlockCondition {
+        match stripe {
+            _ if self.writing => BlockCondition::Writing,
+            Some(stripe) if stripe.decodable => BlockCondition::Degraded,
+            _ if self.live == 0 => BlockCondition::Missing,
+            Some(stripe) if i64::from(stripe.margin) < i64::from(stripe.parity) => BlockCondition::Degraded,
+            _ if self.live < self.wanted => BlockCondition::UnderReplicated,
+            _ => BlockCondition::Healthy,
+        }
+    }
+}
+
 /// The datanode that holds a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaPlace {
@@ -101,11 +158,23 @@ impl Fsck {
 
     /// Returns the findings since the last call and the current progress, or `None` when the check is complete.
     ///
+    /// An erasure-coded block without a live replica may still be readable; [`Self::next_detailed`] reports that.
+    ///
     /// # Errors
     ///
     /// Fails if the leader becomes unreachable or loses leadership. The findings returned so far are valid but
     /// incomplete.
     pub async fn next(&mut self) -> Result<Option<(Vec<Finding>, Looked)>, Error> {
+        let batch = self.next_detailed().await?;
+        Ok(batch.map(|(findings, looked)| (findings.into_iter().map(|detailed| detailed.finding).collect(), looked)))
+    }
+
+    /// Returns the same as [`Self::next`], with the stripe of each erasure-coded block.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::next`].
+    pub async fn next_detailed(&mut self) -> Result<Option<(Vec<DetailedFinding>, Looked)>, Error> {
         if self.done {
             return Ok(None);
         }
@@ -120,7 +189,7 @@ impl Fsck {
         batch.map(Some).map_err(|fault| Error::new("check", &self.path, fault))
     }
 
-    fn understand(&mut self, batch: v1::FsckBatch) -> Result<(Vec<Finding>, Looked), Fault> {
+    fn understand(&mut self, batch: v1::FsckBatch) -> Result<(Vec<DetailedFinding>, Looked), Fault> {
         self.done = batch.done;
         let v1::FsckLooked { files, directories, blocks, bytes } = batch.looked.unwrap_or_default();
         let findings = batch.told.into_iter().map(finding).collect::<Result<_, _>>()?;
@@ -128,7 +197,11 @@ impl Fsck {
     }
 }
 
-fn finding(wire: v1::FsckTold) -> Result<Finding, Fault> {
+fn finding(wire: v1::FsckTold) -> Result<DetailedFinding, Fault> {
+    let stripe = match &wire.what {
+        Some(v1::fsck_told::What::Block(block)) => block.stripe.map(stripe),
+        Some(v1::fsck_told::What::Broken(_)) | None => None,
+    };
     let what = match wire.what {
         Some(v1::fsck_told::What::Broken(what)) => Found::Broken(what),
         Some(v1::fsck_told::What::Block(block)) => Found::Block(CheckedBlock {
@@ -148,7 +221,11 @@ fn finding(wire: v1::FsckTold) -> Result<Finding, Fault> {
         None => return Err(broken("fsck reply without a finding")),
     };
     let inode = (wire.inode != 0).then(|| InodeId::new(wire.inode));
-    Ok(Finding { path: wire.path, inode, what })
+    Ok(DetailedFinding { finding: Finding { path: wire.path, inode, what }, stripe })
+}
+
+const fn stripe(v1::FsckStripe { id, data, parity, margin, decodable }: v1::FsckStripe) -> CheckedStripe {
+    CheckedStripe { id: StripeId::new(id), data, parity, margin, decodable }
 }
 
 fn place(wire: v1::Location) -> ReplicaPlace {

@@ -6,6 +6,7 @@ use proto::v1;
 use serde::Serialize;
 use types::{ByteSize, ClusterId, DiskId, NodeId, StorageId, Timestamp};
 
+use crate::admin::stripes::{self, StripeSummary};
 use crate::model::error::Fault;
 use crate::model::error::broken;
 
@@ -60,6 +61,13 @@ pub struct MemberStatus {
     pub safe_mode: Option<SafeMode>,
 }
 
+/// The status of a namenode, with the parts that [`MemberStatus`] has no fields for.
+#[derive(Debug)]
+pub(crate) struct DetailedStatus {
+    pub(crate) member: MemberStatus,
+    pub(crate) stripes: Option<StripeSummary>,
+}
+
 /// The details of safe mode, in which an operator has made the cluster read-only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SafeMode {
@@ -87,11 +95,11 @@ pub struct Member {
 pub struct Redundancy {
     /// The number of blocks scanned.
     pub scanned_blocks: u64,
-    /// The number of blocks with too few replicas.
+    /// The number of blocks with too few replicas, excluding erasure-coded blocks.
     pub under_replicated: u64,
     /// The number of replicas known to be damaged.
     pub corrupt_replicas: u64,
-    /// The number of blocks without a live good replica.
+    /// The number of blocks that have no live good replica and cannot be decoded.
     pub missing: u64,
     /// The number of pending replica copies.
     pub pending_copies: u64,
@@ -240,6 +248,11 @@ pub struct ScrubPass {
 pub(crate) fn disk_id(bytes: &[u8]) -> Result<DiskId, Fault> {
     let bytes = bytes.try_into().map_err(|_| broken("a disk id does not have 16 bytes"))?;
     Ok(DiskId::from_bytes(bytes))
+}
+
+pub(crate) fn detailed(mut wire: v1::StatusReply) -> Result<DetailedStatus, Fault> {
+    let stripes = wire.redundancy.as_mut().and_then(|redundancy| redundancy.stripes.take()).map(stripes::summary);
+    Ok(DetailedStatus { member: status(wire)?, stripes })
 }
 
 pub(crate) fn status(wire: v1::StatusReply) -> Result<MemberStatus, Fault> {

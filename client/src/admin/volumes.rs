@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use proto::v1;
 use serde::Serialize;
+use types::storage_class::Medium;
 use types::{NodeId, StorageId};
 
 use crate::admin::Admin;
@@ -31,6 +32,8 @@ pub struct VolumeDetails {
     pub stalled: bool,
     /// The progress of the drain, if an operator has started one.
     pub drain: Option<VolumeDrain>,
+    /// The kind of disk behind the volume.
+    pub medium: Medium,
 }
 
 /// The progress of the drain of a volume.
@@ -75,5 +78,6 @@ pub(crate) fn details(node: u64, wire: v1::VolumeDetails) -> Result<VolumeDetail
         obstacle: Some(wire.obstacle).filter(|obstacle| !obstacle.is_empty()),
         stalled: wire.stalled,
         drain: wire.drain.map(|v1::VolumeDrain { left, stuck, complete }| VolumeDrain { left, stuck, complete }),
+        medium: proto::medium(wire.medium, "VolumeDetails.medium")?.unwrap_or_default(),
     })
 }

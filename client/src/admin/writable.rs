@@ -19,6 +19,8 @@ pub struct Writable {
     pub capacity: ByteSize,
     /// The total length of the files that still fit.
     pub free: ByteSize,
+    /// The total length of the files that still fit once they are erasure-coded; `None` unless the default class ends with a code.
+    pub coded_free: Option<ByteSize>,
     /// The reason why no block can be placed, if any.
     pub refusal: Option<WriteRefusal>,
     /// Whether the cluster is in safe mode.
@@ -60,6 +62,7 @@ fn from_wire(reply: v1::WritableReply) -> Writable {
         replication: u8::try_from(reply.replication).unwrap_or(u8::MAX),
         capacity: ByteSize::new(reply.capacity),
         free: ByteSize::new(reply.free),
+        coded_free: reply.coded_free.map(ByteSize::new),
         refusal: reply.refusal.map(|refusal| WriteRefusal { is_full: refusal.full, reason: refusal.reason }),
         is_safe_mode: reply.safe_mode,
     }
@@ -78,6 +81,7 @@ fn estimate(datanodes: &[DatanodeReport], defaults: &Defaults, replication: Opti
         replication,
         capacity: ByteSize::new(volumes().map(|volume| volume.capacity.get() / u64::from(replication)).sum()),
         free: ByteSize::new(volumes().map(|volume| volume.free.get() / u64::from(replication)).sum()),
+        coded_free: None,
         refusal: (able < least).then(|| WriteRefusal {
             is_full: serving().count() >= least,
             reason: format!(

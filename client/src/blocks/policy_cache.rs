@@ -1,7 +1,7 @@
-//! Caches the replication that new files get in each directory.
+//! Caches the replication and the storage class that new files get in each directory.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use types::InodeId;
 
@@ -15,30 +15,63 @@ pub(crate) const REMEMBERED: usize = 1024;
 /// written before the namenode says what the file gets: the next ones are written so at once, and the leader puts the first
 /// right. What is remembered may be out of date, and then is again put right, and remembered.
 #[derive(Debug, Default)]
-pub(crate) struct Remembered(Mutex<BTreeMap<(InodeId, Vec<u8>), Copies>>);
+pub(crate) struct Remembered {
+    copies: DirectoryCache<Copies>,
+    classes: DirectoryCache<Arc<str>>,
+}
 
 impl Remembered {
-    fn map(&self) -> MutexGuard<'_, BTreeMap<(InodeId, Vec<u8>), Copies>> {
+    /// Returns the copies that a file at `place` is expected to get, unless they are the default.
+    pub(crate) fn at(&self, place: &Place) -> Option<Copies> {
+        self.copies.get(place)
+    }
+
+    /// Records the copies that the file at `place` got.
+    pub(crate) fn note(&self, place: &Place, got: Copies, default: Copies) {
+        self.copies.set(place, (got != default).then_some(got));
+    }
+
+    /// Returns the storage class that a file at `place` is expected to get, unless it is the default.
+    pub(crate) fn class_at(&self, place: &Place) -> Option<Arc<str>> {
+        self.classes.get(place)
+    }
+
+    /// Records the storage class that the file at `place` got.
+    pub(crate) fn note_class(&self, place: &Place, got: Option<Arc<str>>) {
+        self.classes.set(place, got);
+    }
+}
+
+/// A bounded map from the directory of a file to a value.
+#[derive(Debug)]
+struct DirectoryCache<T>(Mutex<BTreeMap<(InodeId, Vec<u8>), T>>);
+
+impl<T> Default for DirectoryCache<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T: Clone> DirectoryCache<T> {
+    fn map(&self) -> MutexGuard<'_, BTreeMap<(InodeId, Vec<u8>), T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What a file at `place` will get, as far as anybody here knows.
-    pub(crate) fn at(&self, place: &Place) -> Option<Copies> {
-        self.map().get(&directory(place)?).copied()
+    fn get(&self, place: &Place) -> Option<T> {
+        self.map().get(&directory(place)?).cloned()
     }
 
-    /// What the file at `place` got, and what it would have by default.
-    pub(crate) fn note(&self, place: &Place, got: Copies, default: Copies) {
+    fn set(&self, place: &Place, value: Option<T>) {
         let Some(directory) = directory(place) else { return };
         let mut map = self.map();
-        if got == default {
+        let Some(value) = value else {
             map.remove(&directory);
             return;
-        }
+        };
         if map.len() >= REMEMBERED && !map.contains_key(&directory) {
             map.clear();
         }
-        map.insert(directory, got);
+        map.insert(directory, value);
     }
 }
 
@@ -68,7 +101,7 @@ mod tests {
         assert_eq!(remembered.at(&place("/d/f")), None);
         for number in 0..3 * REMEMBERED {
             remembered.note(&place(&format!("/{number}/f")), two, default);
-            assert!(remembered.map().len() <= REMEMBERED);
+            assert!(remembered.copies.map().len() <= REMEMBERED);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The pool of preallocated blocks, which all clones of a client share.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use tokio::time::Instant;
 use types::SessionId;
@@ -26,5 +26,6 @@ pub(crate) struct Spare {
     pub(crate) new: NewBlock,
     pub(crate) session: SessionId,
     pub(crate) copies: Copies,
+    pub(crate) storage_class: Option<Arc<str>>,
     pub(crate) since: Instant,
 }

@@ -433,12 +433,12 @@ impl Client {
     ) -> Result<(Vec<StoredBlock>, Vec<Edit>), Fault> {
         let longest = usize::try_from(file.block_size.min(MAX_BLOCK).get().max(1)).unwrap_or(usize::MAX);
         let (mut blocks, mut edits) = (Vec::new(), Vec::new());
-        let mut offset = offset;
+        let (client, mut offset) = (self.for_blocks_of(file.inode), offset);
         while !data.is_empty() {
             let piece = data.split_to(data.len().min(longest));
             let length = piece.len() as u64;
             edits.push(Edit::Block { offset, length, block: blocks.len(), block_offset: 0 });
-            blocks.push(store(self, vec![piece], file.copies(), level(self, options.durability)).await?);
+            blocks.push(store(&client, vec![piece], file.copies(), level(self, options.durability)).await?);
             offset = offset.saturating_add(length);
         }
         Ok((blocks, edits))

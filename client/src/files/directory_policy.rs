@@ -6,7 +6,7 @@ use proto::v1::op::Kind as Op;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
-use crate::model::error::Error;
+use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
 use crate::model::placement::{Copies, DirectorySetting, InForce, in_force, to_wire};
 use crate::model::wire;
@@ -41,13 +41,16 @@ impl Client {
     /// Returns the effective policy for new files in a directory.
     pub async fn directory_policy(&self, at: impl Into<Place>) -> Result<InForce, Error> {
         let at = &at.into();
-        let op = Op::FindDirectoryPolicy(v1::FindDirectoryPolicy { place: Some(wire::place(at)) });
-        let found = match self.0.metadata.call(op, Scope::Read).await {
-            Ok((v1::reply::Result::InForce(found), _)) => in_force(&found),
-            Ok((other, _)) => Err(Metadata::unexpected(&other)),
-            Err(fault) => Err(fault),
-        };
+        let found = self.policy_in_force(at).await.and_then(|found| in_force(&found));
         found.map_err(|fault| Error::new("show the policy of", at, fault))
+    }
+
+    pub(super) async fn policy_in_force(&self, at: &Place) -> Result<v1::InForce, Fault> {
+        let op = Op::FindDirectoryPolicy(v1::FindDirectoryPolicy { place: Some(wire::place(at)) });
+        match self.0.metadata.call(op, Scope::Read).await?.0 {
+            v1::reply::Result::InForce(found) => Ok(found),
+            other => Err(Metadata::unexpected(&other)),
+        }
     }
 }
 
@@ -65,6 +68,7 @@ mod tests {
             replication_from: path.into(),
             spread,
             spread_from: path.into(),
+            ..Default::default()
         };
         let root = Path::root();
         let expected = InForce { replication: Some((2, root.clone())), spread: Some((Spread::Wide, root)) };

@@ -48,10 +48,11 @@ async fn locate(client: &Client, at: &Place, range: Range<u64>) -> Result<(Attri
     let attributes =
         wire::attributes(opened.attributes.take().ok_or_else(|| broken("an open file has no attributes"))?)?;
     let (end, mut locations) = (range.end.min(attributes.length.get()), Vec::new());
+    let is_live_replica = |location: &v1::Location| !location.silent && !location.decodes;
     for number in 1..=MAX_PAGES {
         locations.extend(opened.blocks.into_iter().map(|block| ExtentLocation {
             range: block.offset..block.offset.saturating_add(block.length),
-            hosts: block.replicas.into_iter().filter(|replica| !replica.silent).map(|replica| replica.host).collect(),
+            hosts: block.replicas.into_iter().filter(is_live_replica).map(|replica| replica.host).collect(),
         }));
         if opened.inline.is_some() || opened.known_to >= end || number == MAX_PAGES {
             break;

@@ -148,6 +148,11 @@ pub struct NamedWriter {
 }
 
 impl NamedWriter {
+    /// Returns a writer whose new files get a storage class, with the errors of [`Client::with_storage_class`].
+    pub async fn with_storage_class(self, class: &str) -> Result<Self, Error> {
+        Ok(Self { client: self.client.with_storage_class(class).await?, ..self })
+    }
+
     /// Creates an empty file and takes its lease. The options `atomic`, `mtime`, `size_hint` and `durability` do not apply.
     ///
     /// # Errors
@@ -158,7 +163,7 @@ impl NamedWriter {
         let create = v1::Create {
             destination: Some(wire::destination(at, options)),
             ownership: Some(wire::file_ownership(&self.client.0.config.user, options)),
-            layout: Some(wire::layout(options)),
+            layout: Some(wire::layout(options, self.client.wire_class())),
             ..v1::Create::default()
         };
         let created = self.open(Op::Create(create)).await;

@@ -45,6 +45,7 @@ impl Client {
             layout: Some(v1::Layout {
                 replication: new.replication.map_or(0, u32::from),
                 block_size: new.block_size.map_or(0, ByteSize::get),
+                storage_class: self.wire_class(),
             }),
             exclusive: new.exclusive,
         });

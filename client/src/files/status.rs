@@ -11,6 +11,7 @@ use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::{Attributes, Entry};
 use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
+use crate::model::storage_class::class_name;
 use crate::model::wire;
 
 /// The attributes of an inode, and further properties.
@@ -21,11 +22,19 @@ pub struct InodeStatus {
     pub attributes: Attributes,
     /// Whether the inode is a directory that allows snapshots.
     pub allows_snapshots: bool,
+    /// The storage class of a file, or the one that a directory itself sets for new files; `None` if it names none.
+    pub storage_class: Option<String>,
 }
 
 impl InodeStatus {
     fn of(wire: v1::Attributes) -> Result<Self, Fault> {
-        Ok(Self { allows_snapshots: wire.allows_snapshots, attributes: wire::attributes(wire)? })
+        let (allows_snapshots, storage_class) = Self::properties(&wire);
+        Ok(Self { allows_snapshots, storage_class, attributes: wire::attributes(wire)? })
+    }
+
+    fn properties(wire: &v1::Attributes) -> (bool, Option<String>) {
+        let class = wire.policy.as_ref().map_or(&wire.storage_class, |policy| &policy.storage_class);
+        (wire.allows_snapshots, class_name(class))
     }
 }
 
@@ -56,8 +65,10 @@ impl Client {
     ) -> Result<(Vec<(Name, InodeStatus)>, bool), Error> {
         let at = &at.into();
         let entry = |entry: v1::Entry| {
-            let allows_snapshots = entry.attributes.as_ref().is_some_and(|attributes| attributes.allows_snapshots);
-            wire::entry(entry).map(|Entry { name, attributes }| (name, InodeStatus { attributes, allows_snapshots }))
+            let (allows_snapshots, storage_class) =
+                entry.attributes.as_ref().map(InodeStatus::properties).unwrap_or_default();
+            let Entry { name, attributes } = wire::entry(entry)?;
+            Ok::<_, Fault>((name, InodeStatus { attributes, allows_snapshots, storage_class }))
         };
         let page = wire_page(self, at, after.to_vec(), false).await;
         page.and_then(|(entries, more)| Ok((entries.into_iter().map(entry).collect::<Result<_, _>>()?, more)))

@@ -37,7 +37,7 @@ impl UnnamedFile {
         let filled = CreateOptions { mode: options.mode | FILLING, ..options.clone() };
         let create = v1::Create {
             ownership: Some(wire::file_ownership(&client.0.config.user, &filled)),
-            layout: Some(wire::layout(options)),
+            layout: Some(wire::layout(options, client.wire_class())),
             meant_for: Some(v1::IntendedPath { kind: Some(meant_for) }),
             ..Default::default()
         };

@@ -257,7 +257,7 @@ impl FileWriter {
             State::Held(content) => {
                 let user = &client.0.config.user;
                 let ownership = Some(wire::file_ownership(user, &options));
-                let layout = Some(wire::layout(&options));
+                let layout = Some(wire::layout(&options, client.wire_class()));
                 let put = v1::PutInline { ownership, layout, content: content.into(), ..Default::default() };
                 publish.content = Some(v1::publish::Content::Inline(put));
                 match client.0.metadata.call(Op::Publish(publish), Scope::Update).await?.0 {
@@ -395,11 +395,12 @@ pub(crate) async fn put_block(
     let default = Copies { replication: client.defaults().replication, spread: None };
     let expected = client.0.remembered.at(place).unwrap_or(default);
     let copies = Copies { replication: options.replication.unwrap_or(expected.replication), ..expected };
-    let block = store(client, vec![content], copies, level(client, options.durability)).await?;
+    let class = client.0.storage_class.clone().or_else(|| client.0.remembered.class_at(place));
+    let block = store(&client.storing_in(class), vec![content], copies, level(client, options.durability)).await?;
     let put = v1::PutBlocks {
         destination: Some(wire::destination(place, options)),
         ownership: Some(wire::file_ownership(&client.0.config.user, options)),
-        layout: Some(wire::layout(options)),
+        layout: Some(wire::layout(options, client.wire_class())),
         blocks: vec![block.done()],
         mtime: options.mtime.map(types::Timestamp::signed_nanos),
     };
@@ -407,6 +408,9 @@ pub(crate) async fn put_block(
     block.taken.used();
     if options.replication.is_none() {
         client.0.remembered.note(place, stored.copies(), default);
+    }
+    if client.0.storage_class.is_none() {
+        client.0.remembered.note_class(place, client.0.metadata.classes().of_file(stored.inode));
     }
     Ok(stored)
 }
@@ -421,7 +425,7 @@ pub(crate) async fn put_inline(
     let put = v1::PutInline {
         destination: Some(wire::destination(place, options)),
         ownership: Some(wire::file_ownership(&client.0.config.user, options)),
-        layout: Some(wire::layout(options)),
+        layout: Some(wire::layout(options, client.wire_class())),
         content,
         mtime: options.mtime.map(types::Timestamp::signed_nanos),
     };
@@ -447,7 +451,7 @@ async fn start(
     let create = v1::Create {
         destination: destination.clone().filter(|_| !options.atomic),
         ownership: Some(wire::file_ownership(&client.0.config.user, options)),
-        layout: Some(wire::layout(options)),
+        layout: Some(wire::layout(options, client.wire_class())),
         with_block: options.atomic || options.size_hint.is_some_and(|hint| hint > 0),
         exclude: Vec::new(),
         client_host: client.0.config.host.clone(),

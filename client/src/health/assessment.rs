@@ -5,6 +5,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use proto::v1;
+use types::storage_class::StorageClass;
 use types::{Code, NodeId};
 
 use super::{Answer, Facts, Overview, Space, leader_first};
@@ -17,6 +19,7 @@ use crate::admin::network::NetworkReport;
 use crate::admin::report::DetailedReport;
 use crate::admin::report::{Absence, Duplicate};
 use crate::admin::space::RemovedSpace;
+use crate::admin::stripes::StripeSummary;
 use crate::admin::volumes::VolumeDetails;
 use crate::admin::writable::Writable;
 use crate::client::Client;
@@ -73,10 +76,14 @@ pub struct Assessment {
     pub writable: Option<Writable>,
     /// The snapshots, if a leader reported them.
     pub snapshots: Option<SnapshotSummary>,
+    /// The state of erasure coding, if the leader has completed a scan and reports it.
+    pub stripes: Option<StripeSummary>,
     /// The source of the namenode addresses.
     pub origin: AddressOrigin,
     pub(super) absences: BTreeMap<NodeId, Absence>,
     pub(super) tasks: Vec<BackgroundTask>,
+    /// The storage classes, which are queried only if some blocks do not follow theirs.
+    pub(super) classes: Vec<StorageClass>,
     /// The reason why a leader that supports snapshots did not report them.
     pub(super) snapshot_error: Option<String>,
     // Only a superuser gets the rest.
@@ -102,9 +109,11 @@ impl From<Facts> for Assessment {
             removed: None,
             writable: None,
             snapshots: None,
+            stripes: None,
             origin: AddressOrigin::default(),
             absences: BTreeMap::new(),
             tasks: Vec::new(),
+            classes: Vec::new(),
             snapshot_error: None,
             examined: BTreeMap::new(),
             network: BTreeMap::new(),
@@ -119,18 +128,19 @@ impl From<Facts> for Assessment {
 impl Assessment {
     /// Queries all namenodes. Failures become findings.
     pub async fn ask(config: &Config) -> Self {
-        let (facts, strangers) = Facts::ask_namenodes_and_strangers(config).await;
-        let mut cluster = Self { strangers, ..Self::from(facts) };
+        let mut cluster = Self::ask_namenodes(config).await;
         let config = Config { op_timeout: config.op_timeout.min(PATIENCE), ..cluster.responding(config) };
         let (admin, leader) = (Admin::unconnected(&config), cluster.facts.leader_address());
-        let (details, examinations, network, report, tasks, limits) = tokio::join!(
+        let (details, examinations, network, report, tasks, limits, classes) = tokio::join!(
             admin.describe(),
             admin.examinations(),
             admin.network_reports(true),
             admin.report_with_details(),
             async { if leader.is_some() { admin.background_tasks().await.ok() } else { None } },
             async { if leader.is_some() { Some(ask_limits(&config).await) } else { None } },
+            ask_classes(&admin, cluster.stripes.as_ref()),
         );
+        cluster.classes = classes;
         (cluster.namenodes, cluster.network) = (successes(details), successes(network));
         cluster.tasks = tasks.map(|(_, tasks)| tasks).unwrap_or_default();
         for (address, examination) in successes(examinations) {
@@ -198,6 +208,15 @@ impl Assessment {
 
 pub(super) fn successes<T>(answers: Vec<(String, Result<T, Error>)>) -> BTreeMap<String, T> {
     answers.into_iter().filter_map(|(address, answer)| Some((address, answer.ok()?))).collect()
+}
+
+async fn ask_classes(admin: &Admin, stripes: Option<&StripeSummary>) -> Vec<StorageClass> {
+    if stripes.is_none_or(|summary| summary.misplaced_bytes == 0 && summary.waiting.is_empty()) {
+        return Vec::new();
+    }
+    let reply = admin.ask_leader_first(|mut member| async move { member.classes(v1::ClassesRequest::default()).await });
+    let states = reply.await.map(|reply| reply.into_inner().classes).unwrap_or_default();
+    states.into_iter().filter_map(|state| state.class?.try_into().ok()).collect()
 }
 
 async fn ask_limits(config: &Config) -> Result<(Defaults, Option<Writable>, Result<SnapshotSummary, Error>), Error> {

@@ -94,6 +94,17 @@ pub enum Cause {
     FailedWrite,
     /// Some blocks have too few good replicas, or none.
     TooFewReplicas,
+    // Erasure coding and storage classes, again with causes before symptoms.
+    /// A check has found wrong parity, which has paused the coding of blocks.
+    WrongParity,
+    /// Some stripes need a rebuild, a move or replicas, and no volume can take their blocks.
+    StuckStripes,
+    /// Some stripes survive fewer losses than their code provides for, or cannot be decoded.
+    DegradedStripes,
+    /// A medium that a storage class requests is missing or full.
+    UnavailableMedium,
+    /// Some blocks are due to be coded, and cannot be.
+    WaitingBlocks,
 }
 
 impl Cause {
@@ -142,6 +153,11 @@ impl Cause {
             Self::WritesRefused => "writes refused",
             Self::FailedWrite => "failed write",
             Self::TooFewReplicas => "too few replicas",
+            Self::WrongParity => "wrong parity",
+            Self::StuckStripes => "stuck stripes",
+            Self::DegradedStripes => "degraded stripes",
+            Self::UnavailableMedium => "unavailable medium",
+            Self::WaitingBlocks => "waiting blocks",
         }
     }
 }

@@ -3,14 +3,17 @@
 //! `status`, `doctor`, `/healthz`, the web page and the metrics all show its result, so they cannot disagree.
 
 mod agreement;
+mod classes;
 mod datanodes;
 mod files;
 mod incidents;
 mod links;
+mod media;
 mod namenodes;
 mod racks;
 mod snapshots;
 mod space;
+mod stripes;
 mod symptoms;
 mod volumes;
 
@@ -81,6 +84,9 @@ impl Assessment {
         self.check_incidents(&mut found);
         self.check_writes(&mut found);
         self.check_blocks(&mut found);
+        self.check_stripes(&mut found);
+        self.check_media(&mut found);
+        self.check_classes(&mut found);
         found.sort_by_key(|finding| finding.cause);
         found
     }
@@ -104,6 +110,10 @@ impl Assessment {
         self.observer()?.datanodes.iter().find(|signs| signs.node == node)
     }
 
+    fn is_paused(&self, task: &str) -> bool {
+        self.tasks.iter().any(|known| known.name == task && known.pause.is_some())
+    }
+
     /// Finds the orders of operators that keep the cluster from its work.
     fn check_orders(&self, found: &mut Vec<HealthFinding>) {
         if let Some(safe_mode) = self.facts.state().and_then(|member| member.safe_mode.as_ref()) {
@@ -113,7 +123,8 @@ impl Assessment {
                     .run("ashlar admin safemode leave"),
             );
         }
-        for task in &self.tasks {
+        // The finding for wrong parity has the steps that must precede a resumption.
+        for task in self.tasks.iter().filter(|task| task.name != "coding" || self.wrong_parity().is_none()) {
             if let Some(pause) = &task.pause {
                 let what = format!("{} is paused since {} by {}", task.name, moment(pause.since), pause.by);
                 let finding = HealthFinding::notice(
@@ -156,5 +167,7 @@ fn seconds(time: Duration) -> humantime::FormattedDuration {
     humantime::format_duration(Duration::from_secs(time.as_secs()))
 }
 
+#[cfg(test)]
+mod coding_tests;
 #[cfg(test)]
 mod tests;

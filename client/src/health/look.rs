@@ -1,7 +1,10 @@
 //! Asking the members of a cluster how it is.
 
+use std::collections::BTreeMap;
+
 use super::{Answer, Assessment, Facts};
 use crate::admin::Admin;
+use crate::admin::status::DetailedStatus;
 use crate::model::config::Config;
 use crate::model::error::Error;
 
@@ -13,25 +16,33 @@ impl Facts {
 
     /// Collects only the status of the namenodes, without the reports on the datanodes.
     pub async fn ask_namenodes(config: &Config) -> Self {
-        Self::ask_namenodes_and_strangers(config).await.0
+        Assessment::ask_namenodes(config).await.facts
     }
+}
 
-    /// Also returns what is configured, does not answer, and is no member as far as the leader knows.
-    pub(super) async fn ask_namenodes_and_strangers(config: &Config) -> (Self, Vec<Answer>) {
+impl Assessment {
+    /// Collects the parts of an assessment that the status replies of the namenodes contain.
+    pub(super) async fn ask_namenodes(config: &Config) -> Self {
         let answers = Admin::unconnected(config).status_of_all_members().await;
+        let mut summaries = BTreeMap::new();
         let namenodes = answers.into_iter().map(|(address, status)| {
             let status = status.map_err(|error: Error| reason_alone(&error.brief(), &address));
+            let status = status.map(|DetailedStatus { member, stripes }| {
+                summaries.extend(stripes.map(|stripes| (member.node, stripes)));
+                member
+            });
             Answer { address, status }
         });
         let mut facts =
-            Self { namenodes: namenodes.collect(), datanodes: Err("not asked".to_owned()), replication: None };
+            Facts { namenodes: namenodes.collect(), datanodes: Err("not asked".to_owned()), replication: None };
         // What is configured and silent may have been removed, or was never there: the leader knows.
-        let Some(leader) = facts.leader() else { return (facts, Vec::new()) };
+        let Some(leader) = facts.leader() else { return facts.into() };
+        let stripes = summaries.remove(&leader.node);
         let members: Vec<String> = leader.members.iter().map(|member| member.address.clone()).collect();
         let is_member = |answer: &Answer| answer.status.is_ok() || members.contains(&answer.address);
         let (namenodes, strangers) = std::mem::take(&mut facts.namenodes).into_iter().partition(is_member);
         facts.namenodes = namenodes;
-        (facts, strangers)
+        Self { strangers, stripes, ..facts.into() }
     }
 }
 

@@ -5,8 +5,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde::{Serialize, Serializer};
 use types::Timestamp;
 
-use super::{Assessment, Facts, HealthFinding, Overview, Space};
+use super::{Assessment, Facts, HealthFinding, MediumSpace, Overview, Space};
 use crate::admin::space::RemovedSpace;
+use crate::admin::stripes::StripeSummary;
 
 /// The space that holds no visible files, in bytes, on all datanodes that are not dead.
 ///
@@ -40,6 +41,12 @@ pub struct DetailedOverview {
     pub occupancy: Option<Occupancy>,
     /// The total length in bytes of the files that still fit with the default replication, if known.
     pub writable: Option<u64>,
+    /// The same for files that have reached the last stage of the default class, if that has an erasure code.
+    pub writable_coded: Option<u64>,
+    /// The state of erasure coding, if the leader has reported it.
+    pub erasure_coding: Option<StripeSummary>,
+    /// The space of each medium that a working volume has.
+    pub media: Vec<MediumSpace>,
     /// All findings, as returned by [`Assessment::findings`].
     pub findings: Vec<HealthFinding>,
 }
@@ -55,7 +62,17 @@ impl Assessment {
             .zip(self.removed)
             .map(|(space, removed)| Occupancy { snapshots, ..Occupancy::new(space, removed) });
         let writable = self.writable.as_ref().map(|writable| writable.free.get());
-        DetailedOverview { overview, occupancy, writable, findings: self.findings() }
+        let writable_coded = self.writable.as_ref().and_then(|writable| writable.coded_free).map(|free| free.get());
+        let (erasure_coding, media) = (self.stripes.clone(), self.media());
+        DetailedOverview {
+            overview,
+            occupancy,
+            writable,
+            writable_coded,
+            erasure_coding,
+            media,
+            findings: self.findings(),
+        }
     }
 }
 

@@ -92,11 +92,11 @@ pub struct Space {
 pub struct Blocks {
     /// The number of blocks scanned.
     pub scanned_blocks: u64,
-    /// The number of blocks with too few replicas.
+    /// The number of blocks with too few replicas, excluding erasure-coded blocks.
     pub under_replicated: u64,
     /// The number of replicas known to be damaged.
     pub corrupt_replicas: u64,
-    /// The number of blocks without a live good replica.
+    /// The number of blocks that have no live good replica and cannot be decoded.
     pub missing: u64,
     /// The number of pending replica copies.
     pub pending_copies: u64,
@@ -154,13 +154,16 @@ impl Overview {
 }
 
 impl Space {
+    /// Returns whether the volumes of a datanode are part of the totals.
+    pub(super) fn counts(datanode: &DatanodeReport) -> bool {
+        datanode.liveness != Liveness::Dead && datanode.service != Service::Decommissioned
+    }
+
     /// `disk` identifies the file system of a volume, so that each counts once.
     pub(super) fn of(datanodes: &[DatanodeReport], disk: impl Fn(&StorageReport) -> Option<u64>) -> Self {
-        let counts = |datanode: &&DatanodeReport| {
-            datanode.liveness != Liveness::Dead && datanode.service != Service::Decommissioned
-        };
         let (mut space, mut disks) = (Self::default(), BTreeSet::new());
-        for volume in datanodes.iter().filter(counts).flat_map(|datanode| &datanode.storages) {
+        for volume in datanodes.iter().filter(|datanode| Self::counts(datanode)).flat_map(|datanode| &datanode.storages)
+        {
             space.used += volume.used.get();
             if !volume.failed && disk(volume).is_none_or(|disk| disks.insert(disk)) {
                 space.capacity += volume.capacity.get();

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use types::{ByteSize, ClusterId, NodeId, StorageId};
+use types::{ByteSize, ClusterId, NodeId, StorageId, StripeId};
 
-use super::{Answer, Facts};
+use super::{Answer, Assessment, Facts};
+use crate::admin::fsck::CheckedStripe;
 use crate::admin::status::{
     DatanodeReport, Liveness, LogStatistics, Member, MemberStatus, Redundancy, Service, StorageReport,
 };
+use crate::admin::stripes::{BacklogReason, CodingBacklog, StripeCount, StripeSummary};
 
 /// What a namenode of it says that believes in this term and leader.
 pub fn member(node: u64, term: u64, leader: Option<u64>) -> MemberStatus {
@@ -81,4 +83,26 @@ pub fn healthy() -> Facts {
     let namenodes = (1..=3)
         .map(|node| Answer { address: format!("127.0.0.1:802{}", node - 1), status: Ok(member(node, 4, Some(2))) });
     Facts { namenodes: namenodes.collect(), datanodes: Ok((1..=3).map(datanode).collect()), replication: Some(3) }
+}
+
+/// Returns a healthy cluster with stripes of 6+3, given as pairs of a margin and a number.
+pub fn coded(margins: &[(i32, u64)]) -> Assessment {
+    let summary = StripeSummary {
+        stripes: margins.iter().map(|&(margin, count)| StripeCount { data: 6, parity: 3, margin, count }).collect(),
+        live_bytes: 5 << 30,
+        dead_bytes: 1 << 30,
+        parity_bytes: 3 << 30,
+        ..StripeSummary::default()
+    };
+    Assessment { stripes: Some(summary), ..healthy().into() }
+}
+
+/// Returns eight blocks of the class `WARM` that wait to be coded.
+pub fn backlog(reason: BacklogReason, bytes: u64) -> CodingBacklog {
+    CodingBacklog { class: "WARM".to_owned(), reason, blocks: 8, bytes }
+}
+
+/// Returns a stripe of 6+3 as a file system check reports it.
+pub const fn checked_stripe(margin: i32, decodable: bool) -> CheckedStripe {
+    CheckedStripe { id: StripeId::new(42), data: 6, parity: 3, margin, decodable }
 }

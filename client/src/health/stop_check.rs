@@ -43,10 +43,10 @@ impl Assessment {
         let v1::CheckStopReply { unreadable_blocks, refusal } =
             reply.map_err(|fault| Error::new("check the stop of", "datanodes", fault))?;
         if unreadable_blocks > 0 {
-            obstacles.push(format!(
-                "{} no other replica that can be read",
-                count(unreadable_blocks, "block has", "blocks have")
-            ));
+            let blocks = count(unreadable_blocks, "block has", "blocks have");
+            let has_stripes = self.stripes.as_ref().is_some_and(|summary| summary.total() > 0);
+            let decoding = if has_stripes { " and cannot be decoded" } else { "" };
+            obstacles.push(format!("{blocks} no other replica that can be read{decoding}"));
         }
         let mut stopping = self.datanodes().filter(|datanode| datanodes.contains(&datanode.node));
         if stopping.any(|datanode| datanode.liveness == Liveness::Alive && datanode.service != Service::Decommissioned)

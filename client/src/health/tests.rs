@@ -1,3 +1,4 @@
+use types::storage_class::Medium;
 use types::{ByteSize, NodeId, Timestamp};
 
 use super::sample::{healthy, member};
@@ -137,6 +138,7 @@ fn datanode_whose_volumes_are_drained_does_not_count() {
         obstacle: None,
         stalled: false,
         drain,
+        medium: Medium::Hdd,
     });
     let findings: Vec<_> = cluster.findings().iter().map(|finding| (finding.cause, finding.severity)).collect();
     assert_eq!(findings, [(Cause::DrainedVolume, Severity::Degraded)]);
@@ -156,6 +158,7 @@ fn volumes_are_named_by_their_directory_and_the_reason() {
         obstacle: None,
         stalled: false,
         drain: None,
+        medium: Medium::Hdd,
     };
     let storage = datanodes[2].storages[0].storage;
     let mut cluster = Assessment::from(facts);

@@ -36,6 +36,7 @@ pub(super) struct Welcome {
     pub(super) cluster: ClusterId,
     pub(super) defaults: Defaults,
     pub(super) acts_for: Arc<[RangeInclusive<u32>]>,
+    pub(super) level: u32,
 }
 
 enum Link {
@@ -391,5 +392,5 @@ fn understand(address: &str, welcome: &v1::Welcome) -> Result<Welcome, Fault> {
         problem: "its handshake reply has no defaults".to_owned(),
     })?;
     let acts_for = welcome.acts_for.iter().map(|range| range.first..=range.last).collect();
-    Ok(Welcome { cluster, defaults: wire::defaults(defaults)?, acts_for })
+    Ok(Welcome { cluster, defaults: wire::defaults(defaults)?, acts_for, level: welcome.level })
 }

@@ -167,6 +167,8 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         Op::SetAttr(op) => [op.place.as_mut(), None],
         Op::SetDirectoryPolicy(op) => [op.place.as_mut(), None],
         Op::FindDirectoryPolicy(op) => [op.place.as_mut(), None],
+        Op::SetFileClass(op) => [op.place.as_mut(), None],
+        Op::FindClassProgress(op) => [op.place.as_mut(), None],
         Op::SetTtl(op) => [op.place.as_mut(), None],
         Op::SetQuota(op) => [op.place.as_mut(), None],
         Op::SetXattr(op) => [op.place.as_mut(), None],

@@ -48,6 +48,13 @@ impl Error {
         matches!(self.0.fault, Fault::ReadOnly)
     }
 
+    /// Returns whether the operation named a storage class that the cluster does not have.
+    ///
+    /// The code of such an error is [`Code::InvalidArgument`].
+    pub fn is_unknown_class(&self) -> bool {
+        matches!(self.0.fault, Fault::UnknownClass(_))
+    }
+
     /// Returns the subject of the operation, usually a path.
     pub fn subject(&self) -> &str {
         &self.0.subject
@@ -139,6 +146,8 @@ pub(crate) enum Fault {
     #[error("snapshots are read-only; copy the file out of the snapshot to change it")]
     ReadOnly,
     #[error("{0}")]
+    UnknownClass(String),
+    #[error("{0}")]
     Broken(String),
     #[error("a deferred change was lost: {0}")]
     ChangeLost(Arc<Fault>),
@@ -153,7 +162,7 @@ impl Fault {
             Self::Refused { code, .. } => *code,
             Self::Symlink { .. } => Code::SymbolicLink,
             Self::NoAnswer { .. } | Self::StillRecovering { .. } => Code::TimedOut,
-            Self::Configuration(_) => Code::InvalidArgument,
+            Self::Configuration(_) | Self::UnknownClass(_) => Code::InvalidArgument,
             Self::Closed => Code::Io,
             Self::SessionLost => Code::SessionExpired,
             Self::OutcomeUnknown => Code::Unknown,
@@ -174,6 +183,7 @@ impl Fault {
         let message = if error.message.is_empty() { code.to_string() } else { error.message.clone() };
         match &error.symlink {
             Some(link) => Self::Symlink { link: Box::new(link.clone()), message },
+            None if !error.known_classes.is_empty() => Self::UnknownClass(message),
             None => Self::Refused { code, message },
         }
     }

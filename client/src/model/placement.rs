@@ -102,7 +102,7 @@ pub(crate) fn replication(count: u32) -> Result<u8, Fault> {
     u8::try_from(count).map_err(|_| error::broken("a replication is out of range"))
 }
 
-pub(crate) fn policy(wire: v1::DirectoryPolicy) -> Result<DirectoryPolicy, Fault> {
+pub(crate) fn policy(wire: &v1::DirectoryPolicy) -> Result<DirectoryPolicy, Fault> {
     let spread = from_wire(wire.spread)?;
     Ok(DirectoryPolicy { replication: wire.replication.map(replication).transpose()?, spread })
 }

@@ -49,10 +49,11 @@ pub(crate) fn file_ownership(user: &User, options: &CreateOptions) -> v1::Owners
     v1::Ownership { umask: options.umask, ..ownership(user, options.mode, options.uid, options.gid) }
 }
 
-pub(crate) fn layout(options: &CreateOptions) -> v1::Layout {
+pub(crate) fn layout(options: &CreateOptions, storage_class: String) -> v1::Layout {
     v1::Layout {
         replication: options.replication.map_or(0, u32::from),
         block_size: options.block_size.map_or(0, ByteSize::get),
+        storage_class,
     }
 }
 
@@ -128,7 +129,7 @@ pub(crate) fn attributes(wire: v1::Attributes) -> Result<Attributes, Fault> {
         default_acl: wire.default_acl,
         holes: ByteSize::new(wire.holes),
         spread: placement::from_wire(wire.spread)?,
-        policy: wire.policy.map(placement::policy).transpose()?,
+        policy: wire.policy.as_ref().map(placement::policy).transpose()?,
         no_xattrs: wire.no_xattrs,
     })
 }
@@ -196,6 +197,8 @@ pub(crate) struct Replica {
     pub(crate) silent: bool,
     /// Where its node hands out its file, if that is on this very machine.
     pub(crate) socket: Option<Arc<Path>>,
+    /// Set for a decoder, which stores no replica and computes the block from its stripe.
+    pub(crate) decodes: bool,
 }
 
 /// A block to write, and the chain for it.
@@ -230,8 +233,8 @@ pub(crate) fn located_block(wire: v1::LocatedBlock) -> Result<LocatedBlock, Faul
 fn replica(wire: &v1::Location) -> Result<Replica, Fault> {
     let is_here = |socket: &&v1::LocalSocket| machine::is_this_machine(&socket.boot);
     let path = |socket: &v1::LocalSocket| Path::new(OsStr::from_bytes(&socket.path)).into();
-    let socket = wire.local.as_ref().filter(is_here).map(path);
-    Ok(Replica { hop: hop(wire)?, distance: wire.distance, silent: wire.silent, socket })
+    let socket = wire.local.as_ref().filter(|socket| !wire.decodes && is_here(socket)).map(path);
+    Ok(Replica { hop: hop(wire)?, distance: wire.distance, silent: wire.silent, socket, decodes: wire.decodes })
 }
 
 pub(crate) fn new_block(wire: v1::NewBlock) -> Result<NewBlock, Fault> {

@@ -210,7 +210,8 @@ impl Objects {
     ///
     /// `properties` are opaque bytes, at most 64 KiB, that are returned with the upload.
     pub async fn create_upload(&self, bucket: &str, key: &[u8], properties: Vec<u8>) -> Result<UploadName, Error> {
-        let op = v1::CreateUpload { bucket: bucket.to_owned(), key: key::to_path(key), properties };
+        let storage_class = self.client().wire_class();
+        let op = v1::CreateUpload { bucket: bucket.to_owned(), key: key::to_path(key), properties, storage_class };
         let id = match self.client().0.metadata.call(Op::CreateUpload(op), Scope::Update).await {
             Ok((v1::reply::Result::Upload(upload), _)) => Ok(UploadId(upload.id)),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
@@ -344,7 +345,7 @@ async fn find(client: &Client, kind: v1::find_uploads::Kind) -> Result<v1::Found
 }
 
 fn upload(wire: v1::Upload) -> Upload {
-    let v1::Upload { id, initiated, key, uid, gid, properties } = wire;
+    let v1::Upload { id, initiated, key, uid, gid, properties, .. } = wire;
     Upload {
         key: key::from_path(&key),
         id: UploadId(id),

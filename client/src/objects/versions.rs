@@ -10,6 +10,7 @@ use types::{ByteSize, Code, Timestamp, VersionId};
 use super::{Bucket, Condition, Found, ListKeys, MAX_KEYS, ObjectReader, Objects, Stored, key, reader, show};
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::{Error, Fault, broken};
+use crate::model::storage_class::class_name;
 
 /// One version of an object, or a delete marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +38,8 @@ pub struct Versioned<T> {
     pub value: T,
     /// The version, or `None` in a bucket that has never had versioning.
     pub version: Option<ObjectVersion>,
+    /// The storage class of an object that was opened or looked up, if it names one. Writes do not report it.
+    pub storage_class: Option<String>,
 }
 
 /// A bucket with its versioning and lifecycle rules.
@@ -63,6 +66,8 @@ pub struct VersionItem {
     pub length: ByteSize,
     /// The etag of the content; empty for markers and prefixes.
     pub etag: String,
+    /// The storage class of the content, if it names one.
+    pub storage_class: Option<String>,
 }
 
 /// One page of the result of [`Objects::list_versions`].
@@ -120,9 +125,10 @@ impl Objects {
         with_parts: bool,
     ) -> Result<Versioned<Option<ObjectReader>>, Error> {
         let opened = async {
-            let Versioned { value, version } = self.ask_version(bucket, key, version, (u64::MAX, with_parts)).await?;
+            let Versioned { value, version, storage_class } =
+                self.ask_version(bucket, key, version, (u64::MAX, with_parts)).await?;
             let value = value.map(|found| ObjectReader::new(self.0.clone(), show(bucket, key), found)).transpose()?;
-            Ok(Versioned { value, version })
+            Ok(Versioned { value, version, storage_class })
         };
         opened.await.map_err(|fault| Error::new("open", show(bucket, key), fault))
     }
@@ -136,8 +142,11 @@ impl Objects {
         with_parts: bool,
     ) -> Result<Versioned<Option<Found>>, Error> {
         let found = self.ask_version(bucket, key, version, (0, with_parts)).await;
-        let found =
-            found.map(|Versioned { value, version }| Versioned { value: value.map(|(found, _)| found), version });
+        let found = found.map(|Versioned { value, version, storage_class }| Versioned {
+            value: value.map(|(found, _)| found),
+            version,
+            storage_class,
+        });
         found.map_err(|fault| Error::new("look up", show(bucket, key), fault))
     }
 
@@ -160,7 +169,8 @@ impl Objects {
             return Err(Fault::Refused { code: Code::NotFound, message: "no such version".to_owned() });
         }
         let is_marker = version.is_some_and(|version| version.is_delete_marker);
-        Ok(Versioned { value: (!is_marker).then(|| reader::found(object)).transpose()?, version })
+        let storage_class = object.attributes.as_ref().and_then(|attributes| class_name(&attributes.storage_class));
+        Ok(Versioned { value: (!is_marker).then(|| reader::found(object)).transpose()?, version, storage_class })
     }
 
     /// Deletes an object like [`Self::delete`], and returns the delete marker that a bucket with versioning gets instead.
@@ -299,7 +309,8 @@ impl Objects {
                 let (key, version) = (key::from_path(&wire.key), wire.version.map(read_version).transpose()?);
                 // The path of `a//b` begins with `a/.`, and the key does not.
                 if key.starts_with(&list.prefix) {
-                    items.push(VersionItem { key, version, length: ByteSize::new(wire.length), etag: wire.etag });
+                    let (length, storage_class) = (ByteSize::new(wire.length), class_name(&wire.storage_class));
+                    items.push(VersionItem { key, version, length, etag: wire.etag, storage_class });
                 }
             }
             match page.resume {
@@ -331,7 +342,7 @@ pub(super) fn written(
         let message = "the object was stored without its lock, which this cluster does not support".to_owned();
         return Err(Fault::Refused { code: Code::NotSupported, message });
     }
-    Ok(Versioned { value, version: version.map(read_version).transpose()? })
+    Ok(Versioned { value, version: version.map(read_version).transpose()?, storage_class: None })
 }
 
 pub(super) fn wire_lock(lock: ObjectLock) -> Option<v1::ObjectLock> {

@@ -20,7 +20,7 @@ const CHUNK: u64 = 8 << 20;
 pub(super) struct ContentCopier<'a> {
     pub(super) source: &'a Client,
     pub(super) target: &'a Client,
-    /// Whether both are one connection. Copies then share blocks, and keep the replication of their originals.
+    /// Whether both are one connection. Copies then share blocks, and keep the replication and the storage class of their originals.
     pub(super) shares_blocks: bool,
     pub(super) progress: &'a TransferProgress,
 }
@@ -28,6 +28,15 @@ pub(super) struct ContentCopier<'a> {
 impl ContentCopier<'_> {
     /// Creates a copy of a file. It appears under its name only when it is complete.
     pub(super) async fn create(&self, original: &Attributes, place: (InodeId, Name)) -> Result<Attributes, Error> {
+        let class = match self.shares_blocks {
+            true => self.source.link_status(original.inode).await?.storage_class,
+            false => None,
+        };
+        let target = &self.target.storing_in(class.map(Into::into));
+        ContentCopier { target, ..*self }.create_file(original, place).await
+    }
+
+    async fn create_file(&self, original: &Attributes, place: (InodeId, Name)) -> Result<Attributes, Error> {
         let length = original.length.get();
         let options = CreateOptions {
             mode: original.mode & 0o777,

@@ -249,6 +249,7 @@ pub fn location(number: u8, address: SocketAddr) -> v1::Location {
         distance: if number == 1 { 0 } else { 4 },
         key: Vec::new(),
         peer_token: None,
+        decodes: false,
     }
 }
 

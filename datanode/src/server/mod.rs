@@ -1,6 +1,8 @@
 //! The transfer server: accepts connections, and serves one operation after the other on each.
 
+mod decode;
 mod local;
+mod range;
 mod read;
 mod setup_progress;
 mod write;

@@ -13,12 +13,12 @@ use tokio::io::Interest;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 use transfer::frame::MAX_DATA;
-use transfer::{Control, Failed, Piece, Read, ReadReply};
-use types::checksum::CHUNK;
+use transfer::{Control, Failed, Piece, Read};
 use types::token::Right;
-use types::{BlockOffset, ByteSize, Code, StorageId};
+use types::{BlockOffset, Code, StorageId};
 
-use super::Next;
+use super::range::reply_to;
+use super::{Next, decode};
 use crate::connection::{Connection, ConnectionError, SEND_DEADLINE};
 use crate::node::Node;
 use crate::store::{Readable, StoreError, Volume};
@@ -34,6 +34,9 @@ pub(super) async fn serve(node: &Arc<Node>, client: &mut Connection, request: Re
     let is_client = node.tokens.check(token, block, generation, &[Right::Read]).is_ok();
     if !is_client && let Err(error) = node.tokens.check(token, block, generation, &[Right::Read, Right::Copy]) {
         return refuse(node, client, request.storage, error.code(), error).await;
+    }
+    if request.storage.is_decoder() {
+        return decode::serve(node, client, &request, is_client).await.map(|()| Next::Continue);
     }
     let Some(volume) = node.volumes.get(&request.storage) else {
         return refuse(node, client, request.storage, Code::NoSuchBlock, "the storage is not on this node").await;
@@ -165,19 +168,11 @@ struct Sending {
 impl Sending {
     fn start(volume: &Volume, request: &Read, piece: usize) -> Result<Self, StoreError> {
         let replica = volume.open_replica(request.block, request.generation)?;
-        let (chunk, total) = (CHUNK as u64, replica.extent.length);
-        let wanted = request.offset.get().saturating_add(request.length.get());
-        let start = request.offset.get() - request.offset.get() % chunk;
-        let end = wanted.checked_next_multiple_of(chunk).unwrap_or(u64::MAX).min(total).max(start);
-        let reply = Control::ReadReply(ReadReply {
-            offset: BlockOffset::new(start),
-            length: ByteSize::new(end - start),
-            total: ByteSize::new(total),
-            complete: replica.complete,
-        });
+        let reply = reply_to(request, replica.extent.length, replica.complete);
+        let (start, end) = (reply.offset.get(), reply.offset.get() + reply.length.get());
         Ok(Self {
             replica,
-            head: reply.to_frame().to_vec(),
+            head: Control::ReadReply(reply).to_frame().to_vec(),
             head_sent: 0,
             begun: start,
             next: start,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use datanode::{Config, Datanode, Settings};
+use datanode::{Config, Datanode, Settings, VolumeSetting};
 use prometheus_client::registry::Registry;
 use proto::v1;
 use tempfile::TempDir;
@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use transfer::machine::{WriterInput as Input, WriterOutput as Output};
 use transfer::message::Hello;
 use transfer::{Buffers, Control, Frame, Hop, Level, Read, ReadError, Reader, Writer, WriterOptions, frame};
+use types::storage_class::Medium;
 use types::token::{Right, Subject, Token};
 use types::{BlockId, BlockOffset, ByteSize, ClusterId, Code, GenStamp, InodeId, NodeId, StorageId, Timestamp};
 
@@ -66,6 +67,7 @@ pub(crate) struct Node {
     pub(crate) directory: TempDir,
     pub(crate) storage: StorageId,
     pub(crate) address: SocketAddr,
+    pub(crate) medium: Medium,
     namenode: SocketAddr,
     credentials: Option<Credentials>,
     settings: Settings,
@@ -89,6 +91,7 @@ impl Node {
             directory,
             storage,
             address,
+            medium: Medium::default(),
             namenode: namenode.address,
             credentials: namenode.credentials.clone(),
             settings,
@@ -111,7 +114,7 @@ impl Node {
     pub(crate) async fn launch(&mut self) {
         let settings = Settings {
             listen: self.address.into(),
-            volumes: vec![self.directory.path().to_owned()],
+            volumes: vec![VolumeSetting { path: self.directory.path().to_owned(), medium: self.medium }],
             heartbeat: Duration::from_millis(50),
             reserve: ByteSize::mib(1),
             ..self.settings.clone()

@@ -3,8 +3,12 @@
 mod bench;
 mod connections;
 mod local;
+mod media;
 mod namenode;
 mod scrub;
+mod stripe_fixture;
+mod stripe_reads;
+mod stripe_tasks;
 mod tokens;
 
 use std::fs::File;
@@ -245,6 +249,7 @@ fn copy(from: &[&Node], to: &Node, length: u64) -> v1::Task {
         distance: 0,
         key: node.key().map_or_else(Vec::new, |key| key.as_bytes().to_vec()),
         peer_token: None,
+        decodes: false,
     };
     let task = v1::CopyReplica {
         storage: to.storage.as_bytes().to_vec(),
@@ -289,17 +294,7 @@ async fn copy_and_delete(namenode: &Namenode) {
     let task = copy(&[bad, good], new, content.len() as u64);
     let result = result_of(namenode, new, task.clone()).await;
     let bad_sources = vec![bad.storage.as_bytes().to_vec()];
-    assert_eq!(
-        result,
-        v1::TaskResult {
-            task: Some(task.clone()),
-            error: None,
-            bad_sources,
-            offered: None,
-            gathered: None,
-            records: None
-        }
-    );
+    assert_eq!(result, v1::TaskResult { task: Some(task.clone()), bad_sources, ..Default::default() });
     assert!(read(new, block(1), 1, 0, content.len() as u64).await.expect("reads") == content);
     // Again is harmless.
     namenode.seen(|seen| seen.results.clear());

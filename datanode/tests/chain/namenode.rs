@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
-use types::NodeId;
+use types::{Code, NodeId};
 
 use crate::bench;
 
@@ -26,6 +26,12 @@ pub(crate) struct Seen {
     pub(crate) results: Vec<v1::TaskResult>,
     pub(crate) bad: Vec<v1::BadReplica>,
     pub(crate) storages: BTreeMap<Vec<u8>, v1::StorageReport>,
+    pub(crate) suspects: Vec<v1::SuspectReplica>,
+    /// The volumes in the last heartbeat.
+    pub(crate) volumes: Vec<v1::VolumeDetails>,
+    /// The reply to `LocateStripe`, and the number of its calls.
+    pub(crate) stripe: Option<v1::StripeLayout>,
+    pub(crate) locates: usize,
     /// Of block tokens.
     pub(crate) keys: Vec<v1::TokenKey>,
 }
@@ -112,10 +118,25 @@ impl Datanodes for State {
         }))
     }
 
+    async fn locate_stripe(
+        &self,
+        _: Request<v1::LocateStripeRequest>,
+    ) -> Result<Response<v1::LocateStripeReply>, Status> {
+        let mut seen = self.0.lock().expect("not poisoned");
+        seen.locates += 1;
+        let result = match &seen.stripe {
+            Some(layout) => v1::locate_stripe_reply::Result::Layout(layout.clone()),
+            None => v1::locate_stripe_reply::Result::Error(proto::error(Code::NoSuchBlock, "it is in no stripe")),
+        };
+        Ok(Response::new(v1::LocateStripeReply { result: Some(result) }))
+    }
+
     async fn heartbeat(&self, request: Request<v1::HeartbeatRequest>) -> Result<Response<v1::HeartbeatReply>, Status> {
         let request = request.into_inner();
         let mut seen = self.0.lock().expect("not poisoned");
         seen.results.extend(request.results);
+        seen.suspects.extend(request.suspects);
+        seen.volumes = request.volumes;
         let bad = |(storage, delta): (Vec<u8>, v1::ReplicaDelta)| {
             let is_bad = delta.kind == v1::replica_delta::Kind::Bad as i32;
             is_bad.then_some(v1::BadReplica { storage, block: delta.block, generation: delta.generation })

@@ -64,6 +64,7 @@ impl Gateway {
         let state = Arc::new(GatewayState {
             identity: Authenticator { settings, relay, accounts, key, kerberos },
             peers,
+            classes: client::ClassCache::new(client.admin()),
             metrics: Metrics::new(),
             streams: Default::default(),
             stop: stop.clone(),

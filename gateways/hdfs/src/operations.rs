@@ -8,13 +8,14 @@ mod locations;
 mod names;
 mod paths;
 mod snapshots;
+pub(crate) mod storage_policies;
 pub(crate) mod streams;
 mod writing;
 mod xattr;
 
 use std::sync::Arc;
 
-use client::{CallId, Client, FileReader, Relay};
+use client::{CallId, ClassCache, Client, FileReader, Relay};
 use tokio_util::sync::CancellationToken;
 
 use crate::identity::accounts::Accounts;
@@ -34,6 +35,7 @@ pub(crate) use writing::{CREATE, OVERWRITE};
 pub(crate) struct GatewayState {
     pub(crate) identity: Authenticator,
     pub(crate) peers: Peers,
+    pub(crate) classes: ClassCache,
     pub(crate) metrics: Metrics,
     pub(crate) streams: streams::Streams,
     pub(crate) stop: CancellationToken,

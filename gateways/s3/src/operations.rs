@@ -17,6 +17,7 @@ pub(crate) mod ownership;
 pub(crate) mod put;
 pub(crate) mod rename;
 pub(crate) mod settings;
+mod storage_class;
 pub(crate) mod tags;
 pub(crate) mod unsupported;
 pub(crate) mod upload;

@@ -17,5 +17,6 @@ pub(crate) mod properties;
 pub(crate) mod query_headers;
 pub(crate) mod request_details;
 pub(crate) mod tagging;
+mod transitions;
 pub(crate) mod version;
 pub(crate) mod xml;

@@ -21,6 +21,7 @@
 mod api;
 mod attempts;
 mod audit;
+mod coding;
 mod datanodes;
 mod directory;
 mod failure;

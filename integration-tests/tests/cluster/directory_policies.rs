@@ -124,7 +124,7 @@ async fn the_command_shows_what_holds_and_where_it_comes_from() -> Result<()> {
     };
     let expected = |replication: (&str, Option<&str>), spread: (&str, Option<&str>)| {
         let row = |name, (value, from)| serde_json::json!({"name": name, "value": value, "from": from});
-        serde_json::json!([row("replication", replication), row("spread", spread)])
+        serde_json::json!([row("replication", replication), row("spread", spread), row("class", ("STANDARD", None))])
     };
     ensure!(show("/d/in")? == expected(("3", None), ("two-racks", None)), "{}", show("/d/in")?);
     cluster.ashlar(&["admin", "policy", "set", "replication", "2", "--path", "/d"])?;

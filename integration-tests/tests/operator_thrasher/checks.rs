@@ -1,7 +1,10 @@
 //! The checks that several episodes share. An error begins with the number of the violated check.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, Result, ensure};
 use integration_tests::http::get;
+use integration_tests::thrasher::{parity_names, stripes_in};
 use integration_tests::until_some;
 use serde_json::Value;
 
@@ -42,12 +45,27 @@ fn survives_one_more_failure(world: &World) -> Result<()> {
     let is_out = |datanode: &&Value| datanode["host"].as_str().is_some_and(|host| world.out.contains(host));
     let out: Vec<&Value> =
         items(&report["datanodes"]).iter().filter(is_out).map(|datanode| &datanode["node"]).collect();
-    for line in items(&world.admin(&["fsck", "--blocks"])?) {
+    let lines = world.admin(&["fsck", "--blocks"])?;
+    stripes_survive_one_more_failure(world, items(&lines), &out.iter().filter_map(|node| node.as_u64()).collect())?;
+    for line in items(&lines) {
         let left = items(&line["block"]["replicas"]).iter().filter(|node| !out.contains(node)).count();
         ensure!(
             line["block"]["wanted"].as_u64().is_none_or(|wanted| wanted < 2 || left >= 2),
             "one replica is left: {line}"
         );
+    }
+    Ok(())
+}
+
+/// Counts the columns that depend on the datanodes in `out`. It finds their parity blocks on their disks.
+fn stripes_survive_one_more_failure(world: &World, lines: &[Value], out: &BTreeSet<u64>) -> Result<()> {
+    let replicas = world.out.iter().map(|datanode| world.cluster.replicas(datanode)).collect::<Result<Vec<_>>>()?;
+    let is_out = |block: &String| replicas.iter().flatten().any(|replica| replica.to_string_lossy().contains(block));
+    for (id, stripe) in stripes_in(lines)? {
+        let homes: BTreeSet<_> = stripe.members.values().filter(|nodes| nodes.is_subset(out)).collect();
+        let lost = homes.len() + parity_names(id, &stripe).filter(is_out).count();
+        let is_replicated = stripe.members.values().all(|nodes| nodes.difference(out).count() >= 2);
+        ensure!(lost < stripe.parity || is_replicated, "stripe {id} has {lost} columns on {:?}", world.out);
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::{Release, binary};
 
 use crate::checks::{cure, first_finding, statements_hold};
+use crate::coding;
 use crate::world::World;
 
 /// A datanode is killed, stopped in order, or frozen.
@@ -82,6 +83,8 @@ pub(crate) async fn freeze_disk(world: &mut World) -> Result<()> {
 }
 
 pub(crate) async fn damage_replica(world: &mut World) -> Result<()> {
+    // Coding could remove the damaged replicas before the scrub finds them.
+    coding::pause(world).await?;
     let (path, datanode) = world.put_damaged()?;
     world.cluster.ashlar(&["admin", "scrub"])?;
     let commands = first_finding(world, "damaged-replicas", &format!("({datanode})")).await?;
@@ -91,6 +94,7 @@ pub(crate) async fn damage_replica(world: &mut World) -> Result<()> {
     .await?;
     cure(world, "damaged-replicas", &commands).await?;
     statements_hold(world).await?;
+    coding::resume(world)?;
     world.remove(&path)
 }
 

@@ -3,6 +3,7 @@
 //! docs/robustness/operator-thrasher.md describes the checks and the variables that control a run.
 
 mod checks;
+mod coding;
 mod faults;
 mod operations;
 mod world;
@@ -41,6 +42,8 @@ episodes! {
     faults::block_port,
     faults::old_program,
     faults::wrong_secrets_key,
+    coding::damage_column,
+    coding::lose_column,
     operations::maintenance,
     operations::forced_maintenance,
     operations::decommission,

@@ -8,6 +8,7 @@ use integration_tests::Pattern;
 use types::Path;
 
 use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
+use crate::coding;
 use crate::world::{SECOND_VOLUME, World};
 
 const HARMLESS: &str = "check 6: a command without --yes keeps files readable and writes possible";
@@ -69,6 +70,7 @@ pub(crate) async fn decommission(world: &mut World) -> Result<()> {
 
 /// A file keeps one replica, while some have damage that no one has read yet.
 pub(crate) async fn lower_replication(world: &mut World) -> Result<()> {
+    coding::pause(world).await?;
     let (path, _) = world.put_damaged()?;
     world.cluster.ashlar(&["fs", "setrep", "1", &path])?;
     settled("the surplus is removed", async || {
@@ -82,7 +84,7 @@ pub(crate) async fn lower_replication(world: &mut World) -> Result<()> {
     is_usable(world).await?;
     world.remove(&path)?;
     world.cluster.ashlar_raw(&["admin", "acknowledge"]);
-    Ok(())
+    coding::resume(world)
 }
 
 /// A balance runs while other files take most of a disk.

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::thrasher::SeededRng;
+use integration_tests::thrasher::{SeededRng, fast_coding, set_default_stage};
 use integration_tests::{Cluster, Mounted, Options, Pattern, host_address};
 use serde_json::Value;
 
@@ -26,6 +26,8 @@ pub(crate) struct World {
     /// The name of each datanode, and the size of its disk in MiB.
     pub(crate) datanodes: Vec<(&'static str, u64)>,
     pub(crate) replication: u64,
+    /// Set if the default class requests an erasure code.
+    pub(crate) is_coded: bool,
     /// The content of files that was acknowledged, by path.
     pub(crate) stored: BTreeMap<String, Vec<u8>>,
     /// Nodes that are stopped, or may stop at any time.
@@ -38,7 +40,7 @@ impl World {
         let mut rng = SeededRng::new(seed);
         let (count, replication) = (rng.between(4, 5) as usize, rng.between(2, 3));
         let datanodes: Vec<_> = DATANODES[..count].iter().map(|name| (*name, DISK_MIB[rng.roll(4) as usize])).collect();
-        let options = Options { datanodes: count, ..Options::default() }
+        let options = fast_coding(Options { datanodes: count, ..Options::default() })
             .fast_repair()
             .with("ASHLAR_NAMENODE__REPLICATION", replication.to_string())
             .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
@@ -51,6 +53,8 @@ impl World {
         cluster.add_volume("dn1", &cluster.root().join(SECOND_VOLUME)).await?;
         cluster.until_healthy().await?;
         cluster.ashlar(&["admin", "key", "create", "--user", "0"])?;
+        // The code survives as many losses as the replicas do.
+        let is_coded = set_default_stage(&cluster, &format!("any:2+{}", replication - 1))?;
         let mounts = [Mounted::start(&cluster, &[])?, Mounted::start(&cluster, &["-o", "durability=fsync"])?];
         let mut world = Self {
             mounts,
@@ -58,6 +62,7 @@ impl World {
             rng,
             datanodes,
             replication,
+            is_coded,
             stored: BTreeMap::new(),
             out: BTreeSet::new(),
             names: 0,

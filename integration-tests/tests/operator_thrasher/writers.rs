@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::{Pattern, SyncedFile, manual};
 
 use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
+use crate::coding;
 use crate::world::World;
 
 const MIB: u64 = 1 << 20;
@@ -64,6 +65,8 @@ pub(crate) async fn fill_quota(world: &mut World) -> Result<()> {
 
 /// Files are written until the cluster is full.
 pub(crate) async fn fill_cluster(world: &mut World) -> Result<()> {
+    // Coding would free space while the files are written.
+    coding::pause(world).await?;
     settled("removed files are deleted", async || {
         let occupancy = &world.admin(&["status"])?["occupancy"];
         ensure!(occupancy["deleted_until"].is_null(), "{occupancy}");
@@ -91,7 +94,8 @@ pub(crate) async fn fill_cluster(world: &mut World) -> Result<()> {
         "check 4: df showed {announced} MiB, and {written} MiB could be written"
     );
     statements_hold(world).await?;
-    world.remove(&directory)
+    world.remove(&directory)?;
+    coding::resume(world)
 }
 
 /// A mount sleeps through the recall of its delegation.
@@ -140,6 +144,7 @@ pub(crate) async fn suspend_journal(world: &mut World) -> Result<()> {
 
 /// The parts of an upload fill the cluster.
 pub(crate) async fn abandon_upload(world: &mut World) -> Result<()> {
+    coding::pause(world).await?;
     let bucket = format!("bucket{}", world.new_path().replace('/', "-"));
     world.cluster.shell(&format!("ashlar fs mkdir -p /s3 && ashlar object mb {bucket}"))?;
     let client = world.cluster.client().await?;
@@ -160,7 +165,8 @@ pub(crate) async fn abandon_upload(world: &mut World) -> Result<()> {
     let (object, id) = (format!("{bucket}/key"), upload.id.to_string());
     let commands =
         manual::commands("runbook.md", "Uploads", &[("BUCKET", &bucket), ("BUCKET/KEY", &object), ("UPLOAD", &id)])?;
-    cure(world, "uploads", &commands).await
+    cure(world, "uploads", &commands).await?;
+    coding::resume(world)
 }
 
 /// Changes a mapped file, syncs or renames it, and keeps the mapping until its input ends.

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions};
-use integration_tests::thrasher::{DATANODES, Replica};
+use integration_tests::thrasher::{DATANODES, Replica, Stripes, name_on_disk, parity_names, stripes_in};
 use integration_tests::{Cluster, DEADLINE, Pattern};
 use serde_json::Value;
 use types::Path;
@@ -15,13 +15,16 @@ use crate::worker::{path, read_whole};
 use crate::world::World;
 
 /// Waits until the cluster has healed (I7), and compares everything with the ledger (I1).
-pub(crate) async fn healed(cluster: &Cluster, world: &World) -> Result<()> {
+pub(crate) async fn healed(cluster: &Cluster, world: &World, is_coded: bool) -> Result<()> {
     cluster.until_healthy().await?;
     // Damage that nobody read is found now. What is found is made up for while the next check waits.
     cluster.ashlar(&["admin", "scrub"])?;
     settled(cluster, &cluster.client().await?).await?;
     let again: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
     ensure!(again["bad"] == 0, "damage was left: {again}");
+    let status: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
+    let summary = &status["erasure_coding"];
+    ensure!(summary["mismatches"] == 0 && (summary["live_bytes"] != 0) == is_coded, "{summary}");
 
     let client = cluster.client().await?;
     let mut found = BTreeMap::new();
@@ -71,14 +74,15 @@ async fn differences(cluster: &Cluster, client: &Client) -> Result<Vec<String>> 
             Err(error) => left.push(error.to_string()),
         }
     }
-    let expected = match expected(cluster)? {
-        Ok(expected) => expected,
+    let (mut expected, stripes) = match expected(cluster)? {
+        Ok(listed) => listed,
         Err(unwell) => {
             left.push(unwell);
             return Ok(left);
         }
     };
     let there: BTreeSet<Replica> = complete.into_keys().collect();
+    left.extend(add_parity(&stripes, &there, &mut expected));
     let name = |replica: &Replica| {
         let Replica { block, generation, datanode } = replica;
         format!("{block} of generation {generation} on {}", disks::name(*datanode))
@@ -88,8 +92,25 @@ async fn differences(cluster: &Cluster, client: &Client) -> Result<Vec<String>> 
     Ok(left)
 }
 
-/// The replicas that the namespace lists, each block with all that it wants; or what is not well.
-fn expected(cluster: &Cluster) -> Result<Result<BTreeSet<Replica>, String>> {
+/// Adds one replica of each parity block to `expected`, and describes the stripes that lack a host for each column.
+fn add_parity(stripes: &Stripes, there: &BTreeSet<Replica>, expected: &mut BTreeSet<Replica>) -> Vec<String> {
+    let mut incomplete = Vec::new();
+    for (id, stripe) in stripes {
+        let on_disk = |block: String| there.iter().find(|replica| replica.block == block).cloned();
+        let parity: Vec<Replica> = parity_names(*id, stripe).filter_map(on_disk).collect();
+        let members = expected.iter().filter(|replica| stripe.members.contains_key(&replica.block));
+        let hosts: BTreeSet<usize> = members.chain(&parity).map(|replica| replica.datanode).collect();
+        if parity.len() != stripe.parity || hosts.len() != stripe.data + stripe.parity {
+            incomplete
+                .push(format!("stripe {id} has {} parity blocks and is on the datanodes {hosts:?}", parity.len()));
+        }
+        expected.extend(parity);
+    }
+    incomplete
+}
+
+/// Returns the replicas and stripes that the namespace lists, or a problem if a block has too few or too many replicas.
+fn expected(cluster: &Cluster) -> Result<Result<(BTreeSet<Replica>, Stripes), String>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let mut datanodes = BTreeMap::new();
     for datanode in report["datanodes"].as_array().context("an array")? {
@@ -104,18 +125,16 @@ fn expected(cluster: &Cluster) -> Result<Result<BTreeSet<Replica>, String>> {
     let findings: Vec<Value> = serde_json::from_slice(&checked.stdout)?;
     let mut expected = BTreeSet::new();
     for block in findings.iter().map(|finding| &finding["block"]).filter(|block| !block.is_null()) {
-        let (id, wanted) = (block["block"].as_str().context("an id")?, block["wanted"].as_u64());
+        let wanted = block["wanted"].as_u64();
         let replicas = block["replicas"].as_array().context("an array")?;
         if block["writing"] == true || wanted != Some(replicas.len() as u64) {
             return Ok(Err(format!("{block}")));
         }
-        let (inode, number) = id.strip_prefix("blk_").and_then(|id| id.split_once('.')).context("a block's id")?;
-        let (inode, number): (u64, u32) = (inode.parse()?, number.parse()?);
         for node in replicas {
             let datanode = *node.as_u64().and_then(|node| datanodes.get(&node)).context("a datanode of ours")?;
             let generation = block["generation"].as_u64().context("a generation")?;
-            expected.insert(Replica { block: format!("{inode:016x}-{number:08x}"), generation, datanode });
+            expected.insert(Replica { block: name_on_disk(block)?, generation, datanode });
         }
     }
-    Ok(Ok(expected))
+    Ok(Ok((expected, stripes_in(&findings)?)))
 }

@@ -20,7 +20,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, Config, User};
-use integration_tests::thrasher::{DATANODES, SeededRng, plan};
+use integration_tests::thrasher::{DATANODES, SeededRng, fast_coding, plan, set_default_stage};
 use integration_tests::{Cluster, Options};
 
 use history::History;
@@ -38,11 +38,13 @@ const HASTY: u64 = 1;
 const HASTE: Duration = Duration::from_millis(1500);
 /// These only read what others write.
 const READERS: u64 = 1;
+/// Survives the two datanodes that may be out, and leaves one of the five as a spare for rebuilds.
+const STAGE: &str = "any:2+2";
 /// Longer than anything takes that ends at all.
 const END: Duration = Duration::from_secs(240);
 
 fn options() -> Options {
-    Options { datanodes: DATANODES, ..Options::default() }
+    fast_coding(Options { datanodes: DATANODES, ..Options::default() })
         .fast_repair()
         .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s")
         .with("ASHLAR_NAMENODE__LEASE_SOFT_LIMIT", "2s")
@@ -75,6 +77,7 @@ async fn what_was_acknowledged_outlives_every_fault() -> Result<()> {
 }
 
 async fn thrash(cluster: &mut Cluster, world: &Arc<World>, seed: u64, duration: Duration) -> Result<()> {
+    let is_coded = set_default_stage(cluster, STAGE)?;
     let dice = SeededRng::new(seed);
     let namenodes: Vec<String> =
         ["nn1", "nn2", "nn3"].into_iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
@@ -119,6 +122,6 @@ async fn thrash(cluster: &mut Cluster, world: &Arc<World>, seed: u64, duration: 
     standby.finish(&[]).await?;
     let wrong = world.violations();
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
-    checks::healed(cluster, world).await?;
+    checks::healed(cluster, world, is_coded).await?;
     world.ensure_progress(duration)
 }

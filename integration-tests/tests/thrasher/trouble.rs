@@ -1,11 +1,13 @@
 //! Carries the plan out.
 
 use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use integration_tests::Cluster;
-use integration_tests::thrasher::{Damage, SeededRng, Step};
+use integration_tests::thrasher::{Damage, SeededRng, Step, Stripes, stripes_in};
+use serde_json::Value;
 
 use crate::disks;
 use crate::world::World;
@@ -20,6 +22,8 @@ struct Trouble<'a> {
     cluster: &'a mut Cluster,
     leader: Option<Out>,
     damage: Damage,
+    /// The stripes as of the last complete check.
+    stripes: Stripes,
     dice: SeededRng,
 }
 
@@ -30,7 +34,7 @@ pub(crate) async fn make(
     steps: Vec<(Duration, Step)>,
     dice: SeededRng,
 ) -> Result<()> {
-    let mut trouble = Trouble { cluster, leader: None, damage: Damage::default(), dice };
+    let mut trouble = Trouble { cluster, leader: None, damage: Damage::default(), stripes: Stripes::new(), dice };
     for (at, step) in steps {
         // As the plan has it: what is to happen here is that time passes.
         tokio::time::sleep(at.saturating_sub(world.elapsed())).await;
@@ -80,17 +84,29 @@ impl Trouble<'_> {
         Ok(true)
     }
 
+    /// Returns the file of a replica that may be damaged.
+    fn choose_replica(&mut self, seed: u64) -> Result<Option<PathBuf>> {
+        // Without a leader, the check would delay the following steps.
+        if self.leader.is_none()
+            && let Ok(findings) = serde_json::from_slice::<Vec<Value>>(
+                &self.cluster.ashlar_raw(&["admin", "fsck", "--blocks", "--json"]).stdout,
+            )
+        {
+            self.stripes = stripes_in(&findings)?;
+        }
+        let mut found = disks::look(self.cluster)?.complete;
+        let chosen = self.damage.choose(&found, &self.stripes, &mut self.dice.child(seed));
+        Ok(chosen.and_then(|chosen| found.remove(&chosen)))
+    }
+
     fn flip(&mut self, seed: u64) -> Result<bool> {
-        let found = disks::look(self.cluster)?.complete;
-        let Some(chosen) = self.damage.choose(&found, &mut self.dice.child(seed)) else { return Ok(false) };
-        let path = found.get(&chosen).context("it was chosen of these")?;
-        disks::flip(path, &mut self.dice)
+        let Some(path) = self.choose_replica(seed)? else { return Ok(false) };
+        disks::flip(&path, &mut self.dice)
     }
 
     fn lose(&mut self, seed: u64) -> Result<bool> {
-        let found = disks::look(self.cluster)?.complete;
-        let Some(chosen) = self.damage.choose(&found, &mut self.dice.child(seed)) else { return Ok(false) };
-        match integration_tests::containers::remove(found.get(&chosen).context("it was chosen of these")?) {
+        let Some(path) = self.choose_replica(seed)? else { return Ok(false) };
+        match integration_tests::containers::remove(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             removed => Ok(removed.map(|()| true)?),
         }

@@ -3,6 +3,7 @@
 mod archive;
 mod command_line;
 mod configuration;
+mod erasure_coding;
 mod golden;
 mod inventory;
 mod level_2;

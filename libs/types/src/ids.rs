@@ -101,6 +101,10 @@ number_id!(
     JobId, "job_", "a job id such as job_7"
 );
 number_id!(
+    /// A group of blocks with common parity. It is an inode number that no file has.
+    StripeId, "stripe_", "a stripe id such as stripe_42"
+);
+number_id!(
     /// A Raft term. It rides on every command to a datanode, which refuses a lower one than it has seen.
     Term, "term_", "a Raft term such as term_5"
 );
@@ -114,6 +118,32 @@ impl InodeId {
     pub const NONE: Self = Self(0);
     /// The root directory of the namespace.
     pub const ROOT: Self = Self(1);
+}
+
+impl StripeId {
+    /// Returns the id of one of the stripe's parity blocks.
+    pub const fn parity_block(self, index: usize) -> BlockId {
+        BlockId::new(InodeId(self.0), index as u32)
+    }
+
+    /// Returns whether a block is one of the stripe's parity blocks.
+    pub const fn has_parity(self, block: BlockId) -> bool {
+        block.inode.0 == self.0
+    }
+}
+
+impl StorageId {
+    /// Returns the reserved id under which a datanode decodes blocks of stripes. No volume has it.
+    pub fn decoder(node: NodeId) -> Self {
+        let mut bytes = [0xff; 16];
+        bytes[8..].copy_from_slice(&node.0.to_be_bytes());
+        Self(bytes)
+    }
+
+    /// Returns whether this is the id of a decoder.
+    pub fn is_decoder(self) -> bool {
+        self.0.starts_with(&[0xff; 8])
+    }
 }
 
 impl GenStamp {

@@ -23,6 +23,7 @@ pub mod object_key;
 mod path;
 mod printable;
 mod shell;
+pub mod storage_class;
 pub mod tags;
 pub mod text;
 pub mod token;
@@ -42,7 +43,7 @@ pub const MAX_FILE: ByteSize = ByteSize::new(1 << 50);
 pub use error::{Code, ErrorKind};
 pub use ids::{
     BlockId, ClusterId, DiskId, GenStamp, InodeId, JobId, LogIndex, NodeId, ParseIdError, Sequence, SessionId,
-    SnapshotId, StorageId, Term, TrashId, VersionId,
+    SnapshotId, StorageId, StripeId, Term, TrashId, VersionId,
 };
 pub use level::ClusterLevel;
 pub use number::{count, thousands};

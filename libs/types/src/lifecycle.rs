@@ -1,4 +1,6 @@
-//! The lifecycle rules of a bucket, which remove old objects, versions and uploads.
+//! The lifecycle rules of a bucket, which remove old objects, versions and uploads, or change their storage class.
+
+mod transition;
 
 use std::collections::BTreeSet;
 
@@ -6,6 +8,8 @@ use minicbor::{Decode, Encode};
 
 use crate::Timestamp;
 use crate::versioning::DAY;
+
+pub use transition::{MAX_TRANSITIONS, Transition, TransitionTime, VersionAge, due_class};
 
 /// The most rules of one bucket, as in Amazon S3.
 pub const MAX_RULES: usize = 1000;
@@ -48,6 +52,9 @@ pub struct LifecycleRule {
     /// Whether the S3 document had its prefix outside a `Filter` element. It has no effect on the rule.
     #[n(9)]
     pub has_bare_prefix: bool,
+    /// The changes of the storage class, for current and noncurrent versions.
+    #[cbor(n(10), skip_if = "Vec::is_empty")]
+    pub transitions: Vec<Transition>,
 }
 
 /// The expiration of current versions.
@@ -114,6 +121,14 @@ impl LifecycleRule {
         !self.tags.is_empty() || self.larger_than.is_some() || self.smaller_than.is_some()
     }
 
+    /// Returns whether the rule has at least one action.
+    pub fn has_action(&self) -> bool {
+        self.expiration.is_some()
+            || self.noncurrent.is_some()
+            || self.abort_uploads_after.is_some()
+            || !self.transitions.is_empty()
+    }
+
     fn problem(&self) -> Option<&'static str> {
         let days = match self.expiration {
             Some(Expiration::Days(days)) => Some(days),
@@ -124,10 +139,7 @@ impl LifecycleRule {
         let problems = [
             (self.id.is_empty() || self.id.chars().count() > MAX_ID, "its id must have 1 to 255 characters"),
             (self.prefix.len() > MAX_PREFIX, "its prefix is longer than a key can be"),
-            (
-                self.expiration.is_none() && self.noncurrent.is_none() && self.abort_uploads_after.is_none(),
-                "it needs at least one action",
-            ),
+            (!self.has_action(), "it needs at least one action"),
             (
                 [days, self.noncurrent.map(|noncurrent| noncurrent.days), self.abort_uploads_after].contains(&Some(0)),
                 "a number of days must be positive",
@@ -152,7 +164,8 @@ impl LifecycleRule {
                 "uploads and delete markers cannot be selected by tags or size",
             ),
         ];
-        problems.into_iter().find(|(applies, _)| *applies).map(|(_, reason)| reason)
+        let problem = problems.into_iter().find(|(applies, _)| *applies).map(|(_, reason)| reason);
+        problem.or_else(|| transition::problem(&self.transitions))
     }
 }
 

@@ -60,6 +60,7 @@ async fn store(
     target: CommitTarget,
     runs: &[(u64, Bytes)],
 ) -> Result<Vec<(Vec<StoredBlock>, Vec<Edit>)>, Error> {
+    let client = &client.for_blocks_of(target.inode);
     let commits = runs.chunks(EDITS).map(async |runs| {
         let packed = pack(runs, SHARED.min(target.block_size));
         let blocks = packed.blocks.into_iter().map(|pieces| client.store_block_from(pieces, target.copies, None));

@@ -36,6 +36,7 @@ impl DatanodeTable {
             distance: ELSEWHERE,
             key: self.transfer_key(location.node).map_or_else(Vec::new, |key| key.as_bytes().to_vec()),
             peer_token: None,
+            decodes: false,
         })
     }
 
@@ -63,7 +64,27 @@ impl Datanodes {
         locations.iter().filter_map(|location| known.wire(location)).collect()
     }
 
-    /// The same for a writer, whose data each of them sends to the next.
+    /// Returns the locations under which the holders of parity decode a block. Dead ones are left out, and blocks begin with different ones.
+    pub(crate) fn decoders(&self, block: BlockId, parity: &[BlockLocation]) -> Vec<v1::Location> {
+        if parity.is_empty() {
+            return Vec::new();
+        }
+        let known = self.known();
+        let mut nodes: Vec<NodeId> = parity.iter().map(|location| location.node).collect();
+        nodes.sort_unstable();
+        nodes.dedup();
+        let first = block.inode().get().wrapping_add(block.number().into()) % nodes.len() as u64;
+        nodes.rotate_left(first as usize);
+        let liveness = |node: &NodeId| self.liveness(known.heard.get(node), self.dead_after);
+        nodes.retain(|node| liveness(node) != Liveness::Dead);
+        nodes.sort_by_key(liveness);
+        let wire =
+            nodes.into_iter().filter_map(|node| known.wire(&BlockLocation { node, storage: StorageId::decoder(node) }));
+        // Readers of all versions rank this behind a replica that works, and ahead of one that has failed.
+        wire.map(|location| v1::Location { decodes: true, silent: true, distance: ON_HOST, ..location }).collect()
+    }
+
+    /// Returns the locations for a writer, whose data each of them sends to the next.
     pub(crate) fn for_writer(&self, locations: &[BlockLocation]) -> Vec<v1::Location> {
         let (known, now) = (self.known(), wall_clock());
         let targets = locations.iter().filter_map(|location| {

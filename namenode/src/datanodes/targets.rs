@@ -1,13 +1,17 @@
 //! Where new blocks go, and how much more fits. Writers, `df` and the health checks all get their answers here.
 
-use namespace::placement::{self, Candidate, Policy};
+use std::time::Duration;
+
+use namespace::placement::{Candidate, Policy};
 use namespace::repair::{Availability, Liveness};
 use namespace::row::BlockLocation;
 use namespace::space::{self, VolumeSpace};
+use namespace::stripes;
 use proto::v1;
 use types::ByteSize;
+use types::storage_class::Medium;
 
-use super::Datanodes;
+use super::{Datanodes, media};
 use crate::clock::wall_clock;
 
 /// A request for the targets of a block.
@@ -20,6 +24,8 @@ pub(crate) struct PlacementRequest<'a> {
     pub(crate) writer_host: Option<&'a str>,
     /// How they are spread over racks; absent: as the configuration says.
     pub(crate) spread: Option<Policy>,
+    /// The preferred medium. Others are used where it is full or missing.
+    pub(crate) medium: Option<Medium>,
     pub(crate) seed: u64,
 }
 
@@ -78,15 +84,30 @@ impl Datanodes {
         [total(&|candidate| candidate.capacity.get()), total(&usable)]
     }
 
+    /// Returns the length of the files that still fit in the last stage of the default class, if its blocks can be coded.
+    pub(crate) fn writable_when_coded(&self) -> Option<ByteSize> {
+        let goal = self.classes().goal_at(None, Duration::MAX);
+        let code = stripes::choose_code(goal.stage.code?, &goal, &self.health_facts()).ok()?;
+        let volumes = self.serving_volumes(Liveness::Held, &[]);
+        let spaces =
+            volumes.iter().filter(|volume| goal.stage.medium.is_none_or(|medium| volume.candidate.medium == medium));
+        let spaces = spaces.map(|volume| VolumeSpace {
+            host: &volume.candidate.host,
+            disk: volume.disk,
+            bytes: volume.candidate.free,
+        });
+        Some(space::coded(&spaces.collect::<Vec<_>>(), code))
+    }
+
     /// Places a block on the most reliable datanodes that are enough, and on none that is worse than `worst`.
     fn place(&self, request: &PlacementRequest<'_>, worst: Liveness) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
-        let PlacementRequest { replicas, least, block_size, exclude, writer_host, spread, seed } = *request;
+        let PlacementRequest { replicas, least, block_size, exclude, writer_host, spread, medium, seed } = *request;
         let mut have = 0;
         for liveness in [Liveness::Alive, worst] {
             let volumes = self.serving_volumes(liveness, exclude).into_iter().map(|volume| volume.candidate);
             let candidates: Vec<Candidate> = volumes.filter(|candidate| candidate.free >= block_size).collect();
             let targets =
-                placement::place(&candidates, replicas.into(), writer_host, spread.unwrap_or(self.policy), seed);
+                media::place(&candidates, (replicas.into(), medium), writer_host, spread.unwrap_or(self.policy), seed);
             have = targets.len();
             if have >= usize::from(least) {
                 return Ok(targets);

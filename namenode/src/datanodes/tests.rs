@@ -62,6 +62,7 @@ fn wish(replicas: u8, exclude: &[u64]) -> PlacementRequest<'_> {
         exclude,
         writer_host: None,
         spread: None,
+        medium: None,
         seed: 1,
     }
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::bounded;
 use namespace::background_task::{self, BackgroundTask};
 use namespace::command::{Command, Origin, Reply, Request};
+use namespace::stripes::StripeFacts;
 use namespace::view::ViewError;
 use tracing::{debug, warn};
 
@@ -96,6 +97,10 @@ impl Context {
     /// Whether another copy may be ordered.
     pub(super) fn may_copy(&self) -> bool {
         !self.safe_mode && self.status.orders.has_room()
+    }
+
+    pub(super) fn stripe_facts(&self) -> StripeFacts {
+        self.status.stripe_facts(&self.datanodes, &self.settings)
     }
 
     /// For how long removed data is kept, in nanoseconds.

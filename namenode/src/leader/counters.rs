@@ -19,6 +19,7 @@ pub(crate) const fn unit(task: BackgroundTask) -> &'static str {
         BackgroundTask::Compaction => "parts of files joined that were in small pieces",
         BackgroundTask::Snapshots => "scheduled snapshots taken",
         BackgroundTask::Lifecycle => "expired objects removed",
+        BackgroundTask::Coding => "stripes coded",
     }
 }
 

@@ -9,12 +9,12 @@ use namespace::inventory::Page;
 use namespace::row::BlockLocation;
 use tokio::sync::watch;
 use types::inventory::{Bucket, ReplicaChange};
-use types::{BlockId, ByteSize, GenStamp, NodeId, StorageId};
+use types::{BlockId, ByteSize, GenStamp, NodeId, StorageId, StripeId};
 
 use super::inventories::InventoryBucket;
 use crate::queue::{self, Receiver, Sender};
 use crate::state::raft::Leadership;
-use crate::wire::{JournalTail, Offered, Replica, TaskOutcome};
+use crate::wire::{JournalTail, Offered, Replica, StripeFailure, TaskOutcome};
 
 /// Events that wait; more are lost, and found again by the tasks.
 const EVENTS: usize = 1 << 16;
@@ -81,6 +81,9 @@ pub(super) struct Events {
     pub(super) recovery: Vec<StepResult>,
     pub(super) gathered: Vec<GatheredReplica>,
     pub(super) moved: Vec<MovedReplica>,
+    pub(super) stripes: Vec<StripeResult>,
+    /// Blocks that have gained or lost a replica on a disk. If they are in a stripe, its next step may be due.
+    pub(super) changed: BTreeSet<BlockId>,
 }
 
 impl Events {
@@ -150,4 +153,19 @@ pub(in crate::leader) struct GatheredReplica {
     pub(super) storage: StorageId,
     /// Over the checksums of its chunks, or why there is no replica.
     pub(super) checksum: Result<u32, String>,
+}
+
+/// The result of encoding or checking a stripe.
+#[derive(Debug)]
+pub(in crate::leader) struct StripeResult {
+    /// The parity block and the volume that identify the order.
+    pub(super) replica: Replica,
+    pub(super) is_check: bool,
+    pub(super) outcome: Result<Vec<u32>, StripeFailure>,
+}
+
+impl StripeResult {
+    pub(super) const fn stripe(&self) -> StripeId {
+        StripeId::new(self.replica.block.inode().get())
+    }
 }

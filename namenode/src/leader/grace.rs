@@ -97,6 +97,11 @@ impl Grace {
         state.waiting = None;
     }
 
+    /// Returns the time up to which an operator has requested removed data to be freed.
+    pub(super) fn reclaimed(&self) -> Option<Timestamp> {
+        self.state().reclaimed
+    }
+
     /// What waited lately.
     pub(crate) fn waiting(&self, now: Instant) -> Option<Waiting> {
         self.state().waiting.filter(|(_, fresh)| now < *fresh).map(|(waiting, _)| waiting)

@@ -19,7 +19,10 @@ mod observer;
 mod orders;
 mod recalls;
 mod redundancy;
+mod session;
 mod status;
+mod stripe_status;
+mod successions;
 mod tasks;
 
 use std::time::{Duration, Instant};

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use namespace::changes::InodeChange;
+use namespace::class::ClassTable;
 use namespace::query::KeyedNode;
 use namespace::row::NodeRow;
 use namespace::token_key::TokenKey;
@@ -48,6 +49,10 @@ impl Observer for ApplyObserver {
 
     fn keys_changed(&mut self, keys: Vec<TokenKey>) {
         self.datanodes.tokens.load(keys);
+    }
+
+    fn classes_changed(&mut self, classes: ClassTable) {
+        self.datanodes.load_classes(classes);
     }
 
     fn is_watched(&self) -> bool {

@@ -36,6 +36,8 @@ struct Copy {
     lively: usize,
     task: v1::CopyReplica,
     target: StorageId,
+    /// The bytes that its source reads, which for a decoder are a multiple of the length.
+    source_bytes: u64,
     /// When it was handed out, and who serves it first.
     started: Option<(Instant, NodeId)>,
     /// When it was last handed out again.
@@ -59,7 +61,7 @@ impl Copy {
     }
 }
 
-/// A step of a recovery, or a part of a file that is to be joined, for one replica.
+/// A step of a recovery, a compaction or the coding of a stripe, for one replica.
 #[derive(Debug)]
 struct Order {
     node: NodeId,
@@ -144,15 +146,17 @@ impl DatanodeOrders {
     }
 
     /// Tasks that wait or run, by kind.
-    pub(crate) fn counts(&self) -> [(&'static str, usize); 6] {
+    pub(crate) fn counts(&self) -> [(&'static str, usize); 7] {
         let tasks = self.tasks();
-        let is_gather = |order: &&Order| matches!(order.task, v1::task::Kind::Gather(_));
-        let gathers = tasks.orders.values().filter(is_gather).count();
+        let count = |is: fn(&v1::task::Kind) -> bool| tasks.orders.values().filter(|order| is(&order.task)).count();
+        let gathers = count(|task| matches!(task, v1::task::Kind::Gather(_)));
+        let stripes = count(|task| matches!(task, v1::task::Kind::EncodeStripe(_) | v1::task::Kind::CheckStripe(_)));
         [
             ("copy", tasks.copies.len()),
             ("check", tasks.checks.len()),
             ("delete", tasks.deletions.len()),
-            ("recover", tasks.orders.len() - gathers),
+            ("recover", tasks.orders.len() - gathers - stripes),
+            ("encode", stripes),
             ("gather", gathers),
             ("scrub", tasks.scrubs.len()),
         ]
@@ -171,9 +175,16 @@ impl DatanodeOrders {
         lively: usize,
         task: v1::CopyReplica,
     ) {
-        let copy =
-            Copy { node: target.node, urgency, lively, task, target: target.storage, started: None, repeated: None };
+        let (BlockLocation { node, storage: target }, source_bytes) = (target, task.length);
+        let copy = Copy { node, urgency, lively, task, target, source_bytes, started: None, repeated: None };
         self.tasks().copies.insert(block, copy);
+    }
+
+    /// Charges the source of a copy with a multiple of its length.
+    pub(super) fn weigh_copy(&self, block: BlockId, reads: u64) {
+        if let Some(copy) = self.tasks().copies.get_mut(&block) {
+            copy.source_bytes = copy.task.length * reads;
+        }
     }
 
     /// A copy has ended, well or not.
@@ -384,7 +395,7 @@ impl Tasks {
         let (mut running, mut taking) = (0, 0);
         for copy in self.copies.values() {
             let Some((_, source)) = copy.started else { continue };
-            *serving.entry(source).or_default() += copy.task.length;
+            *serving.entry(source).or_default() += copy.source_bytes;
             if copy.node == node {
                 running += 1;
                 taking += copy.task.length;
@@ -409,10 +420,10 @@ impl Tasks {
                 None => (node, 0),
             };
             // What has one copy left waits for nobody's budget.
-            if copy.urgency.live > 1 && !fits(load, copy.task.length) {
+            if copy.urgency.live > 1 && !fits(load, copy.source_bytes) {
                 continue;
             }
-            *serving.entry(source).or_default() += copy.task.length;
+            *serving.entry(source).or_default() += copy.source_bytes;
             running += 1;
             taking += copy.task.length;
             copy.started = Some((now, source));

@@ -8,6 +8,8 @@ use namespace::availability;
 use namespace::repair::drain::{Counts, Tally};
 use namespace::repair::{self, Facts};
 use namespace::row::{BlockRow, BlockState};
+use namespace::stripe::Stripe;
+use namespace::stripes::{self, Erasures};
 use proto::v1;
 use types::{BlockId, NodeId, StorageId};
 
@@ -32,6 +34,16 @@ impl BlockCounts {
             self.missing += u64::from(health.missing());
             self.crowded += u64::from(repair::is_crowded(row, facts));
             self.exposed += u64::from(availability::is_exposed(row, facts));
+        }
+    }
+
+    /// Counts the blocks of a stripe. Its margin takes the place of the count of replicas.
+    pub(super) fn add_stripe(&mut self, stripe: &Stripe, facts: &Facts) {
+        self.blocks += stripe.blocks().count() as u64;
+        self.corrupt_replicas += stripe.blocks().map(|(_, row)| row.bad.len() as u64).sum::<u64>();
+        self.missing += Erasures::of(stripe, facts).lost_members(stripe).count() as u64;
+        if stripes::is_exposed(stripe, facts) {
+            self.exposed += stripe.live_members().count() as u64;
         }
     }
 }
@@ -129,6 +141,7 @@ impl Redundancy {
             missing: found.counted.missing,
             pending_copies: found.copies as u64,
             scan_age_ms: u64::try_from(found.at.elapsed().as_millis()).unwrap_or(u64::MAX),
+            stripes: None,
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use namespace::stripes::{RetirementLimits, StripeFacts};
 use proto::v1;
 use types::InodeId;
 
@@ -12,14 +13,20 @@ use super::inventories::Inventories;
 use super::orders::DatanodeOrders;
 use super::recalls::Recalls;
 use super::redundancy::Redundancy;
+use super::stripe_status::StripeStatus;
+use super::successions::Successions;
 use crate::clients::watches::Watches;
+use crate::datanodes::Datanodes;
 use crate::leader::job_progress::RunningJobs;
+use crate::settings::Settings;
 
 #[derive(Debug, Default)]
 pub(crate) struct LeaderStatus {
     pub(crate) orders: DatanodeOrders,
     pub(crate) inventories: Inventories,
     pub(crate) redundancy: Redundancy,
+    pub(crate) stripes: StripeStatus,
+    pub(super) successions: Successions,
     pub(crate) jobs: RunningJobs,
     pub(crate) counters: TaskCounters,
     pub(crate) stalled: StalledRecoveries,
@@ -30,6 +37,26 @@ pub(crate) struct LeaderStatus {
 impl LeaderStatus {
     pub(crate) fn new(watches: Arc<Watches>) -> Self {
         Self { recalls: Recalls::new(watches), ..Self::default() }
+    }
+
+    /// Returns the counts of the last complete scan of this term.
+    pub(crate) fn redundancy(&self) -> Option<v1::Redundancy> {
+        self.redundancy.wire().map(|counts| v1::Redundancy { stripes: Some(self.stripes.summary()), ..counts })
+    }
+
+    /// Returns the facts from which the work for stripes is planned.
+    pub(crate) fn stripe_facts(&self, datanodes: &Datanodes, settings: &Settings) -> StripeFacts {
+        let coding = &settings.coding;
+        StripeFacts {
+            facts: datanodes.repair_facts(),
+            delayed: datanodes.facts(coding.rebuild_delay.max(settings.repair.repair_after)),
+            limits: RetirementLimits {
+                dead_share: coding.stripe_dead_share,
+                dead_age: coding.stripe_dead_age,
+                reclaimed: self.grace.reclaimed(),
+            },
+            distrusted: self.stripes.distrusted(),
+        }
     }
 
     /// A term begins, in which no replica is deleted before `deletions`.
@@ -44,6 +71,8 @@ impl LeaderStatus {
         self.orders.clear();
         self.inventories.clear();
         self.redundancy.clear();
+        self.stripes.clear();
+        self.successions.clear();
         self.jobs.clear();
         self.counters.clear();
         self.stalled.clear();

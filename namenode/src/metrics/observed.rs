@@ -7,6 +7,7 @@ use proto::v1;
 
 use super::journals::JournalGauges;
 use super::snapshots::SnapshotGauges;
+use super::stripes::StripeGauges;
 use super::{Kind, State};
 
 #[derive(Debug, Default)]
@@ -14,6 +15,7 @@ pub(crate) struct ObservedGauges {
     member: MemberGauges,
     contents: ContentGauges,
     leader: LeaderGauges,
+    stripes: StripeGauges,
     pub(crate) journals: JournalGauges,
     pub(crate) snapshots: SnapshotGauges,
 }
@@ -61,6 +63,7 @@ impl ObservedGauges {
     pub(super) fn register(&self, to: &mut Registry) {
         self.journals.register(to);
         self.snapshots.register(to);
+        self.stripes.register(to);
         to.register("term", "The Raft term", self.member.term.clone());
         to.register("leads", "1 if this member is the leader and serves requests", self.member.leads.clone());
         to.register("commit_index", "The last log index known to be committed", self.member.commit.clone());
@@ -123,7 +126,8 @@ impl ObservedGauges {
             self.contents.datanodes.get_or_create(&State { state }).set(i64::from(number));
         }
         // What only a leader knows is not told by one that has ceased to lead.
-        let redundancy = status.redundancy.unwrap_or_default();
+        let redundancy = status.redundancy.clone().unwrap_or_default();
+        self.stripes.set(&redundancy.stripes.unwrap_or_default());
         self.leader.scanned.set(gauge(redundancy.scanned_blocks));
         self.leader.under_replicated.set(gauge(redundancy.under_replicated));
         self.leader.corrupt.set(gauge(redundancy.corrupt_replicas));

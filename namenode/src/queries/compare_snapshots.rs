@@ -39,6 +39,6 @@ impl Operation for CompareSnapshots {
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
         let state: &dyn View = if self.to.is_some() { ctx.committed } else { ctx.state };
         let page = query::difference(&state, ctx.caller, self.directory, (self.from, self.to), &self.after)?;
-        Ok(Answer::Difference(snapshots::difference(page)))
+        Ok(Answer::Difference(snapshots::difference(page, ctx.classes)))
     }
 }

@@ -31,6 +31,7 @@ impl Operation for Extents {
     }
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
-        query::extents(ctx.state, ctx.caller, &self.place, self.offset, self.limit).map(|map| wire::extents(&map))
+        query::extents(ctx.state, ctx.caller, &self.place, self.offset, self.limit)
+            .map(|map| wire::extents(&map, ctx.classes))
     }
 }

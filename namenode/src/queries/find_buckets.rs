@@ -43,6 +43,6 @@ impl Operation for FindBuckets {
             Self::Name(name) => vec![query::bucket(ctx.state, ctx.caller, name)?],
             Self::After(after) => query::buckets(ctx.state, after, PAGE)?,
         };
-        Ok(wire::buckets(found))
+        Ok(wire::buckets(found, ctx.classes))
     }
 }

@@ -28,6 +28,6 @@ impl Operation for FindDirectoryPolicy {
     }
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
-        directory_policy::in_force(ctx.state, ctx.caller, &self.place).map(wire::in_force)
+        directory_policy::in_force(ctx.state, ctx.caller, &self.place).map(|found| wire::in_force(found, ctx.classes))
     }
 }

@@ -47,7 +47,7 @@ impl Operation for FindSnapshots {
         };
         let totals = query::snapshot_totals(ctx.state)?;
         Ok(Answer::SnapshotDirectories(v1::SnapshotDirectories {
-            directories: found.into_iter().map(snapshots::directory).collect(),
+            directories: found.into_iter().map(|found| snapshots::directory(found, ctx.classes)).collect(),
             resume: resume.map(InodeId::get),
             count: totals.count,
             raw_bytes: totals.raw_bytes,

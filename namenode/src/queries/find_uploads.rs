@@ -63,10 +63,10 @@ impl Operation for FindUploads {
         match self {
             Self::Uploads { bucket, prefix, delimiter, after, after_id, max } => {
                 let wanted = UploadQuery { prefix, delimiter, after, after_id: *after_id, max: *max };
-                query::uploads(ctx.state, ctx.caller, bucket, &wanted).map(wire::uploads)
+                query::uploads(ctx.state, ctx.caller, bucket, &wanted).map(|page| wire::uploads(page, ctx.classes))
             }
             Self::Parts { upload, after, max } => {
-                query::parts(ctx.state, ctx.caller, upload, *after, *max).map(wire::parts)
+                query::parts(ctx.state, ctx.caller, upload, *after, *max).map(|found| wire::parts(found, ctx.classes))
             }
         }
     }

@@ -37,6 +37,7 @@ impl Operation for List {
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
         let Self { place, after, limit, searches_itself } = self;
-        query::list_for(ctx.state, ctx.caller, place, after, *limit, *searches_itself).map(wire::listing)
+        query::list_for(ctx.state, ctx.caller, place, after, *limit, *searches_itself)
+            .map(|page| wire::listing(page, ctx.classes))
     }
 }

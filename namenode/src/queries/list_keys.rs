@@ -44,6 +44,7 @@ impl Operation for ListKeys {
     }
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
-        key_listing::list(ctx.state, ctx.caller, &self.bucket, &self.query()).map(wire::key_page)
+        key_listing::list(ctx.state, ctx.caller, &self.bucket, &self.query())
+            .map(|page| wire::key_page(page, ctx.classes))
     }
 }

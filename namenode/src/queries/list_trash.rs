@@ -33,6 +33,6 @@ impl Operation for ListTrash {
     }
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
-        query::trash(ctx.state, ctx.caller, self.uid, self.after, PAGE).map(wire::trash_page)
+        query::trash(ctx.state, ctx.caller, self.uid, self.after, PAGE).map(|page| wire::trash_page(page, ctx.classes))
     }
 }

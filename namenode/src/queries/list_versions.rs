@@ -33,6 +33,6 @@ impl Operation for ListVersions {
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
         let page = version::list(ctx.state, ctx.caller, &self.keys.bucket, &self.keys.query(), self.after_version)?;
-        Ok(Answer::VersionPage(versions::page(page)))
+        Ok(Answer::VersionPage(versions::page(page, ctx.classes)))
     }
 }

@@ -15,6 +15,7 @@ queries! {
     FindAccessKeys in find_access_keys,
     FindBuckets in find_buckets,
     FindCall in find_call,
+    FindClassProgress in find_class_progress,
     FindDirectoryPolicy in find_directory_policy,
     FindSnapshots in find_snapshots,
     FindSupergroup in find_supergroup,

@@ -1,6 +1,7 @@
 //! The interface of a query, and the macro that generates the enum `Query` from the list of queries.
 
 use namespace::audit::AuditedOperation;
+use namespace::class::ClassTable;
 use namespace::view::View;
 use namespace::{Caller, QueryError};
 use proto::v1;
@@ -22,6 +23,8 @@ pub(crate) struct Context<'a, V> {
     pub(crate) stream: u64,
     pub(crate) session: Option<SessionId>,
     pub(crate) datanodes: &'a Datanodes,
+    /// At least as new as the state.
+    pub(crate) classes: &'a ClassTable,
     pub(crate) watches: &'a Watches,
 }
 

@@ -62,12 +62,19 @@ impl Operation for ReadSnapshot {
 
     /// No deferred change can affect a snapshot, so this recalls no delegation.
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
-        let Context { committed, caller, stream, session, datanodes, watches, .. } = *ctx;
+        let Context { committed, caller, stream, session, datanodes, classes, watches, .. } = *ctx;
         let view = SnapshotView::open(&committed, caller, self.directory, self.snapshot)?;
         match &self.query {
-            SnapshotQuery::Ordinary(query) => {
-                query.answer(&Context { state: &view, committed: &view, caller, stream, session, datanodes, watches })
-            }
+            SnapshotQuery::Ordinary(query) => query.answer(&Context {
+                state: &view,
+                committed: &view,
+                caller,
+                stream,
+                session,
+                datanodes,
+                classes,
+                watches,
+            }),
             SnapshotQuery::PathOf(inode) => {
                 Ok(Answer::Path(v1::Where { base: 0, path: query::path_in_snapshot(&view, caller, *inode)? }))
             }

@@ -34,6 +34,7 @@ impl Operation for RenewLeases {
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
         let Some(inode) = self.inode else { return Ok(wire::done()) };
-        query::written_file(ctx.state, ctx.caller, (&self.writer, inode), self.for_block).map(|row| wire::stated(&row))
+        query::written_file(ctx.state, ctx.caller, (&self.writer, inode), self.for_block)
+            .map(|row| wire::stated(&row, ctx.classes))
     }
 }

@@ -28,6 +28,6 @@ impl Operation for Stat {
     }
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
-        query::stat(ctx.state, ctx.caller, &self.place).map(|row| wire::stated(&row))
+        query::stat(ctx.state, ctx.caller, &self.place).map(|row| wire::stated(&row, ctx.classes))
     }
 }

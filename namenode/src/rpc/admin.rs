@@ -166,6 +166,15 @@ impl v1::admin_server::Admin for Admin {
         self.0.audit_operator(from, by, "Scrub", what, done).await.map(Response::new)
     }
 
+    async fn scrub_stripes(
+        &self,
+        request: Request<v1::ScrubStripesRequest>,
+    ) -> Result<Response<v1::ScrubStripesReply>, Status> {
+        let (from, v1::ScrubStripesRequest { token, by }) = (Peer::source_of(&request), request.into_inner());
+        let done = super::jobs::scrub_stripes(&self.0, token, by.clone()).await;
+        self.0.audit_operator(from, by, "ScrubStripes", "all stripes".to_owned(), done).await.map(Response::new)
+    }
+
     async fn policies(&self, _: Request<v1::PoliciesRequest>) -> Result<Response<v1::PoliciesReply>, Status> {
         super::policies::list(&self.0).map(Response::new)
     }
@@ -176,6 +185,33 @@ impl v1::admin_server::Admin for Admin {
         let (what, by) = (format!("{}: {value}", request.name), request.by.clone());
         let done = super::policies::set(&self.0, request).await.map(|()| v1::SetPolicyReply {});
         self.0.audit_operator(from, by, "SetPolicy", what, done).await.map(Response::new)
+    }
+
+    async fn classes(&self, request: Request<v1::ClassesRequest>) -> Result<Response<v1::ClassesReply>, Status> {
+        super::classes::list(&self.0, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn define_class(
+        &self,
+        request: Request<v1::DefineClassRequest>,
+    ) -> Result<Response<v1::DefineClassReply>, Status> {
+        let (from, v1::DefineClassRequest { class, by }) = (Peer::source_of(&request), request.into_inner());
+        let class = super::classes::definition(class)?;
+        let what = super::classes::describe(&class);
+        let done = super::classes::define(&self.0, class, by.clone()).await.map(|()| v1::DefineClassReply {});
+        self.0.audit_operator(from, by, "DefineClass", what, done).await.map(Response::new)
+    }
+
+    async fn set_default_class(
+        &self,
+        request: Request<v1::SetDefaultClassRequest>,
+    ) -> Result<Response<v1::SetDefaultClassReply>, Status> {
+        let (from, v1::SetDefaultClassRequest { name, by }) = (Peer::source_of(&request), request.into_inner());
+        let name = proto::class_name(&name, "SetDefaultClassRequest.name").map_err(super::classes::invalid)?;
+        let done = super::classes::set_default(&self.0, name.as_deref(), by.clone()).await;
+        let what = name.unwrap_or_else(|| "STANDARD".to_owned());
+        self.0.audit_operator(from, by, "SetDefaultClass", what, done).await?;
+        Ok(Response::new(v1::SetDefaultClassReply {}))
     }
 
     async fn upgrade(&self, _: Request<v1::UpgradeRequest>) -> Result<Response<v1::UpgradeReply>, Status> {
@@ -484,7 +520,7 @@ pub(crate) async fn status(service: &Service) -> Result<v1::StatusReply, Status>
         bytes: counted.bytes,
         blocks: counted.blocks,
         sessions: counted.sessions,
-        redundancy: if leads { service.leader.redundancy.wire() } else { None },
+        redundancy: if leads { service.leader.redundancy() } else { None },
         log: Some(v1::LogStatistics {
             syncs: counters.syncs.get(),
             entries: counters.entries.get(),

@@ -5,13 +5,16 @@ use std::time::Instant;
 
 use namespace::command::{Command, RegisterDatanode, Reply};
 use namespace::identity;
+use namespace::query;
 use namespace::row::BlockLocation;
+use namespace::stripe::Stripe;
+use namespace::view::ViewError;
 use proto::{WireError, v1};
 use tls::PublicKey;
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 use types::token::Right;
-use types::{ClusterLevel, Code, ErrorKind, GenStamp, NodeId, StorageId, Timestamp};
+use types::{BlockId, ClusterLevel, Code, ErrorKind, GenStamp, NodeId, StorageId, Timestamp};
 
 use super::Service;
 use super::access::Requester;
@@ -97,6 +100,41 @@ impl v1::datanodes_server::Datanodes for Datanodes {
         reply.namenodes = self.members();
         Ok(Response::new(reply))
     }
+
+    async fn locate_stripe(
+        &self,
+        request: Request<v1::LocateStripeRequest>,
+    ) -> Result<Response<v1::LocateStripeReply>, Status> {
+        let requester = Requester::of(&request);
+        let v1::LocateStripeRequest { cluster, node, block } = request.into_inner();
+        let node = NodeId::new(node);
+        let block = self
+            .check_cluster(&cluster)
+            .and_then(|()| proto::block_id(block, "LocateStripeRequest.block").map_err(invalid));
+        let layout = match block {
+            Ok(block) if requester.is_datanode(node) => {
+                self.0.read(move |service| locate(service, block, node)).await?
+            }
+            Ok(_) => Err(proto::error(Code::Denied, format!("the caller is not {node}"))),
+            Err(error) => Err(error),
+        };
+        let result =
+            layout.map_or_else(v1::locate_stripe_reply::Result::Error, v1::locate_stripe_reply::Result::Layout);
+        Ok(Response::new(v1::LocateStripeReply { result: Some(result) }))
+    }
+}
+
+/// Returns the stripe of a block with the tokens to read it, if the datanode holds some of its parity.
+fn locate(service: &Service, block: BlockId, node: NodeId) -> Result<Result<v1::StripeLayout, v1::Error>, ViewError> {
+    let held = service.state.store.state();
+    let state = held.snapshot();
+    let stripe = query::block(&state, block)?.map(|row| Stripe::of_block(&state, &row)).transpose()?.flatten();
+    let Some(stripe) = stripe.filter(|stripe| stripe.decoders().any(|location| location.node == node)) else {
+        return Ok(Err(proto::error(Code::NoSuchBlock, format!("{node} holds no parity of {block}"))));
+    };
+    let mut layout = wire::stripe_layout(&stripe, &service.datanodes.health_facts(), &service.datanodes);
+    wire::sign_layout(&mut layout, &service.datanodes);
+    Ok(Ok(layout))
 }
 
 fn invalid(error: WireError) -> v1::Error {
@@ -133,6 +171,10 @@ impl Datanodes {
                 for piece in &mut gather.pieces {
                     piece.token = sign(piece.block, piece.generation, "GatherPiece.block", &piece.sources);
                 }
+            }
+            Some(v1::task::Kind::EncodeStripe(task)) => wire::sign_encoding(task, &self.0.datanodes),
+            Some(v1::task::Kind::CheckStripe(v1::CheckStripe { layout: Some(layout), .. })) => {
+                wire::sign_layout(layout, &self.0.datanodes);
             }
             _ => {}
         }
@@ -200,7 +242,7 @@ impl Datanodes {
         changes: &mut Vec<v1::StorageHeard>,
     ) -> Result<bool, v1::Error> {
         self.check_cluster(&request.cluster)?;
-        if request.results.len() + request.bad.len() > MAX_RESULTS {
+        if request.results.len() + request.bad.len() + request.suspects.len() > MAX_RESULTS {
             return Err(proto::error(Code::TooLarge, "too many results in one heartbeat"));
         }
         let heartbeat = Heartbeat { key, ..wire::heartbeat(&request).map_err(invalid)? };
@@ -224,6 +266,8 @@ impl Datanodes {
             .partition(|result| result.task.as_ref().is_some_and(|task| task.kind.is_some()));
         let results = results.into_iter().map(wire::task_outcome).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
         let bad = request.bad.into_iter().map(wire::bad_replica).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
+        let suspects =
+            request.suspects.into_iter().map(wire::suspect).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
         let told = wire::deltas(request.deltas, request.instance).map_err(invalid)?;
         let unknown = unknown.len() + told.iter().flat_map(|told| &told.deltas).filter(|delta| delta.is_none()).count();
         self.0.metrics.losses.unknown_reports.inc_by(unknown as u64);
@@ -239,7 +283,7 @@ impl Datanodes {
             let results = results.into_iter().filter(|outcome| !is_foreign(outcome));
             let results = results.map(|outcome| Event::Result { node, outcome });
             let bad = bad.into_iter().filter(|replica| own(&replica.storage)).map(Event::Bad);
-            for event in results.chain(bad) {
+            for event in results.chain(bad).chain(suspects.into_iter().map(Event::Doubted)) {
                 // Without room it is lost, and the leader's tasks find it again.
                 if self.0.events.try_send(event).is_err() {
                     self.0.metrics.losses.events.inc();

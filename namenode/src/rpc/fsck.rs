@@ -5,6 +5,7 @@
 
 mod outside;
 mod readings;
+mod stripes;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,6 +25,7 @@ use types::InodeId;
 use super::Service;
 use outside::OutsideBlocks;
 use readings::{Read, Readings};
+use stripes::StripeStates;
 
 /// Entries and extents looked at before the lead is looked at again.
 const ROWS: usize = 1000;
@@ -88,6 +90,7 @@ fn walk(
     let mut readings = Readings::new();
     let mut outside = request.path.iter().all(|byte| *byte == b'/').then(OutsideBlocks::default);
     let mut is_tree_done = false;
+    let mut stripes = StripeStates::new(&state, &facts);
     loop {
         let mut found = Vec::new();
         let done = match &mut outside {
@@ -106,7 +109,10 @@ fn walk(
                 {
                     readings.begin(service, &facts, block, row.clone(), one);
                 }
-                one => told.extend(wire(service, request.blocks, one, &Read::default())),
+                one => {
+                    let stripe = stripes.of(&one).map_err(damaged)?;
+                    told.extend(wire(service, request.blocks, (one, stripe), &Read::default()));
+                }
             }
             while readings.are_many() {
                 readings.wait(service, batches, fsck.looked(), &mut last)?;
@@ -116,7 +122,8 @@ fn walk(
             readings.wait(service, batches, fsck.looked(), &mut last)?;
         }
         for (one, read) in readings.ended() {
-            told.extend(wire(service, request.blocks, one, &read));
+            let stripe = stripes.of(&one).map_err(damaged)?;
+            told.extend(wire(service, request.blocks, (one, stripe), &read));
         }
         while told.len() > TOLD {
             let rest = told.split_off(TOLD);
@@ -155,14 +162,20 @@ fn send(service: &Service, batches: &Batches, batch: v1::FsckBatch) -> Result<()
 }
 
 /// Nothing for a block that is well, unless all are wanted.
-fn wire(service: &Service, all: bool, told: PathFinding, read: &Read) -> Option<v1::FsckTold> {
+fn wire(
+    service: &Service,
+    all: bool,
+    (told, stripe): (PathFinding, Option<v1::FsckStripe>),
+    read: &Read,
+) -> Option<v1::FsckTold> {
     let what = match told.what {
         FindingKind::Broken(broken) => v1::fsck_told::What::Broken(broken.to_string()),
         FindingKind::Block { offset, length, block, row, health } => {
             let writing = row.state != BlockState::Committed;
             // What can be read now counts, whoever is to leave or was announced to be away.
             let well = health.live >= health.wanted && health.bad == 0 && *read == Read::default();
-            if !all && (writing || well) {
+            let has_full_margin = stripe.is_none_or(|stripe| i64::from(stripe.margin) == i64::from(stripe.parity));
+            if !all && (writing || (well && has_full_margin)) {
                 return None;
             }
             let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
@@ -172,13 +185,14 @@ fn wire(service: &Service, all: bool, told: PathFinding, read: &Read) -> Option<
                 offset,
                 length: length.get(),
                 writing,
-                wanted: u32::from(row.wanted),
+                wanted: count(row.copies()),
                 live: count(health.live),
                 unreachable: count(health.unreachable),
                 replicas: service.datanodes.locations(&row.replicas),
                 bad: service.datanodes.locations(&row.bad),
                 found_bad: service.datanodes.locations(&read.bad),
                 unverified: service.datanodes.locations(&read.unknown),
+                stripe,
             })
         }
     };

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use namespace::stripe::ProtectedData;
 use namespace::view::ViewError;
-use namespace::{availability, query};
+use namespace::{availability, query, stripes};
 use proto::v1;
 use tonic::Status;
-use types::NodeId;
+use types::{ByteSize, NodeId};
 
 use super::Service;
 use crate::datanodes::PlacementRequest;
@@ -21,7 +22,7 @@ fn placement<'a>(service: &Service, replication: Option<u8>, exclude: &'a [u64])
     let settings = service.member.settings.now();
     let replicas = replication.unwrap_or(settings.files.replication);
     let (least, block_size) = (settings.min_replicas_of(replicas), settings.files.block_size);
-    PlacementRequest { replicas, least, block_size, exclude, writer_host: None, spread: None, seed: 0 }
+    PlacementRequest { replicas, least, block_size, exclude, writer_host: None, spread: None, medium: None, seed: 0 }
 }
 
 pub(super) fn writable(service: &Service, request: v1::WritableRequest) -> Result<v1::WritableReply, Status> {
@@ -35,6 +36,7 @@ pub(super) fn writable(service: &Service, request: v1::WritableRequest) -> Resul
         free: free.get(),
         refusal: service.datanodes.write_refusal(&request),
         safe_mode: service.member.settings.is_safe(),
+        coded_free: service.datanodes.writable_when_coded().map(ByteSize::get),
     })
 }
 
@@ -55,13 +57,23 @@ pub(super) async fn check_stop(
 /// Reads all blocks: the scan in the background may be older than the last write or the last stop.
 fn count_unreadable(service: &Service, stopping: &BTreeSet<NodeId>) -> Result<u64, ViewError> {
     let facts = service.datanodes.health_facts();
-    let (mut count, mut after) = (0, None);
+    sum_over_data(service, |data| match data {
+        ProtectedData::Block(_, row) => availability::becomes_unreadable(row, &facts, stopping).into(),
+        ProtectedData::Stripe(stripe) => stripes::unreadable_after_stop(stripe, &facts, stopping),
+    })
+}
+
+/// Adds up a number for each replicated block and each stripe.
+pub(super) fn sum_over_data(service: &Service, count: impl Fn(&ProtectedData) -> u64) -> Result<u64, ViewError> {
+    let held = service.state.store.state();
+    let state = held.snapshot();
+    let (mut sum, mut after) = (0, None);
     loop {
-        let page = query::blocks(&service.state.store.state().snapshot(), after, PAGE)?;
-        count += page.iter().filter(|(_, row)| availability::becomes_unreadable(row, &facts, stopping)).count() as u64;
-        after = page.last().map(|(block, _)| *block);
-        if page.len() < PAGE {
-            return Ok(count);
+        let (page, next) = query::protected_data(&state, after, PAGE)?;
+        sum += page.iter().map(&count).sum::<u64>();
+        after = next;
+        if after.is_none() {
+            return Ok(sum);
         }
     }
 }

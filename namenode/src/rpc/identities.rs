@@ -7,6 +7,8 @@ use namespace::command::{ExpelNode, InviteNode, JoinNode};
 use namespace::identity::PublicKey;
 use namespace::query::{self, KeyedNode};
 use namespace::repair::drain;
+use namespace::stripe::ProtectedData;
+use namespace::stripes;
 use namespace::view::ViewError;
 use proto::v1;
 use tonic::Status;
@@ -19,8 +21,6 @@ use crate::clock::wall_clock;
 
 /// How long an invitation may be used.
 const VALID: Duration = Duration::from_secs(24 * 60 * 60);
-/// Blocks read at a time.
-const PAGE: usize = 10_000;
 
 /// Reads a public key from a message.
 pub(super) fn public_key(bytes: &[u8]) -> Result<PublicKey, Status> {
@@ -110,16 +110,9 @@ fn find(service: &Service, name: &str) -> Result<Option<KeyedNode>, ViewError> {
 
 /// Counts the blocks that are lost without a datanode. Unlike the scan in the background, it misses none that was written just now.
 fn last_replicas(service: &Service, datanode: NodeId) -> Result<u64, ViewError> {
-    let held = service.state.store.state();
-    let state = held.snapshot();
     let facts = service.datanodes.repair_facts();
-    let (mut count, mut after) = (0, None);
-    loop {
-        let page = query::blocks(&state, after, PAGE)?;
-        count += page.iter().filter(|(_, row)| drain::depends_on(row, &facts, datanode)).count() as u64;
-        after = page.last().map(|(block, _)| *block);
-        if page.len() < PAGE {
-            return Ok(count);
-        }
-    }
+    super::health::sum_over_data(service, |data| match data {
+        ProtectedData::Block(_, row) => drain::depends_on(row, &facts, datanode).into(),
+        ProtectedData::Stripe(stripe) => stripes::lost_without(stripe, &facts, datanode),
+    })
 }

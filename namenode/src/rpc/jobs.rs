@@ -7,9 +7,10 @@ use namespace::background_task::{self, BackgroundTask};
 use namespace::command::{Command, Job, PauseTask, Reply};
 use namespace::job::{self, JobOrder, JobPlan, JobRow, JobState, Numbered};
 use namespace::query;
-use namespace::repair::Facts;
 use namespace::repair::drain::{self, DrainReason};
 use namespace::row::BlockState;
+use namespace::stripe::Stripe;
+use namespace::stripes::{self, StripeFacts};
 use namespace::view::{View, ViewError};
 use proto::v1;
 use tonic::Status;
@@ -42,6 +43,20 @@ pub(super) fn by(text: String) -> Result<String, Status> {
         return Err(Status::invalid_argument(format!("the requester name is longer than {MAX_BY} bytes")));
     }
     Ok(text)
+}
+
+pub(super) async fn scrub_stripes(
+    service: &Service,
+    token: u64,
+    owner: String,
+) -> Result<v1::ScrubStripesReply, Status> {
+    let (owner, reason) = (by(owner)?, "verify the parity of all stripes".to_owned());
+    match order(service, Job { order: JobOrder::Start { plan: JobPlan::ScrubStripes, owner, reason, token } }.into())
+        .await?
+    {
+        Reply::Job { job } => Ok(v1::ScrubStripesReply { job: job.get() }),
+        other => Err(Status::internal(format!("unexpected reply to the start of a job: {other:?}"))),
+    }
 }
 
 pub(super) async fn list(service: &Arc<Service>) -> Result<v1::JobsReply, Status> {
@@ -102,7 +117,7 @@ fn blocker(service: &Service, job: &JobRow, is_repair_paused: bool) -> Option<St
 fn read(service: &Service, leads: bool) -> Result<Vec<(Numbered, Vec<v1::HeldBlock>)>, ViewError> {
     let held = service.state.store.state();
     let state = held.snapshot();
-    let facts = service.datanodes.repair_facts();
+    let facts = service.leader.stripe_facts(&service.datanodes, &service.member.config.settings);
     let with_held = |job: Numbered| match job.1.plan {
         JobPlan::Decommission { node } if leads && !job.1.state.has_ended() => {
             let blocks = held_back(&state, service.leader.redundancy.held(node), &facts, node)?;
@@ -117,13 +132,17 @@ fn read(service: &Service, leads: bool) -> Result<Vec<(Numbered, Vec<v1::HeldBlo
 fn held_back(
     state: &impl View,
     blocks: Vec<BlockId>,
-    facts: &Facts,
+    facts: &StripeFacts,
     node: NodeId,
 ) -> Result<Vec<v1::HeldBlock>, ViewError> {
     let mut told = Vec::new();
     for block in blocks {
         let Some(row) = query::block(state, block)? else { continue };
-        let Some(why) = drain::explain(block, &row, facts, node) else { continue };
+        let why = match Stripe::of_block(state, &row)? {
+            Some(stripe) => stripes::explain(&stripe, &stripes::plan(&stripe, facts), block, &facts.facts, node),
+            None => drain::explain(block, &row, &facts.facts, node),
+        };
+        let Some(why) = why else { continue };
         let writer = if why.hold == DrainReason::Written { query::writer(state, block.inode())? } else { None };
         let client = writer.map(|session| query::client_of(state, session)).transpose()?.flatten();
         let reason = match why.hold {
@@ -159,6 +178,8 @@ fn wire(service: &Service, leads: bool, (job, row): Numbered) -> v1::Job {
             Plan::Maintenance(v1::MaintenancePlan { node: node.get(), until: until.nanos() })
         }
         JobPlan::Scrub { node, pass } => Plan::Scrub(v1::ScrubPlan { node: node.map_or(0, |node| node.get()), pass }),
+        // Released clients refuse a list with an unknown plan.
+        JobPlan::ScrubStripes => Plan::Scrub(v1::ScrubPlan { node: 0, pass: row.token }),
     };
     let state = match row.state {
         JobState::Running => v1::JobState::Running,

@@ -329,6 +329,8 @@ pub(crate) trait Observer: Send + 'static {
     );
     /// The keys of block tokens are others.
     fn keys_changed(&mut self, keys: Vec<namespace::token_key::TokenKey>);
+    /// Receives changed storage classes.
+    fn classes_changed(&mut self, classes: namespace::class::ClassTable);
     fn garbage_added(&mut self);
     fn locks_released(&mut self, inode: InodeId);
     /// The members are others, or listen elsewhere.

@@ -184,7 +184,7 @@ pub(crate) fn code(answer: &Answer) -> Option<Code> {
     }
 }
 
-fn place(path: &str) -> Option<v1::Where> {
+pub(crate) fn place(path: &str) -> Option<v1::Where> {
     Some(v1::Where { base: 0, path: path.as_bytes().to_vec() })
 }
 
@@ -285,6 +285,7 @@ impl NodeClient {
             offered: None,
             gathered: None,
             records: None,
+            stripe: None,
         };
         let mut served = Vec::new();
         let mut results = Vec::new();

@@ -103,7 +103,12 @@ impl Disk {
                 let block = proto::block_id(copy.block, "block").expect("a block");
                 self.store(block, copy.generation, copy.length);
             }
-            TaskKind::Offer(_) | TaskKind::End(_) | TaskKind::Scrub(_) | TaskKind::Gather(_) => {
+            TaskKind::Offer(_)
+            | TaskKind::End(_)
+            | TaskKind::Scrub(_)
+            | TaskKind::Gather(_)
+            | TaskKind::EncodeStripe(_)
+            | TaskKind::CheckStripe(_) => {
                 panic!("no writer was lost, and nobody asked")
             }
         }
@@ -115,6 +120,7 @@ impl Disk {
             offered: None,
             gathered: None,
             records: None,
+            stripe: None,
         }
     }
 }

@@ -143,7 +143,7 @@ async fn an_upload_that_nobody_goes_on_with_ends() {
     let ownership = Some(v1::Ownership { mode: 0o755, ..Default::default() });
     let create = v1::CreateBucket { bucket: "bucket".to_owned(), place, ownership };
     assert_eq!(client::code(&client.update(1, v1::op::Kind::CreateBucket(create)).await), None);
-    let begin = v1::CreateUpload { bucket: "bucket".to_owned(), key: b"k".to_vec(), properties: Vec::new() };
+    let begin = v1::CreateUpload { bucket: "bucket".to_owned(), key: b"k".to_vec(), ..Default::default() };
     let Answer::Upload(upload) = client.update(2, v1::op::Kind::CreateUpload(begin)).await else {
         panic!("it was begun")
     };

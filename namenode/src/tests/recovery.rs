@@ -70,7 +70,7 @@ fn answer(task: &v1::Task, offers: Option<u64>) -> v1::TaskResult {
         (Some(Task::End(_) | Task::Delete(_)), _) => (None, None),
         other => panic!("{other:?}"),
     };
-    v1::TaskResult { task: Some(task.clone()), error, bad_sources: Vec::new(), offered, gathered: None, records: None }
+    v1::TaskResult { task: Some(task.clone()), error, offered, ..Default::default() }
 }
 
 /// The next tasks of a node that are steps of a recovery.

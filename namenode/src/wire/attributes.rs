@@ -1,16 +1,18 @@
 //! The attributes and the block map of a file, as replies contain them.
 
+use namespace::class::ClassTable;
 use namespace::placement;
 use namespace::query::{Content, OpenedFile};
 use namespace::row::{self, BlockLocation, BlockState, LocatedBlock};
 use proto::v1;
+use types::storage_class::ClassId;
 use types::token::Right;
 use types::{BlockId, GenStamp};
 
 use crate::clock::wall_clock;
 use crate::datanodes::Datanodes;
 
-pub(crate) fn attributes(row: &row::Attributes) -> v1::Attributes {
+pub(crate) fn attributes(row: &row::Attributes, classes: &ClassTable) -> v1::Attributes {
     v1::Attributes {
         inode: row.inode.get(),
         kind: match row.kind {
@@ -48,13 +50,20 @@ pub(crate) fn attributes(row: &row::Attributes) -> v1::Attributes {
         policy: row.policy.map(|policy| v1::DirectoryPolicy {
             replication: policy.replication.map(u32::from),
             spread: spread_of(policy.spread).into(),
+            storage_class: class_name(policy.class, classes),
         }),
         access_acl: matches!(row.lists, Some(row::Lists::Access | row::Lists::Both)),
         default_acl: matches!(row.lists, Some(row::Lists::Default | row::Lists::Both)),
         holes: row.holes.unwrap_or_default().get(),
         no_xattrs: row.no_xattrs,
         allows_snapshots: row.allows_snapshots.is_some(),
+        storage_class: class_name(row.class, classes),
     }
+}
+
+/// Returns the name of a class, which is empty for none.
+pub(super) fn class_name(class: Option<ClassId>, classes: &ClassTable) -> String {
+    class.and_then(|class| classes.get(class)).map(|class| class.name.clone()).unwrap_or_default()
 }
 
 pub(crate) const fn spread_of(rule: Option<placement::Policy>) -> v1::Spread {
@@ -66,15 +75,20 @@ pub(crate) const fn spread_of(rule: Option<placement::Policy>) -> v1::Spread {
 }
 
 pub(crate) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &Datanodes) -> v1::Opened {
-    let located = |block: LocatedBlock| v1::LocatedBlock {
-        block: Some(block.block.into()),
-        generation: block.row.generation.get(),
-        offset: block.offset,
-        length: block.length.get(),
-        block_offset: block.block_offset.get(),
-        writing: block.row.state == BlockState::Writing,
-        replicas: datanodes.for_reader(&block.row.replicas, reader),
-        token: sign(datanodes, (block.block, block.row.generation), Right::Read, &block.row.replicas),
+    let located = |block: LocatedBlock| {
+        let mut replicas = datanodes.for_reader(&block.row.replicas, reader);
+        replicas.extend(datanodes.decoders(block.block, &block.decoders));
+        let nodes = [block.row.replicas, block.decoders].concat();
+        v1::LocatedBlock {
+            block: Some(block.block.into()),
+            generation: block.row.generation.get(),
+            offset: block.offset,
+            length: block.length.get(),
+            block_offset: block.block_offset.get(),
+            writing: block.row.state == BlockState::Writing,
+            replicas,
+            token: sign(datanodes, (block.block, block.row.generation), Right::Read, &nodes),
+        }
     };
     let (inline, blocks, known_to) = match opened.content {
         Content::Inline(content) => {
@@ -84,7 +98,13 @@ pub(crate) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &
         Content::Blocks { blocks, known_to } => (None, blocks.into_iter().map(located).collect(), known_to),
     };
     let changes = Some(opened.changes);
-    v1::Opened { attributes: Some(attributes(&opened.attributes)), inline, blocks, known_to, changes }
+    v1::Opened {
+        attributes: Some(attributes(&opened.attributes, &datanodes.classes())),
+        inline,
+        blocks,
+        known_to,
+        changes,
+    }
 }
 
 /// Returns a token for the datanodes at these places.

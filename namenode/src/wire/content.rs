@@ -28,7 +28,10 @@ pub(super) fn allocate(allocate: v1::AllocateBlocks, settings: &Settings) -> Res
     let exclude = few(allocate.exclude, "AllocateBlocks.exclude")?;
     let spread = spread_rule(allocate.spread, "AllocateBlocks.spread")?;
     let command = Command::AllocateBlocks(AllocateBlocks { wanted, targets: vec![Vec::new(); count] });
-    Ok(ClientRequest::Command(command, Some(Targets { exclude, client_host: allocate.client_host, spread })))
+    Ok(ClientRequest::Command(
+        command,
+        Some(Targets { exclude, client_host: allocate.client_host, spread, class: None }),
+    ))
 }
 
 pub(super) fn release(release: v1::ReleaseBlocks) -> Result<Command, WireError> {

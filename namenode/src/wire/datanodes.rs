@@ -95,7 +95,7 @@ pub(crate) fn heartbeat(wire: &v1::HeartbeatRequest) -> Result<Heartbeat, WireEr
 
 /// They are for people only: what is too long is cut, rather than the datanode refused.
 fn volume_details(wire: &v1::VolumeDetails) -> v1::VolumeDetails {
-    let v1::VolumeDetails { storage, path, failure, disk, obstacle, stalled, drain: _ } = wire;
+    let v1::VolumeDetails { storage, path, failure, disk, obstacle, stalled, medium, drain: _ } = wire;
     v1::VolumeDetails {
         storage: storage.iter().copied().take(16).collect(),
         path: path.iter().copied().take(MAX_PATH).collect(),
@@ -103,6 +103,7 @@ fn volume_details(wire: &v1::VolumeDetails) -> v1::VolumeDetails {
         disk: *disk,
         obstacle: obstacle[..obstacle.floor_char_boundary(MAX_REASON)].to_owned(),
         stalled: *stalled,
+        medium: *medium,
         drain: None,
     }
 }
@@ -163,10 +164,25 @@ pub(crate) enum TaskOutcome {
         tail: Option<JournalTail>,
         error: Option<String>,
     },
+    /// A stripe was encoded or checked.
+    Coded {
+        replica: Replica,
+        is_check: bool,
+        /// The checksums of the parity that was written.
+        outcome: Result<Vec<u32>, StripeFailure>,
+        bad: Vec<Replica>,
+    },
     /// The node has begun a pass of its scrubber.
     Scrubs {
         pass: u64,
     },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct StripeFailure {
+    pub(crate) reason: String,
+    /// The sources were intact, but the parity is wrong.
+    pub(crate) is_mismatch: bool,
 }
 
 /// What a replica without a writer holds.
@@ -225,7 +241,32 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
             error,
         }),
         Kind::Scrub(scrub) => Ok(TaskOutcome::Scrubs { pass: scrub.pass }),
+        Kind::EncodeStripe(task) => {
+            coded(replica(&task.storage, task.block, task.generation, "EncodeStripe")?, false, wire.stripe, error)
+        }
+        Kind::CheckStripe(task) => {
+            coded(replica(&task.storage, task.block, task.generation, "CheckStripe")?, true, wire.stripe, error)
+        }
     }
+}
+
+fn coded(
+    replica: Replica,
+    is_check: bool,
+    wire: Option<v1::StripeOutcome>,
+    error: Option<String>,
+) -> Result<TaskOutcome, WireError> {
+    let v1::StripeOutcome { checksums, bad, mismatch } = wire.unwrap_or_default();
+    let outcome = match error {
+        None if !mismatch => Ok(checksums),
+        error => Err(StripeFailure { reason: error.unwrap_or_default(), is_mismatch: mismatch }),
+    };
+    let bad = bad.into_iter().take(MAX_SOURCES).map(suspect).collect::<Result<_, _>>()?;
+    Ok(TaskOutcome::Coded { replica, is_check, outcome, bad })
+}
+
+pub(crate) fn suspect(wire: v1::SuspectReplica) -> Result<Replica, WireError> {
+    replica(&wire.storage, wire.block, wire.generation, "SuspectReplica")
 }
 
 fn bad_replicas(wire: Vec<v1::BadReplica>) -> Result<Vec<Replica>, WireError> {

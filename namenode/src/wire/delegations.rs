@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use namespace::audit::AuditedOperation;
+use namespace::class::ClassTable;
 use namespace::command::{
     Command, CommitDeferred, DeferredChange, DeferredCommand, Delegate, Principal, SoftDelete, Where,
 };
@@ -11,7 +12,7 @@ use proto::{WireError, v1};
 use types::deferred::BATCH_CHANGES;
 use types::{InodeId, Timestamp};
 
-use super::{Answer, ClientRequest, Refused, inode, layout, request, wrong};
+use super::{Answer, ClientRequest, Refused, classes, inode, layout, request, wrong};
 use crate::settings::Settings;
 use crate::wire::attributes;
 
@@ -38,6 +39,10 @@ pub(crate) fn commit_deferred(
     let (mut changes, mut audited) = (Vec::new(), Vec::new());
     for change in wire.changes {
         let op = change.op.ok_or(wrong("DeferredChange.op", "is missing"))?;
+        // A deferred file gets the layout of the grant.
+        if op.kind.as_ref().and_then(classes::requested).is_some() {
+            return Err(wrong("DeferredChange.op", "cannot name a storage class").into());
+        }
         let (request, principal) = (request(op.kind, &settings)?, authorize(op.principal)?);
         audited.push((request.audit(), principal.clone()));
         changes.push(DeferredChange {
@@ -72,12 +77,17 @@ fn deferred(request: ClientRequest) -> Option<DeferredCommand> {
     })
 }
 
-pub(super) fn grant(grant: Grant) -> Answer {
+pub(super) fn grant(grant: Grant, classes: &ClassTable) -> Answer {
     let Grant { attributes, path, layout, inline_max, gid, reservation: reserved } = grant;
     Answer::Grant(Box::new(v1::Grant {
-        attributes: Some(attributes::attributes(&attributes)),
+        attributes: Some(attributes::attributes(&attributes, classes)),
         path: path.into_iter().map(|Where { base, path }| v1::Where { base: base.get(), path }).collect(),
-        layout: Some(v1::Layout { replication: layout.replication.into(), block_size: layout.block_size.get() }),
+        layout: Some(v1::Layout {
+            replication: layout.replication.into(),
+            block_size: layout.block_size.get(),
+            ..Default::default()
+        }),
+        storage_class: attributes::class_name(layout.class, classes),
         spread: attributes::spread_of(layout.spread).into(),
         inline_max: inline_max.get(),
         gid,
@@ -117,7 +127,14 @@ mod tests {
         assert_eq!(read(delete(false), 7, BATCH_CHANGES), Ok(BATCH_CHANGES));
         assert_eq!(read(delete(false), 7, BATCH_CHANGES + 1), Err(Code::InvalidArgument));
         assert_eq!(read(delete(false), 0, 1), Err(Code::NotPermitted));
-        let others = [Kind::CommitDeferred(Default::default()), Kind::SetSupergroup(Default::default())];
+        let create = |class: &str| {
+            let layout = Some(v1::Layout { storage_class: class.to_owned(), ..Default::default() });
+            let create = Some(v1::NewOpenFile { ownership: Some(Default::default()), layout, exclusive: true });
+            Kind::OpenHandle(v1::OpenHandle { place: Some(v1::Where::default()), create, ..Default::default() })
+        };
+        assert_eq!(read(Some(create("")), 7, 1), Ok(1));
+        let others =
+            [Kind::CommitDeferred(Default::default()), Kind::SetSupergroup(Default::default()), create("STANDARD")];
         for kind in others.map(Some).into_iter().chain([delete(true), None]) {
             assert_eq!(read(kind, 7, 1), Err(Code::InvalidArgument));
         }

@@ -58,14 +58,14 @@ pub(super) fn ownership(wire: Option<v1::Ownership>) -> Result<Ownership, WireEr
 }
 
 pub(super) fn layout(wire: Option<v1::Layout>, settings: &Settings) -> Result<Layout, WireError> {
-    let v1::Layout { replication: count, block_size } = wire.unwrap_or_default();
+    let v1::Layout { replication: count, block_size, storage_class: _ } = wire.unwrap_or_default();
     let block_size = if block_size == 0 { settings.files.block_size } else { ByteSize::new(block_size) };
     // A block that does not end with a chunk could not be followed by another.
     if !block_size.get().is_multiple_of(types::checksum::CHUNK as u64) {
         return Err(wrong("Layout.block_size", "is not a multiple of 4096"));
     }
     let replication = if count == 0 { settings.files.replication } else { replication(count, "Layout.replication")? };
-    Ok(Layout { replication, block_size, spread: None })
+    Ok(Layout { replication, block_size, spread: None, class: None })
 }
 
 pub(super) fn spread_rule(wire: i32, field: &'static str) -> Result<Option<placement::Policy>, WireError> {

@@ -99,7 +99,7 @@ mod tests {
 
     fn layout_of(mut kind: Kind) -> namespace::command::Layout {
         let rule = Some(placement::Policy::Spread);
-        inherit(&mut kind, DirectoryPolicy { replication: Some(2), spread: rule });
+        inherit(&mut kind, DirectoryPolicy { replication: Some(2), spread: rule, class: None });
         let Ok(ClientRequest::Command(mut command, _)) = request(Some(kind), &Settings::default()) else {
             panic!("is taken")
         };
@@ -112,7 +112,7 @@ mod tests {
             Command::CompleteUpload(CompleteUpload { completion }) => completion.layout,
             Command::PutPart(PutPart { part, .. }) => match part.content {
                 PartContent::Shared { replication, spread, .. } => {
-                    namespace::command::Layout { replication, spread, block_size: types::ByteSize::ZERO }
+                    namespace::command::Layout { replication, spread, class: None, block_size: types::ByteSize::ZERO }
                 }
                 PartContent::Written { .. } => panic!("shared"),
             },
@@ -136,7 +136,7 @@ mod tests {
             snapshot: None,
         };
         let (bucket, key) = ("bucket".to_owned(), b"a/k".to_vec());
-        let asks = |replication| Some(v1::Layout { replication, block_size: 0 });
+        let asks = |replication| Some(v1::Layout { replication, ..Default::default() });
         let meant = v1::intended_path::Kind::Object(v1::ObjectName { bucket: bucket.clone(), key: key.clone() });
         let meant_for = Some(v1::IntendedPath { kind: Some(meant) });
         let create = v1::Create { ownership: ownership(), meant_for, ..Default::default() };

@@ -20,7 +20,10 @@ pub(crate) struct JournalTail {
 pub(super) fn open(wire: v1::OpenJournal) -> Result<ClientRequest, WireError> {
     let exclude = few(wire.exclude, "OpenJournal.exclude")?;
     let command = OpenJournal { inode: inode(wire.inode, "OpenJournal.inode")?, targets: Vec::new() };
-    Ok(ClientRequest::Command(command.into(), Some(Targets { exclude, client_host: wire.client_host, spread: None })))
+    Ok(ClientRequest::Command(
+        command.into(),
+        Some(Targets { exclude, client_host: wire.client_host, spread: None, class: None }),
+    ))
 }
 
 pub(super) fn checkpoint(wire: v1::CheckpointJournal, settings: &Settings) -> Result<Command, Refused> {

@@ -2,6 +2,7 @@
 
 use namespace::access_key::AccessKeyRow;
 use namespace::bucket::BucketSetting;
+use namespace::class::ClassTable;
 use namespace::command::{
     Attribute, Command, Content, CreateBucket, DeleteBucket, KeyRename, Publication, Publish, PutAccessKey,
     RemoveAccessKey, RenameKey, SetBucketSetting, SoftDeleteKey, Source,
@@ -47,6 +48,7 @@ pub(super) fn publish(wire: v1::Publish, settings: &Settings) -> Result<Command,
             ownership: ownership(copy.ownership)?,
             layout: layout(copy.layout, settings)?,
             source: source(copy.source)?,
+            class: None,
         },
         Wire::Directory(wire) => Content::Directory { ownership: ownership(Some(wire))? },
     };
@@ -160,8 +162,8 @@ pub(super) fn remove_access_key(wire: v1::RemoveAccessKey) -> Result<Command, Wi
     Ok(Command::RemoveAccessKey(RemoveAccessKey { id: label(wire.id, "RemoveAccessKey.id")? }))
 }
 
-pub(super) fn object(row: &Attributes, etag: String, version: Option<ObjectVersion>) -> Answer {
-    let (attributes, version) = (Some(attributes(row)), version.map(versions::version));
+pub(super) fn object(row: &Attributes, etag: String, version: Option<ObjectVersion>, classes: &ClassTable) -> Answer {
+    let (attributes, version) = (Some(attributes(row, classes)), version.map(versions::version));
     Answer::Object(v1::Object { attributes, etag, version, as_given: true, ..Default::default() })
 }
 
@@ -183,12 +185,12 @@ pub(crate) fn opened_object(found: OpenedVersion, reader: &v1::Reader, datanodes
     })
 }
 
-pub(crate) fn key_page(page: KeyPage) -> Answer {
+pub(crate) fn key_page(page: KeyPage, classes: &ClassTable) -> Answer {
     use v1::key_item::Kind;
     let item = |item| {
         let kind = match item {
             KeyItem::Object { key, attributes: row, etag, .. } => {
-                Kind::Key(v1::Key { key, attributes: Some(attributes(&row)), etag })
+                Kind::Key(v1::Key { key, attributes: Some(attributes(&row, classes)), etag })
             }
             KeyItem::Prefix(prefix) => Kind::Prefix(prefix),
         };
@@ -197,11 +199,11 @@ pub(crate) fn key_page(page: KeyPage) -> Answer {
     Answer::KeyPage(v1::KeyPage { items: page.items.into_iter().map(item).collect(), resume: page.resume })
 }
 
-pub(crate) fn buckets(found: Vec<Bucket>) -> Answer {
+pub(crate) fn buckets(found: Vec<Bucket>, classes: &ClassTable) -> Answer {
     let bucket = |bucket: Bucket| v1::Bucket {
         name: bucket.name,
         created: bucket.created.nanos(),
-        attributes: Some(attributes(&bucket.attributes)),
+        attributes: Some(attributes(&bucket.attributes, classes)),
         settings: bucket.settings.into_iter().map(bucket_setting).collect(),
         versioning: bucket.versioning.map(Into::into),
         lifecycle: if bucket.lifecycle.is_empty() { Vec::new() } else { lifecycle::encode(&bucket.lifecycle) },

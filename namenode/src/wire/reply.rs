@@ -1,15 +1,16 @@
 //! Answers for the wire.
 
+use namespace::class::ClassTable;
 use namespace::command::{NewBlock, Reply};
 use namespace::directory_policy::EffectivePolicy;
 use namespace::query::{ExtentMap, Listing, OpenedFile};
-use namespace::row;
+use namespace::{StorageClassError, row};
 use proto::v1;
 use types::token::Right;
 use types::{BlockId, ByteSize, Code, GenStamp, InodeId, StorageId};
 
 use crate::datanodes::Datanodes;
-use crate::wire::attributes::{attributes, opened_parts, sign, spread_of};
+use crate::wire::attributes::{attributes, class_name, opened_parts, sign, spread_of};
 
 type Answer = v1::reply::Result;
 
@@ -20,12 +21,13 @@ pub(crate) const fn done() -> Answer {
 
 /// What a command answered.
 pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datanodes) -> Answer {
+    let classes = &*datanodes.classes();
     match outcome {
         Ok(Reply::Done) => done(),
         Ok(Reply::Session { session }) => Answer::Session(v1::Session { session: session.get() }),
-        Ok(Reply::Attributes { attributes: row }) => Answer::Attributes(attributes(&row)),
+        Ok(Reply::Attributes { attributes: row }) => Answer::Attributes(attributes(&row, classes)),
         Ok(Reply::Created { attributes: row, block }) => Answer::Created(v1::Created {
-            attributes: Some(attributes(&row)),
+            attributes: Some(attributes(&row, classes)),
             block: block.map(|block| new_block(&block, datanodes)),
         }),
         Ok(Reply::Block { block }) => Answer::Block(new_block(&block, datanodes)),
@@ -35,7 +37,7 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         }
         Ok(Reply::Blocks { blocks }) => Answer::Blocks(allocated(&blocks, datanodes)),
         Ok(Reply::Written { attributes: row, offset, next }) => {
-            Answer::Written(v1::Written { attributes: Some(attributes(&row)), offset, next })
+            Answer::Written(v1::Written { attributes: Some(attributes(&row, classes)), offset, next })
         }
         Ok(Reply::Lease { recovering }) => Answer::Lease(v1::Lease { recovering }),
         Ok(Reply::Trashed { item, due }) => Answer::Trashed(v1::Trashed { item: item.get(), due: due.nanos() }),
@@ -46,7 +48,7 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         Ok(Reply::Node { .. } | Reply::Job { .. } | Reply::Expired { .. }) => {
             Answer::Error(proto::error(Code::Incompatible, "the reply is not meant for a client"))
         }
-        Ok(Reply::Object { attributes: row, etag, version }) => super::keys::object(&row, etag, version),
+        Ok(Reply::Object { attributes: row, etag, version }) => super::keys::object(&row, etag, version, classes),
         // Clients of older versions accept any reply that they know to a deletion.
         Ok(Reply::Version { version }) => {
             Answer::Object(v1::Object { version: Some(super::versions::version(version)), ..Default::default() })
@@ -54,7 +56,7 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         Ok(Reply::Snapshot { snapshot }) => Answer::Snapshot(super::snapshots::snapshot(snapshot)),
         Ok(Reply::Upload { id, initiated }) => super::uploads::begun(id, initiated),
         Ok(Reply::Part { inode, length, modified }) => super::uploads::stored(inode, length, modified),
-        Ok(Reply::Granted { grant }) => super::delegations::grant(*grant),
+        Ok(Reply::Granted { grant }) => super::delegations::grant(*grant, classes),
         Ok(Reply::Committed { applied, refusal: error, recalled, reservation }) => Answer::Committed(v1::Committed {
             applied,
             refusal: error.as_ref().map(refusal),
@@ -87,7 +89,11 @@ pub(crate) fn refusal(error: &namespace::Error) -> v1::Error {
     } else {
         None
     };
-    v1::Error { symlink, ..proto::error(error.code(), error) }
+    let known_classes = match error {
+        namespace::Error::Class(StorageClassError::Unknown { known, .. }) => known.clone(),
+        _ => Vec::new(),
+    };
+    v1::Error { symlink, known_classes, ..proto::error(error.code(), error) }
 }
 
 fn new_block(block: &NewBlock, datanodes: &Datanodes) -> v1::NewBlock {
@@ -112,18 +118,21 @@ fn allocated(blocks: &[NewBlock], datanodes: &Datanodes) -> v1::NewBlocks {
 }
 
 /// What `stat` answers.
-pub(crate) fn stated(row: &row::Attributes) -> Answer {
-    Answer::Attributes(attributes(row))
+pub(crate) fn stated(row: &row::Attributes, classes: &ClassTable) -> Answer {
+    Answer::Attributes(attributes(row, classes))
 }
 
-pub(crate) fn in_force(found: EffectivePolicy) -> Answer {
+pub(crate) fn in_force(found: EffectivePolicy, classes: &ClassTable) -> Answer {
     let (replication, replication_from) = found.replication.unzip();
     let (rule, spread_from) = found.spread.unzip();
+    let (class, class_from) = found.class.unzip();
     Answer::InForce(v1::InForce {
         replication: replication.map(u32::from),
         replication_from: replication_from.unwrap_or_default(),
         spread: spread_of(rule).into(),
         spread_from: spread_from.unwrap_or_default(),
+        storage_class: class_name(class, classes),
+        storage_class_from: class_from.unwrap_or_default(),
     })
 }
 
@@ -131,8 +140,9 @@ pub(crate) const fn supergroup(gid: Option<u32>) -> Answer {
     Answer::Supergroup(v1::Supergroup { gid })
 }
 
-pub(crate) fn listing(listing: Listing) -> Answer {
-    let entry = |(name, row): (Vec<u8>, row::Attributes)| v1::Entry { name, attributes: Some(attributes(&row)) };
+pub(crate) fn listing(listing: Listing, classes: &ClassTable) -> Answer {
+    let entry =
+        |(name, row): (Vec<u8>, row::Attributes)| v1::Entry { name, attributes: Some(attributes(&row, classes)) };
     Answer::Listing(v1::Listing { entries: listing.entries.into_iter().map(entry).collect(), more: listing.more })
 }
 
@@ -140,10 +150,10 @@ pub(crate) fn opened(opened: OpenedFile, reader: &v1::Reader, datanodes: &Datano
     Answer::Opened(opened_parts(opened, reader, datanodes))
 }
 
-pub(crate) fn extents(map: &ExtentMap) -> Answer {
+pub(crate) fn extents(map: &ExtentMap, classes: &ClassTable) -> Answer {
     let range = |(offset, length): &(u64, ByteSize)| v1::DataRange { offset: *offset, length: length.get() };
     Answer::ExtentMap(v1::ExtentMap {
-        attributes: Some(attributes(&map.attributes)),
+        attributes: Some(attributes(&map.attributes, classes)),
         data: map.data.iter().map(range).collect(),
         count: map.count,
         more: map.more,

@@ -1,5 +1,6 @@
 //! Converts the messages of snapshots.
 
+use namespace::class::ClassTable;
 use namespace::command::{AllowSnapshots, Command, CreateSnapshot, DeleteSnapshot, RenameSnapshot, ScheduleSnapshots};
 use namespace::query::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, SnapshotDirectory};
 use namespace::snapshot::{SnapshotOrigin, SnapshotSchedule, TreeSnapshot};
@@ -71,7 +72,7 @@ pub(super) fn snapshot(snapshot: TreeSnapshot) -> v1::TreeSnapshot {
     }
 }
 
-pub(crate) fn directory(found: SnapshotDirectory) -> v1::SnapshotDirectory {
+pub(crate) fn directory(found: SnapshotDirectory, classes: &ClassTable) -> v1::SnapshotDirectory {
     let schedule = |SnapshotSchedule { every_nanos: every, keep, by_superuser, next }| v1::SnapshotSchedule {
         every,
         keep,
@@ -79,7 +80,7 @@ pub(crate) fn directory(found: SnapshotDirectory) -> v1::SnapshotDirectory {
         next: next.nanos(),
     };
     v1::SnapshotDirectory {
-        attributes: Some(attributes(&found.attributes)),
+        attributes: Some(attributes(&found.attributes, classes)),
         path: found.path,
         limit: found.settings.limit,
         count: found.settings.count,
@@ -88,11 +89,11 @@ pub(crate) fn directory(found: SnapshotDirectory) -> v1::SnapshotDirectory {
     }
 }
 
-pub(crate) fn difference(page: DifferencePage) -> v1::Difference {
+pub(crate) fn difference(page: DifferencePage, classes: &ClassTable) -> v1::Difference {
     let renamed = |RenamedEntry { path, is_listed, is_modified }| v1::RenamedEntry { path, is_listed, is_modified };
     let entry = |entry: ChangedEntry| v1::ChangedEntry {
         path: entry.path,
-        attributes: Some(attributes(&entry.attributes)),
+        attributes: Some(attributes(&entry.attributes, classes)),
         renamed: entry.renamed.map(renamed),
     };
     let change = |EntryChange { directory, before, after }| v1::EntryChange {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use namespace::class::ClassTable;
 use namespace::command::{Command, EmptyTrash, RestoreTrash, SoftDelete, Trash};
 use namespace::query::TrashItem;
 use proto::{WireError, v1};
@@ -49,14 +50,14 @@ pub(super) fn empty(wire: &v1::EmptyTrash) -> Command {
     Command::EmptyTrash(EmptyTrash { uid: wire.uid, item, limit: STEP })
 }
 
-pub(crate) fn trash_page((items, more): (Vec<TrashItem>, bool)) -> Answer {
+pub(crate) fn trash_page((items, more): (Vec<TrashItem>, bool), classes: &ClassTable) -> Answer {
     let trashed = |trashed: TrashItem| v1::TrashItem {
         uid: trashed.uid,
         item: trashed.item.get(),
         from: Some(v1::Where { base: trashed.row.from.base.get(), path: trashed.row.from.path }),
         removed: trashed.row.removed.nanos(),
         due: trashed.row.due.nanos(),
-        attributes: Some(attributes(&trashed.attributes)),
+        attributes: Some(attributes(&trashed.attributes, classes)),
     };
     Answer::TrashPage(v1::TrashPage { items: items.into_iter().map(trashed).collect(), more })
 }

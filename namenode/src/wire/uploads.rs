@@ -1,5 +1,6 @@
 //! Multipart uploads, between RPC messages and what the state machine speaks.
 
+use namespace::class::ClassTable;
 use namespace::command::{
     AbortUpload, Command, CompleteUpload, Completion, CreateUpload, NewPart, PartContent, PartName, PutPart,
 };
@@ -7,6 +8,7 @@ use namespace::query::{Part, Parts, Upload, UploadItem, UploadPage};
 use proto::{WireError, v1};
 use types::{ByteSize, InodeId, Timestamp};
 
+use super::attributes::class_name;
 use super::fields::condition;
 use super::fields::{key, label, part_number, upload_name};
 use super::keys::{kept, too_long};
@@ -29,6 +31,7 @@ pub(super) fn create(wire: v1::CreateUpload) -> Result<Command, Refused> {
         bucket: label(wire.bucket, "CreateUpload.bucket")?,
         key: key(wire.key, "CreateUpload.key")?,
         properties: wire.properties,
+        class: None,
     }))
 }
 
@@ -44,7 +47,7 @@ pub(super) fn put_part(wire: v1::PutPart, settings: &Settings) -> Result<Command
             min_replicas: settings.files.min_replicas,
         },
         Content::Shared(v1::put_part::Range { source: from, offset, length, replication }) => {
-            let wanted = v1::Layout { replication, block_size: 0 };
+            let wanted = v1::Layout { replication, ..Default::default() };
             let replication = layout(Some(wanted), settings)?.replication;
             PartContent::Shared { source: source(from)?, offset, length, replication, spread: None }
         }
@@ -74,6 +77,7 @@ pub(super) fn complete(wire: v1::CompleteUpload, settings: &Settings) -> Result<
         condition: wire.condition.map(condition).transpose()?,
         part_list: wire.part_list,
         lock: wire.lock.map(TryInto::try_into).transpose()?,
+        class: None,
     };
     Ok(Command::CompleteUpload(CompleteUpload { completion }))
 }
@@ -91,16 +95,17 @@ pub(super) fn stored(inode: InodeId, length: ByteSize, modified: Timestamp) -> A
     Answer::Part(v1::Part { inode, length, modified, ..Default::default() })
 }
 
-fn upload(upload: Upload) -> v1::Upload {
-    let Upload { key, id, initiated, uid, gid, properties } = upload;
-    v1::Upload { id: id.get(), initiated: initiated.nanos(), key, uid, gid, properties }
+fn upload(upload: Upload, classes: &ClassTable) -> v1::Upload {
+    let Upload { key, id, initiated, uid, gid, properties, class } = upload;
+    let storage_class = class_name(class, classes);
+    v1::Upload { id: id.get(), initiated: initiated.nanos(), key, uid, gid, properties, storage_class }
 }
 
-pub(crate) fn uploads(page: UploadPage) -> Answer {
+pub(crate) fn uploads(page: UploadPage, classes: &ClassTable) -> Answer {
     use v1::upload_item::Kind;
     let item = |item| {
         let kind = match item {
-            UploadItem::Upload(found) => Kind::Upload(upload(found)),
+            UploadItem::Upload(found) => Kind::Upload(upload(found, classes)),
             UploadItem::Prefix(prefix) => Kind::Prefix(prefix),
         };
         v1::UploadItem { kind: Some(kind) }
@@ -109,7 +114,7 @@ pub(crate) fn uploads(page: UploadPage) -> Answer {
     Answer::FoundUploads(v1::FoundUploads { items, more: page.more, ..Default::default() })
 }
 
-pub(crate) fn parts(found: Parts) -> Answer {
+pub(crate) fn parts(found: Parts, classes: &ClassTable) -> Answer {
     let part = |part: Part| {
         let Part { number, inode, length, modified, etag, properties } = part;
         let (inode, length, modified) = (inode.get(), length.get(), modified.nanos());
@@ -117,7 +122,7 @@ pub(crate) fn parts(found: Parts) -> Answer {
     };
     Answer::FoundUploads(v1::FoundUploads {
         items: Vec::new(),
-        upload: Some(upload(found.upload)),
+        upload: Some(upload(found.upload, classes)),
         parts: found.parts.into_iter().map(part).collect(),
         more: found.more,
     })

@@ -1,10 +1,12 @@
 //! Converts the messages of object versions, object lock and lifecycle rules.
 
+use namespace::class::ClassTable;
 use namespace::command::{Command, DeleteVersion, SetLifecycle, SetObjectLock, SetVersioning};
 use namespace::version::{LockChange, ObjectVersion, VersionItem, VersionPage};
 use proto::{WireError, v1};
 use types::{Code, VersionId, lifecycle};
 
+use super::attributes::class_name;
 use super::fields::{condition, key, label, wrong};
 use super::{Refused, trash};
 use crate::settings::Settings;
@@ -55,14 +57,15 @@ pub(crate) fn version(version: ObjectVersion) -> v1::ObjectVersion {
     }
 }
 
-pub(crate) fn page(page: VersionPage) -> v1::VersionPage {
+pub(crate) fn page(page: VersionPage, classes: &ClassTable) -> v1::VersionPage {
     let item = |item| match item {
         VersionItem::Prefix(key) => v1::VersionItem { key, ..Default::default() },
-        VersionItem::Version { key, version: found, length, etag } => v1::VersionItem {
+        VersionItem::Version { key, version: found, length, etag, class } => v1::VersionItem {
             key,
             version: Some(v1::ObjectVersion { lock: None, ..version(found) }),
             length: length.get(),
             etag,
+            storage_class: class_name(class, classes),
         },
     };
     let (resume, resume_version) = page.resume.unzip();

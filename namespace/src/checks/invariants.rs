@@ -1,7 +1,9 @@
 //! What must hold of the rows themselves, whatever commands made them. For tests and simulations.
 
+mod classes;
 mod journals;
 mod protection;
+mod stripes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -205,7 +207,7 @@ fn read(state: &MemoryView) -> Rows {
             b'J' => drop(get::<crate::model::job::JobRow>(key, value)),
             b'N' => drop(get::<NodeRow>(key, value)),
             b'Y' => check_token_keys(&get(key, value)),
-            b'C' | b'Z' | b'=' | b'#' | b'O' | b'+' | b'y' | b'%' | b'L' | b'G' => {}
+            b'C' | b'Z' | b'=' | b'#' | b'O' | b'+' | b'y' | b'%' | b'L' | b'G' | b'1' | b'2' => {}
             tag => panic!("a row of no known kind: {tag}"),
         }
     }
@@ -232,7 +234,10 @@ pub fn check(state: &MemoryView) {
     check_lists(&rows);
     check_files(&rows);
     check_parts(&rows);
-    check_blocks(&rows, &journals::check(state));
+    let mut outside_files = journals::check(state);
+    outside_files.extend(stripes::check(state, &rows.blocks));
+    check_blocks(&rows, &outside_files);
+    classes::check(state, &rows);
     check_handles(&rows);
     check_locks(&rows);
     check_trash(&rows);
@@ -553,7 +558,7 @@ fn check_identities(rows: &Rows) {
 }
 
 /// Invariants 4, 6, 7 and 11.
-fn check_blocks(rows: &Rows, journals: &BTreeSet<BlockId>) {
+fn check_blocks(rows: &Rows, outside_files: &BTreeSet<BlockId>) {
     let files = rows.entries.values().chain(rows.unnamed.values()).map(|row| row.inode);
     let inodes: BTreeSet<InodeId> = files.chain(rows.parts.keys().copied()).collect();
     let mut live: BTreeMap<BlockId, u64> = BTreeMap::new();
@@ -568,8 +573,8 @@ fn check_blocks(rows: &Rows, journals: &BTreeSet<BlockId>) {
         if row.state == BlockState::Pending {
             assert_eq!((live.get(block), row.live.get()), (None, 0), "{block} is of no file yet");
             assert_eq!(rows.pending.iter().filter(|(_, other)| other == block).count(), 1, "owners of {block}");
-        } else if journals.contains(block) {
-            assert_eq!(live.get(block), None, "the journal {block} is in an extent");
+        } else if outside_files.contains(block) {
+            assert_eq!(live.get(block), None, "{block} of a journal or a stripe is in an extent");
         } else {
             let held = live.get(block).copied().or(row.preserved.map(|_| 0));
             assert_eq!(held, Some(row.live.get()), "live bytes of {block}");

@@ -5,10 +5,12 @@ use types::{SessionId, SnapshotId, VersionId};
 
 use crate::model::background_task::PausedTasksRow;
 use crate::model::backup::BackupsRow;
+use crate::model::class::ClassTable;
 use crate::model::codec::{self, EMPTY};
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow};
 use crate::model::incident::IncidentsRow;
 use crate::model::key;
+use crate::model::stripe::StripeRow;
 use crate::model::upload::AbortedUploadRow;
 use crate::model::{
     AccessKeyRow, BlockRow, BucketRow, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow,
@@ -118,6 +120,11 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
         }
         Some(b'y') if key::version_of(key)?.1.is_none() => rewrite::<VersionId>,
         Some(b'y') => rewrite::<VersionRow>,
+        Some(b'1') => {
+            key::number_of(key)?;
+            rewrite::<StripeRow>
+        }
+        Some(b'2') => rewrite::<ClassTable>,
         Some(b'%') => rewrite::<LifecycleRow>,
         Some(b'r') if value != EMPTY => {
             key::removal_of(key)?;

@@ -1,17 +1,20 @@
+use std::collections::BTreeMap;
+
 use minicbor::{Decode, Encode};
-use types::{ByteSize, ClusterLevel, InodeId};
+use types::storage_class::ClassId;
+use types::{BlockId, ByteSize, ClusterLevel, InodeId};
 
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_FILE, MAX_OBJECT_EXTENTS, MAX_PARTS};
 use crate::model::{
-    AuditSubject, AuditedOperation, BlockRequirements, BlockRow, Completion, Data, Error, ExtentRow, InodeRow,
+    AuditSubject, AuditedOperation, BlockRequirements, BlockRow, Completion, Data, Error, ExtentRow, InodeRow, Layout,
     ObjectVersion, Outcome, PartName, PartRow, Reply, Rows, UploadRow, View, codec, key,
 };
 use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFile};
 use crate::rules::versions::{KeyVersions, changes};
-use crate::rules::{extents, upload};
+use crate::rules::{classes, extents, upload};
 
 /// Puts an object at its key, of parts that were uploaded: parents, condition, content and all that belongs to it in
 /// one step. The other parts are removed. Repeated, it answers as before, as long as the object is still there as it
@@ -24,7 +27,8 @@ pub struct CompleteUpload {
 
 impl Operation for CompleteUpload {
     fn since_fields(&self) -> ClusterLevel {
-        level_3_if(self.completion.lock.is_some())
+        let Completion { lock, class, layout, .. } = &self.completion;
+        level_3_if(lock.is_some() || class.or(layout.class).is_some())
     }
 
     fn audit(&self) -> AuditedOperation {
@@ -39,19 +43,24 @@ impl Operation for CompleteUpload {
         let key = Key::parse(&name.bucket, &name.key)?;
         let found = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?.map(|(_, row)| row);
         let upload_key = key::upload(bucket.inode, &name.key, name.id);
-        if txn.rows.row::<UploadRow>(&upload_key)?.is_none() {
+        let Some(begun) = txn.rows.row::<UploadRow>(&upload_key)? else {
             let version = match changes::versioning_of(txn, &bucket)? {
                 Some(_) => KeyVersions::load(&txn.rows, txn.caller, &bucket, &key)?.latest(&txn.rows)?,
                 None => None,
             };
             return completed_before(completion, found, version.map(|latest| latest.version), &key);
-        }
+        };
         bucket::check(completion.condition.as_ref(), found.as_ref(), &key)?;
-        let (length, extents) = assemble(txn, name.id, &completion.parts, completion.layout.wanted())?;
+        let named = completion.class.or(begun.class);
+        let layout = Layout { class: named.or(completion.layout.class), ..completion.layout };
+        let (length, extents) = assemble(txn, name.id, &completion.parts, layout.wanted())?;
+        if let Some(class) = layout.class {
+            classify(txn, name.id, class, named.is_some())?;
+        }
         upload::end(txn, upload_key, name.id)?;
         let new = NewFile {
             ownership: completion.ownership,
-            layout: completion.layout,
+            layout,
             mtime: txn.now,
             writing: false,
             length: ByteSize::new(length),
@@ -113,6 +122,22 @@ fn assemble<V: View>(
         length = end;
     }
     Ok((length, extents))
+}
+
+/// Gives the blocks of an object its class. Blocks that are shared with other files change only if the request has named the class.
+fn classify<V: View>(txn: &mut Transaction<'_, V>, object: InodeId, class: ClassId, is_named: bool) -> Outcome<()> {
+    let mut held: BTreeMap<BlockId, u64> = BTreeMap::new();
+    for extent in classes::extents_from(&txn.rows, object, 0, MAX_OBJECT_EXTENTS)?.0 {
+        *held.entry(extent.block).or_default() += extent.length.get();
+    }
+    for (block, bytes) in held {
+        let row: BlockRow = txn.rows.need(&key::block(block))?;
+        let is_shared = row.preserved.is_some() || row.live.get() > bytes;
+        if row.class != Some(class) && (is_named || !is_shared) {
+            txn.put_block(block, &BlockRow { class: Some(class), ..row });
+        }
+    }
+    Ok(())
 }
 
 fn move_extents<V: View>(

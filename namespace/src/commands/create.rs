@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
-use types::ByteSize;
+use types::{ByteSize, ClusterLevel};
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::{AuditedOperation, BlockLocation, Data, Destination, Layout, Outcome, Ownership, Reply, View, key};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
@@ -24,6 +24,10 @@ pub struct Create {
 }
 
 impl Operation for Create {
+    fn since_fields(&self) -> ClusterLevel {
+        level_3_if(self.layout.class.is_some())
+    }
+
     fn audit(&self) -> AuditedOperation {
         match &self.destination {
             Some(destination) => AuditedOperation::change("Create").on(destination),

@@ -1,11 +1,13 @@
 use minicbor::{Decode, Encode};
+use types::ClusterLevel;
+use types::storage_class::ClassId;
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_XATTR_VALUE;
 use crate::model::{AuditSubject, AuditedOperation, Error, Outcome, Reply, UploadRow, View, key};
 use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
-use crate::rules::upload;
+use crate::rules::{classes, upload};
 
 /// Begins an object that arrives in parts. Nothing of it is visible.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -19,9 +21,16 @@ pub struct CreateUpload {
     #[n(2)]
     #[cbor(with = "minicbor::bytes")]
     pub properties: Vec<u8>,
+    /// The class of the object and of all its blocks. Needs level 3.
+    #[n(3)]
+    pub class: Option<ClassId>,
 }
 
 impl Operation for CreateUpload {
+    fn since_fields(&self) -> ClusterLevel {
+        level_3_if(self.class.is_some())
+    }
+
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::change("CreateUpload").on(AuditSubject::key(&self.bucket, &self.key))
     }
@@ -35,9 +44,10 @@ impl Operation for CreateUpload {
             let (place, name, limit) = (key.show(), "properties".to_owned(), MAX_XATTR_VALUE as u64);
             return Err(Error::XattrTooLarge { place, name, limit }.into());
         }
+        classes::check(&txn.rows, self.class)?;
         let (id, initiated) = (txn.next_inode(), txn.now);
         let (uid, gid) = txn.caller.ids();
-        let row = UploadRow { initiated, uid, gid, properties: self.properties.clone() };
+        let row = UploadRow { initiated, uid, gid, properties: self.properties.clone(), class: self.class };
         txn.put(key::upload(record.inode, name, id), &row);
         Ok(Reply::Upload { id, initiated })
     }

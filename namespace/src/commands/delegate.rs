@@ -40,8 +40,12 @@ impl Operation for Delegate {
         }
         let path = self.path(&txn.rows)?;
         let policy = directory_policy::nearest(&txn.rows, directory)?.policy();
-        let layout =
-            Layout { replication: policy.replication.unwrap_or(layout.replication), spread: policy.spread, ..layout };
+        let layout = Layout {
+            replication: policy.replication.unwrap_or(layout.replication),
+            spread: policy.spread,
+            class: policy.class,
+            ..layout
+        };
         let ancestors = path.iter().map(|entry| entry.base).collect();
         let delegation = DelegationRow { session, granted: txn.now, ancestors, layout, inline_max };
         delegations::add(txn, &mut holder, directory, &delegation);

@@ -9,7 +9,7 @@ use crate::rules::transaction::Transaction;
 use crate::rules::versions::lifecycle::BucketRules;
 use crate::rules::{access, protection};
 
-/// Removes versions and uploads that the lifecycle rules of their bucket have expired. Issued by the leader.
+/// Removes versions and uploads that the lifecycle rules of their bucket have expired, and applies due transitions. Issued by the leader.
 ///
 /// It acts with the rights of the bucket's owner, and skips every object that has not expired or cannot be removed.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]

@@ -1,10 +1,12 @@
 use minicbor::{Decode, Encode};
 use types::{ClusterLevel, JobId};
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::commands::set_service::SetService;
 use crate::model::limits::MIN_BANDWIDTH;
-use crate::model::{AuditedOperation, Error, JobOrder, JobPlan, JobRow, JobState, Outcome, Reply, Service, View, key};
+use crate::model::{
+    AuditedOperation, Error, JobOrder, JobPlan, JobRow, JobState, Numbered, Outcome, Reply, Service, View, key,
+};
 use crate::rules::jobs::{self, NewJob};
 use crate::rules::transaction::Transaction;
 
@@ -19,6 +21,10 @@ pub struct Job {
 }
 
 impl Operation for Job {
+    fn since_fields(&self) -> ClusterLevel {
+        level_3_if(matches!(self.order, JobOrder::Start { plan: JobPlan::ScrubStripes, .. }))
+    }
+
     fn audit(&self) -> AuditedOperation {
         // The request of the operator has an entry of its own.
         AuditedOperation::internal("Job")
@@ -59,10 +65,9 @@ fn start<V: View>(txn: &mut Transaction<'_, V>, new: &NewJob<'_>) -> Outcome<Job
             if !(1..=1000).contains(&threshold_permille) || bandwidth < MIN_BANDWIDTH {
                 return Err(Error::BadBalance { threshold_permille, bandwidth }.into());
             }
-            if let Some((job, _)) = in_the_way.first() {
-                return Err(Error::JobUnderWay { job: *job, kind: new.plan.kind().to_owned() }.into());
-            }
+            refuse_second(new, &in_the_way)?;
         }
+        JobPlan::ScrubStripes => refuse_second(new, &in_the_way)?,
         JobPlan::Scrub { .. } => {
             // A datanode knows of one pass: the last that it was told of.
             for (job, row) in &in_the_way {
@@ -75,6 +80,12 @@ fn start<V: View>(txn: &mut Transaction<'_, V>, new: &NewJob<'_>) -> Outcome<Job
     }
     jobs::check_room(txn)?;
     jobs::add(txn, new)
+}
+
+fn refuse_second(new: &NewJob<'_>, in_the_way: &[Numbered]) -> Result<(), Error> {
+    in_the_way
+        .first()
+        .map_or(Ok(()), |(job, _)| Err(Error::JobUnderWay { job: *job, kind: new.plan.kind().to_owned() }))
 }
 
 fn set_paused<V: View>(txn: &mut Transaction<'_, V>, job: JobId, pause: bool) -> Outcome<Reply> {
@@ -95,7 +106,7 @@ fn cancel<V: View>(txn: &mut Transaction<'_, V>, job: JobId, by: &str) -> Outcom
         JobPlan::Scrub { .. } if txn.level() < CANCELS_SCRUBS => {
             Err(Error::JobNeverStops { job, kind: row.plan.kind().to_owned() }.into())
         }
-        JobPlan::Balance { .. } | JobPlan::Scrub { .. } => {
+        JobPlan::Balance { .. } | JobPlan::Scrub { .. } | JobPlan::ScrubStripes => {
             jobs::end(txn, job, &row, JobState::Cancelled, &format!("cancelled by {by}"));
             Ok(Reply::Done)
         }

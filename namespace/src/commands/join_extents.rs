@@ -6,11 +6,13 @@ use types::{BlockOffset, ByteSize, InodeId};
 use crate::commands::operation::Operation;
 use crate::model::backup::{BackupsRow, RETAINED};
 use crate::model::limits::{MAX_EXTENTS, MAX_JOINED};
-use crate::model::{AuditedOperation, BlockDone, Error, ExtentRow, JoinedExtent, Outcome, Reply, View, Where};
+use crate::model::{
+    AuditedOperation, BlockDone, BlockRow, Error, ExtentRow, JoinedExtent, Outcome, Reply, Rows, View, Where, key,
+};
 use crate::rules::content::Content;
 use crate::rules::extents::{self, Splice};
-use crate::rules::pending;
 use crate::rules::transaction::Transaction;
+use crate::rules::{classes, pending};
 
 /// Puts one block, allocated in advance by the leader's own session, in place of short extents. No byte of the file
 /// changes, nor any of its times. Blocks never change, so the same part of the same block is still the same bytes,
@@ -50,7 +52,9 @@ impl Operation for JoinExtents {
         let (wanted, longest, length) = (file.wanted(), file.block_size, file.length.get());
         // A program can set the modification time to the future, and a change of attributes advances the other one.
         let is_in_backup = BackupsRow::load(&txn.rows)?.covers(file.mtime.min(file.ctime), txn.now);
-        pending::commit(txn, &self.block, &pending::CommitTerms { wanted, min_replicas: self.min_replicas, longest })?;
+        let terms = pending::CommitTerms { wanted, class: file.class, min_replicas: self.min_replicas, longest };
+        pending::commit(txn, &self.block, &terms)?;
+        self.keep_age(txn)?;
         let grace = if is_in_backup { RETAINED } else { Duration::from_nanos(self.grace_nanos) };
         let mut splice = content.splice_after(txn, grace)?;
         for (offset, length, block_offset) in left {
@@ -64,6 +68,14 @@ impl Operation for JoinExtents {
 }
 
 impl JoinExtents {
+    /// Gives the block the age of its youngest source, so that a compaction does not return old data to the first stage of its class.
+    fn keep_age<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
+        let committed_at = classes::latest_commit(&txn.rows, self.pieces.iter().map(|piece| piece.block))?;
+        let row: BlockRow = txn.rows.need(&key::block(self.block.block))?;
+        txn.put_block(self.block.block, &BlockRow { committed_at, ..row });
+        Ok(())
+    }
+
     /// The pieces lie one behind the other, as long as the block.
     fn check(&self) -> Outcome<()> {
         let bad = || Error::BadJoin { inode: self.inode, limit: MAX_JOINED as u32 };

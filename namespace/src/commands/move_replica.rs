@@ -35,6 +35,7 @@ impl Operation for MoveReplica {
             row.replicas.push(target);
         }
         if row.surplus() > 0
+            && row.stripe.is_none()
             && source != target.storage
             && let Some(location) = replicas::take(&mut row.replicas, source)
         {

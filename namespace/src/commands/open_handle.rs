@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
-use types::ByteSize;
+use types::{ByteSize, ClusterLevel};
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::{
     AuditedOperation, Body, Data, Destination, Error, HandleRights, NewOpenFile, Outcome, QueryError, Reply, Right,
     View, Where, path,
@@ -25,6 +25,10 @@ pub struct OpenHandle {
 }
 
 impl Operation for OpenHandle {
+    fn since_fields(&self) -> ClusterLevel {
+        level_3_if(self.create.is_some_and(|create| create.layout.class.is_some()))
+    }
+
     fn audit(&self) -> AuditedOperation {
         let changes = self.rights.write || self.create.is_some();
         let audited = if changes { AuditedOperation::change } else { AuditedOperation::read };

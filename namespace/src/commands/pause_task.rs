@@ -21,7 +21,7 @@ pub struct PauseTask {
 
 impl Operation for PauseTask {
     fn since_fields(&self) -> ClusterLevel {
-        level_3_if(matches!(self.task, BackgroundTask::Snapshots | BackgroundTask::Lifecycle))
+        level_3_if(matches!(self.task, BackgroundTask::Snapshots | BackgroundTask::Lifecycle | BackgroundTask::Coding))
     }
 
     fn audit(&self) -> AuditedOperation {

@@ -1,4 +1,5 @@
 use minicbor::{Decode, Encode};
+use types::storage_class::ClassId;
 use types::{ByteSize, ClusterLevel, InodeId};
 
 use crate::commands::operation::{Operation, level_3_if};
@@ -12,7 +13,7 @@ use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFile};
 use crate::rules::versions::changes;
 use crate::rules::writer::OpenFile;
-use crate::rules::{source, upload};
+use crate::rules::{classes, source, upload};
 
 /// Puts an object at its key, in place of an existing one: parents, condition, content and all that belongs to it in
 /// one step.
@@ -24,9 +25,14 @@ pub struct Publish {
 
 impl Operation for Publish {
     fn since_fields(&self) -> ClusterLevel {
-        let is_from_snapshot =
-            matches!(&self.publication.content, Content::Copied { source, .. } if source.snapshot.is_some());
-        level_3_if(is_from_snapshot || self.publication.lock.is_some())
+        let has_new_fields = match &self.publication.content {
+            Content::Inline { layout, .. } => layout.class.is_some(),
+            Content::Copied { layout, source, class, .. } => {
+                source.snapshot.is_some() || class.or(layout.class).is_some()
+            }
+            Content::Written { .. } | Content::Directory { .. } => false,
+        };
+        level_3_if(has_new_fields || self.publication.lock.is_some())
     }
 
     fn audit(&self) -> AuditedOperation {
@@ -55,7 +61,9 @@ impl Operation for Publish {
                 open.finish_content(txn, last.as_ref(), *min_replicas)?;
                 unname(txn, open)?
             }
-            Content::Copied { ownership, layout, source } => copy(txn, source, *ownership, *layout, &key)?,
+            Content::Copied { ownership, layout, source, class } => {
+                copy(txn, source, *ownership, (*layout, *class), &key)?
+            }
             Content::Directory { .. } if lock.is_some() => return Err(Error::IsDirectory { place: key.show() }.into()),
             Content::Directory { ownership } => {
                 let (slot, mut row) = directory(txn, &bucket, &key, *ownership)?;
@@ -78,14 +86,15 @@ fn object(row: &InodeRow, version: Option<ObjectVersion>) -> Outcome<Reply> {
     Ok(Reply::Object { attributes: row.attributes(None), etag, version })
 }
 
-/// A new file with the content of an object, about to get a name.
+/// A new file with the content of an object, about to get a name. The shared blocks keep their class unless one is named.
 fn copy<V: View>(
     txn: &mut Transaction<'_, V>,
     source: &Source,
     ownership: Ownership,
-    layout: Layout,
+    (layout, named): (Layout, Option<ClassId>),
     key: &Key,
 ) -> Outcome<InodeRow> {
+    let layout = Layout { class: named.or(layout.class), ..layout };
     let from = source::of_object(txn, source, (0, u64::MAX))?;
     let file = from.row.need_file()?;
     let data = match &file.data {
@@ -94,6 +103,9 @@ fn copy<V: View>(
     };
     let (mtime, length) = (txn.now, file.length);
     let mut row = tree::new_file(txn, NewFile { ownership, layout, mtime, writing: false, length, data })?;
+    if named.is_some() {
+        classes::change_blocks(txn, from.extents.iter().map(|(_, extent)| extent.block), named)?;
+    }
     let inode = row.inode;
     if let Data::Blocks { extents, .. } = &mut row.need_file_mut()?.data {
         *extents = upload::share(txn, from.extents, 0, inode, layout.wanted())?;

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
-use types::{BlockOffset, ByteSize, Timestamp};
+use types::{BlockOffset, ByteSize, ClusterLevel, Timestamp};
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_EDITS, MAX_FILE};
 use crate::model::{
     AuditedOperation, BlockDone, Data, Destination, Error, ExtentRow, Layout, Outcome, Ownership, Reply, View, key,
@@ -29,6 +29,10 @@ pub struct PutBlocks {
 }
 
 impl Operation for PutBlocks {
+    fn since_fields(&self) -> ClusterLevel {
+        level_3_if(self.layout.class.is_some())
+    }
+
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::change("PutBlocks").on(&self.destination)
     }
@@ -53,7 +57,12 @@ impl Operation for PutBlocks {
         if blocks.is_empty() || blocks.len() > MAX_EDITS {
             return Err(Error::BadEdits { inode, limit: MAX_EDITS as u32 }.into());
         }
-        let terms = pending::CommitTerms { wanted: layout.wanted(), min_replicas, longest: layout.block_size };
+        let terms = pending::CommitTerms {
+            wanted: layout.wanted(),
+            class: layout.class,
+            min_replicas,
+            longest: layout.block_size,
+        };
         let mut offset = 0;
         for done in blocks {
             pending::commit(txn, done, &terms)?;

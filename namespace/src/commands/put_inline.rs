@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
-use types::{ByteSize, Timestamp};
+use types::{ByteSize, ClusterLevel, Timestamp};
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_INLINE;
 use crate::model::{AuditedOperation, Data, Destination, Error, Layout, Outcome, Ownership, Reply, View};
 use crate::rules::transaction::Transaction;
@@ -24,6 +24,10 @@ pub struct PutInline {
 }
 
 impl Operation for PutInline {
+    fn since_fields(&self) -> ClusterLevel {
+        level_3_if(self.layout.class.is_some())
+    }
+
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::change("PutInline").on(&self.destination)
     }

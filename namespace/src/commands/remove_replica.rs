@@ -2,12 +2,12 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, GenStamp, StorageId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Effect, Error, Outcome, Reply, View};
+use crate::model::{AuditedOperation, Effect, Error, Outcome, Reply, StripeError, View};
 use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
 
-/// Removes a replica that is damaged, lost or one too many, unless no good one would be left (invariant 6). Issued by
-/// the leader.
+/// Removes a replica that is damaged, lost or one too many, unless no good one would be left (invariant 6). Of a block
+/// in a stripe it removes only damaged replicas. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RemoveReplica {
     #[n(0)]
@@ -26,6 +26,9 @@ impl Operation for RemoveReplica {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { block, generation, storage } = *self;
         let mut row = replicas::committed(txn, block, generation)?;
+        if row.stripe.is_some() && row.replicas.iter().any(|location| location.storage == storage) {
+            return Err(Error::from(StripeError::InStripe(block)).into());
+        }
         let taken = replicas::take(&mut row.replicas, storage).or_else(|| replicas::take(&mut row.bad, storage));
         let Some(location) = taken else { return Ok(Reply::Done) };
         if !row.is_readable() {

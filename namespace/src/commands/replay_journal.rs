@@ -6,12 +6,12 @@ use types::{BlockOffset, ByteSize, Timestamp};
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, BlockDone, BlockRow, BlockState, ContentTerms, Error, ExtentRow, JournalError, JournalRecord,
-    LeaseRow, Outcome, Reply, Rows, View, key,
+    AuditedOperation, BlockDone, BlockRow, ContentTerms, Error, ExtentRow, JournalError, JournalRecord, LeaseRow,
+    Outcome, Reply, Rows, View, key,
 };
 use crate::rules::content::Content;
 use crate::rules::transaction::Transaction;
-use crate::rules::{extents, journals};
+use crate::rules::{classes, extents, journals};
 
 /// Ends the recovery of a write journal: the records behind its checkpoint become extents of the file. They were acknowledged, so no
 /// quota or permission refuses them. Issued by the leader.
@@ -47,7 +47,8 @@ impl Operation for ReplayJournal {
             None => journals::discard(txn, &journal)?,
             Some(content) => {
                 let extents = self.extents(journal.checkpoint)?;
-                self.commit_block(txn, row)?;
+                // The class of the file may have changed since the journal was opened.
+                self.commit_block(txn, BlockRow { class: content.file()?.class, ..row })?;
                 self.insert(txn, content, &extents)?;
                 journals::remove(txn, &journal);
             }
@@ -78,7 +79,8 @@ impl ReplayJournal {
         if replicas.is_empty() {
             return Err(Error::NotEnoughReplicas { block, finished: 0, needed: 1 }.into());
         }
-        let mut row = BlockRow { state: BlockState::Committed, generation, length, replicas, recovery: None, ..row };
+        let mut row = BlockRow { generation, length, replicas, recovery: None, ..row };
+        classes::mark_committed(txn, &mut row);
         txn.give_up(block, &mut row, generation, left_out);
         txn.put_block(block, &row);
         Ok(())

@@ -32,7 +32,7 @@ impl Operation for ReportBadReplica {
         row.bad.push(location);
         replicas::drop_bad_if_enough(txn, block, &mut row);
         txn.put_block(block, &row);
-        if row.missing() > 0 {
+        if row.missing() > 0 || row.stripe.is_some() {
             txn.effect(Effect::ReplicationShort(block));
         }
         Ok(Reply::Done)

@@ -1,14 +1,15 @@
 use minicbor::{Decode, Encode};
+use types::ClusterLevel;
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_3_if};
 use crate::model::{
     AuditedOperation, Body, DirectoryRow, DirectorySetting, Outcome, Reply, Rows, View, Where, key, path,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{directory_settings, resolve, tree};
+use crate::rules::{classes, directory_settings, resolve, tree};
 
-/// Sets the number of replicas, or their spread over racks, for files that are created below a directory. Only the
-/// superuser may.
+/// Sets the number of replicas, their spread over racks or the storage class for files that are created below a directory.
+/// Only the superuser may.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetDirectoryPolicy {
     #[n(0)]
@@ -18,6 +19,10 @@ pub struct SetDirectoryPolicy {
 }
 
 impl Operation for SetDirectoryPolicy {
+    fn since_fields(&self) -> ClusterLevel {
+        level_3_if(matches!(self.setting, DirectorySetting::Class { .. }))
+    }
+
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::change("SetDirectoryPolicy").on(&self.place)
     }
@@ -29,8 +34,10 @@ impl Operation for SetDirectoryPolicy {
         if row.body != Body::Directory {
             return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
         }
-        if let DirectorySetting::Replication { count: Some(count) } = self.setting {
-            tree::check_replication(count)?;
+        match self.setting {
+            DirectorySetting::Replication { count } => count.map_or(Ok(()), tree::check_replication)?,
+            DirectorySetting::Class { class } => classes::check(&txn.rows, class)?,
+            DirectorySetting::Spread { .. } => {}
         }
         let mut directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
         directory_settings::set_policy(txn, row.inode, &mut directory, self.setting);

@@ -2,7 +2,8 @@ use minicbor::{Decode, Encode};
 use types::lifecycle::{self, LifecycleRule};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, LifecycleRow, Outcome, Reply, VersionError, View, key};
+use crate::model::class::ClassTable;
+use crate::model::{AuditSubject, AuditedOperation, Error, LifecycleRow, Outcome, Reply, VersionError, View, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, versions};
 
@@ -25,6 +26,11 @@ impl Operation for SetLifecycle {
         versions::check_bucket_owner(&txn.rows, txn.caller, directory, &self.bucket)?;
         lifecycle::validate(&self.rules)
             .map_err(|error| VersionError::InvalidLifecycle { reason: error.to_string() })?;
+        let mut transitions = self.rules.iter().flat_map(|rule| &rule.transitions).peekable();
+        if transitions.peek().is_some() {
+            let classes = ClassTable::load(&txn.rows)?;
+            transitions.try_for_each(|transition| classes.find(&transition.class).map(drop)).map_err(Error::from)?;
+        }
         match self.rules.is_empty() {
             true => txn.remove(key::lifecycle(&self.bucket)),
             false => txn.put(key::lifecycle(&self.bucket), &LifecycleRow { directory, rules: self.rules.clone() }),

@@ -98,10 +98,10 @@ impl WriteExtents {
         length: u64,
     ) -> Outcome<()> {
         let file = content.file()?;
-        let (wanted, min_replicas, longest) = (file.wanted(), self.min_replicas, file.block_size);
+        let (wanted, class, min_replicas, longest) = (file.wanted(), file.class, self.min_replicas, file.block_size);
         content.check_can_hold_extents(covered(ranges))?;
         for done in &self.blocks {
-            pending::commit(txn, done, &pending::CommitTerms { wanted, min_replicas, longest })?;
+            pending::commit(txn, done, &pending::CommitTerms { wanted, class, min_replicas, longest })?;
         }
         let mut unused: Vec<_> = self.blocks.iter().map(|done| done.block).collect();
         let mut splice = content.splice(txn, &self.terms)?;

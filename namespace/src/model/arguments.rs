@@ -1,6 +1,7 @@
 //! What the commands are told: places, blocks, edits and attributes. Stored as the commands are.
 
 use minicbor::{Decode, Encode};
+use types::storage_class::ClassId;
 use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, SessionId, StorageId, Timestamp};
 
 use crate::model::block::BlockRequirements;
@@ -44,6 +45,9 @@ pub struct Layout {
     /// How the replicas are spread over racks; absent: as the cluster does it.
     #[n(2)]
     pub spread: Option<SpreadRule>,
+    /// Absent: the default class of the cluster. Needs level 3.
+    #[n(3)]
+    pub class: Option<ClassId>,
 }
 
 impl Layout {

@@ -33,10 +33,13 @@ pub enum BackgroundTask {
     /// Needs level 3.
     #[n(9)]
     Lifecycle,
+    /// Needs level 3.
+    #[n(10)]
+    Coding,
 }
 
 impl BackgroundTask {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Repair,
         Self::Deletion,
         Self::Recovery,
@@ -47,6 +50,7 @@ impl BackgroundTask {
         Self::Compaction,
         Self::Snapshots,
         Self::Lifecycle,
+        Self::Coding,
     ];
 
     /// As operators write it.
@@ -62,6 +66,7 @@ impl BackgroundTask {
             Self::Compaction => "compaction",
             Self::Snapshots => "snapshots",
             Self::Lifecycle => "lifecycle",
+            Self::Coding => "coding",
         }
     }
 

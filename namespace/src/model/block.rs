@@ -1,7 +1,8 @@
 //! Blocks and their replicas, the extents that hold them, and the right to write them.
 
 use minicbor::{Decode, Encode};
-use types::{BlockId, BlockOffset, ByteSize, GenStamp, NodeId, SessionId, StorageId, Timestamp};
+use types::storage_class::{ClassId, ErasureCode};
+use types::{BlockId, BlockOffset, ByteSize, GenStamp, NodeId, SessionId, StorageId, StripeId, Timestamp};
 
 use crate::model::spread::SpreadRule;
 
@@ -62,6 +63,21 @@ pub struct BlockRow {
     /// Absent if no snapshot has a preserved extent in the block. Needs level 3.
     #[n(10)]
     pub preserved: Option<PreservedExtents>,
+    /// Absent: the default class of the cluster. This field and the following ones need level 3.
+    #[n(11)]
+    pub class: Option<ClassId>,
+    /// Absent: older than any stage of a class.
+    #[n(12)]
+    pub committed_at: Option<Timestamp>,
+    /// The stripe of which the block is a member or parity.
+    #[n(13)]
+    pub stripe: Option<StripeId>,
+    /// The time since which no file or snapshot holds this member of a stripe. The other members still need its bytes.
+    #[n(14)]
+    pub dead_at: Option<Timestamp>,
+    /// The time at which the replicas of a dead member would have been deleted. A backup may need them until then.
+    #[n(15)]
+    pub delete_at: Option<Timestamp>,
 }
 
 /// The references of snapshots to a block.
@@ -102,6 +118,28 @@ impl BlockRequirements {
 }
 
 impl BlockRow {
+    /// Returns the row of an empty block that was just allocated on these volumes.
+    pub const fn new(generation: GenStamp, state: BlockState, wanted: u8, replicas: Vec<BlockLocation>) -> Self {
+        Self {
+            generation,
+            length: ByteSize::ZERO,
+            state,
+            wanted,
+            replicas,
+            bad: Vec::new(),
+            leaving: Vec::new(),
+            live: ByteSize::ZERO,
+            recovery: None,
+            spread: None,
+            preserved: None,
+            class: None,
+            committed_at: None,
+            stripe: None,
+            dead_at: None,
+            delete_at: None,
+        }
+    }
+
     pub(crate) const fn wanted(&self) -> BlockRequirements {
         BlockRequirements { replicas: self.wanted, spread: self.spread }
     }
@@ -113,7 +151,12 @@ impl BlockRow {
 
     /// Returns the number of good replicas that the block should have. Compare replica counts with this, not with `wanted`.
     pub fn copies(&self) -> usize {
-        self.wanted.into()
+        if self.stripe.is_some() { 1 } else { self.wanted.into() }
+    }
+
+    /// Returns whether a code tolerates as many losses as the wanted replicas do.
+    pub fn is_protected_by(&self, code: ErasureCode) -> bool {
+        usize::from(self.wanted) <= code.parity() + 1
     }
 
     /// Returns the bytes of all replicas that the block should have, if only snapshots refer to it, and otherwise zero.
@@ -163,6 +206,8 @@ pub struct LocatedBlock {
     /// Where it starts in the block.
     pub block_offset: BlockOffset,
     pub row: BlockRow,
+    /// The replicas of the parity of its stripe, if it is in one.
+    pub decoders: Vec<BlockLocation>,
 }
 
 /// Bytes of a file that lie in one block. An offset that no extent covers is a hole.

@@ -2,6 +2,7 @@
 
 use minicbor::{Decode, Encode};
 use types::InodeId;
+use types::storage_class::ClassId;
 
 use crate::model::arguments::Where;
 use crate::model::spread::SpreadRule;
@@ -14,6 +15,9 @@ pub struct DirectoryPolicy {
     pub replication: Option<u8>,
     #[n(1)]
     pub spread: Option<SpreadRule>,
+    /// Needs level 3.
+    #[n(2)]
+    pub class: Option<ClassId>,
 }
 
 /// One field of a [`DirectoryPolicy`] as it is to be from now on.
@@ -29,6 +33,12 @@ pub enum DirectorySetting {
         #[n(0)]
         rule: Option<SpreadRule>,
     },
+    /// Needs level 3.
+    #[n(2)]
+    Class {
+        #[n(0)]
+        class: Option<ClassId>,
+    },
 }
 
 /// What holds in a directory, and which directory says so.
@@ -36,6 +46,7 @@ pub enum DirectorySetting {
 pub struct InheritedPolicy {
     pub replication: Option<(u8, InodeId)>,
     pub spread: Option<(SpreadRule, InodeId)>,
+    pub class: Option<(ClassId, InodeId)>,
 }
 
 impl InheritedPolicy {
@@ -43,6 +54,7 @@ impl InheritedPolicy {
         DirectoryPolicy {
             replication: self.replication.map(|(count, _)| count),
             spread: self.spread.map(|(rule, _)| rule),
+            class: self.class.map(|(class, _)| class),
         }
     }
 }
@@ -52,6 +64,7 @@ impl InheritedPolicy {
 pub struct EffectivePolicy {
     pub replication: Option<(u8, Vec<u8>)>,
     pub spread: Option<(SpreadRule, Vec<u8>)>,
+    pub class: Option<(ClassId, Vec<u8>)>,
 }
 
 /// Where a file is to be.

@@ -1,8 +1,10 @@
 //! The refusals of commands and queries.
 
+mod class;
 mod code;
 mod journal;
 mod snapshot;
+mod stripe;
 mod version;
 
 use minicbor::{Decode, Encode};
@@ -17,8 +19,10 @@ use crate::model::inode::Kind;
 use crate::model::lock::{HeldLock, LockRange};
 use crate::model::principal::Right;
 use crate::model::usage::QuotaKind;
+pub use class::StorageClassError;
 pub use journal::JournalError;
 pub use snapshot::SnapshotError;
+pub use stripe::StripeError;
 pub use version::VersionError;
 
 /// A refusal, with the thing it is about and the way out. Stored with the session like any other answer.
@@ -984,6 +988,20 @@ pub enum Error {
         #[n(0)]
         #[from]
         JournalError,
+    ),
+    #[error(transparent)]
+    #[n(330)]
+    Stripe(
+        #[n(0)]
+        #[from]
+        StripeError,
+    ),
+    #[error(transparent)]
+    #[n(340)]
+    Class(
+        #[n(0)]
+        #[from]
+        StorageClassError,
     ),
 }
 

@@ -2,6 +2,7 @@
 
 use minicbor::{Decode, Encode};
 use types::acl::Acl;
+use types::storage_class::ClassId;
 use types::{ByteSize, InodeId, Timestamp};
 
 use crate::model::arguments::Ownership;
@@ -108,6 +109,9 @@ pub struct Attributes {
     /// Present, and `true`, for a directory that allows snapshots.
     #[n(23)]
     pub allows_snapshots: Option<bool>,
+    /// The storage class of a file; absent: the default class of the cluster.
+    #[n(24)]
+    pub class: Option<ClassId>,
 }
 
 /// The access control lists of an object, where it has any.
@@ -271,6 +275,9 @@ pub(crate) struct FileBody {
     /// How replicas are spread over racks; absent: as the cluster does it.
     #[n(9)]
     pub(crate) spread: Option<SpreadRule>,
+    /// The class of the blocks that are written into the file; absent: the default class. Needs level 3.
+    #[n(10)]
+    pub(crate) class: Option<ClassId>,
 }
 
 impl FileBody {
@@ -368,6 +375,7 @@ impl InodeRow {
             lists: lists(self),
             holes: None,
             spread: None,
+            class: None,
             policy: directory.and_then(|row| row.policy),
             // Mounts ask for the right to write only if a file may have attributes, so a version must not claim to have none.
             no_xattrs: self.xattrs.is_none() && self.version.is_none(),
@@ -391,6 +399,7 @@ impl InodeRow {
                 attributes.writing = file.writing;
                 attributes.holes = file.holes;
                 attributes.spread = file.spread;
+                attributes.class = file.class;
             }
             Body::Symlink(link) => {
                 attributes.kind = Kind::Symlink;

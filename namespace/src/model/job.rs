@@ -38,6 +38,9 @@ pub enum JobPlan {
         #[n(1)]
         pass: u64,
     },
+    /// Checks the parity of all stripes. Needs level 3.
+    #[n(4)]
+    ScrubStripes,
 }
 
 impl JobPlan {
@@ -46,14 +49,14 @@ impl JobPlan {
             Self::Balance { .. } => "balance",
             Self::Decommission { .. } => "decommission",
             Self::Maintenance { .. } => "maintenance",
-            Self::Scrub { .. } => "scrub",
+            Self::Scrub { .. } | Self::ScrubStripes => "scrub",
         }
     }
 
     /// Invariant 2.
     pub(crate) fn is_in_the_way_of(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Balance { .. }, Self::Balance { .. }) => true,
+            (Self::Balance { .. }, Self::Balance { .. }) | (Self::ScrubStripes, Self::ScrubStripes) => true,
             (Self::Scrub { node, .. }, Self::Scrub { node: other, .. }) => {
                 node.is_none() || other.is_none() || node == other
             }
@@ -62,8 +65,12 @@ impl JobPlan {
                 Self::Decommission { node: other } | Self::Maintenance { node: other, .. },
             ) => node == other,
             (
-                Self::Balance { .. } | Self::Scrub { .. } | Self::Decommission { .. } | Self::Maintenance { .. },
-                Self::Balance { .. } | Self::Scrub { .. } | Self::Decommission { .. } | Self::Maintenance { .. },
+                Self::Balance { .. }
+                | Self::Scrub { .. }
+                | Self::ScrubStripes
+                | Self::Decommission { .. }
+                | Self::Maintenance { .. },
+                _,
             ) => false,
         }
     }

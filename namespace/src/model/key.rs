@@ -59,11 +59,14 @@
 //! | `+` snapshot key | nothing: the snapshot has an `O` row of this key, or is named in this `#` row |
 //! | `y` directory key 0 !version | [`VersionRow`](crate::model::VersionRow); without a version, the id of the null version |
 //! | `%` name | [`LifecycleRow`](crate::model::LifecycleRow): the rules of a bucket |
+//! | `1` stripe | [`StripeRow`](crate::model::stripe::StripeRow) |
+//! | `2` | [`ClassTable`](crate::model::class::ClassTable) |
 
 mod decode;
 mod journals;
 mod relay;
 mod snapshots;
+mod stripes;
 mod versions;
 
 use types::{BlockId, InodeId, JobId, NodeId, SessionId, StorageId, Timestamp, TrashId};
@@ -77,6 +80,7 @@ pub(crate) use decode::*;
 pub(crate) use journals::*;
 pub(crate) use relay::*;
 pub(crate) use snapshots::*;
+pub(crate) use stripes::*;
 pub(crate) use versions::*;
 
 /// The one row of counters.
@@ -92,6 +96,8 @@ pub(crate) const PAUSED_TASKS: &[u8] = b"j";
 pub(crate) const INCIDENTS: &[u8] = b"X";
 /// The one row of backup times.
 pub(crate) const BACKUPS: &[u8] = b"R";
+/// The one row of storage classes.
+pub(crate) const CLASSES: &[u8] = b"2";
 
 /// Aborted uploads share this many rows, so that their records need no expiry.
 const ABORTED_UPLOAD_SLOTS: u64 = 4096;

@@ -16,6 +16,8 @@ pub const MAX_INLINE: ByteSize = ByteSize::new(64 << 10);
 pub(crate) const MAX_MODE: u32 = 0o7777;
 /// Blocks that one change of attributes rewrites.
 pub(crate) const MAX_BLOCKS_CHANGED: u32 = 10_000;
+/// Extents that one change of a storage class visits, or one query of its progress. Tests meet it early.
+pub(crate) const MAX_RECLASSIFIED: usize = if cfg!(test) { 3 } else { 4096 };
 /// Blocks that one command allocates in advance, and that a session may hold so.
 pub(crate) const MAX_ALLOCATED: usize = 64;
 pub(crate) const MAX_PENDING: usize = 1024;

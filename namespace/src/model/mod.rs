@@ -9,6 +9,7 @@ pub mod background_task;
 pub mod backup;
 pub(crate) mod block;
 pub mod bucket;
+pub mod class;
 pub(crate) mod codec;
 pub(crate) mod delegation;
 pub(crate) mod directory;
@@ -38,6 +39,7 @@ pub(crate) mod rows;
 pub(crate) mod session;
 pub(crate) mod snapshot;
 pub(crate) mod spread;
+pub mod stripe;
 pub(crate) mod system;
 pub mod token_key;
 pub(crate) mod trash;
@@ -65,7 +67,7 @@ pub(crate) use delegation::{Delegation, DelegationRow, Grant, HolderRow, InodeRa
 pub(crate) use directory::{DirectoryProtection, DirectoryRow, LinkRow};
 pub(crate) use directory_policy::{DirectoryPolicy, DirectorySetting, EffectivePolicy, InheritedPolicy, IntendedPath};
 pub(crate) use effect::{Applied, Effect};
-pub(crate) use error::{Error, JournalError, SnapshotError, VersionError};
+pub(crate) use error::{Error, JournalError, SnapshotError, StorageClassError, StripeError, VersionError};
 pub(crate) use garbage::{GarbageRow, RemovalRow};
 pub(crate) use inode::{
     Attributes, Body, Data, EntryRow, FileBody, InodeRow, Kind, SpecialBody, SymlinkBody, Xattr, XattrRow,

@@ -1,6 +1,7 @@
 //! An object on its way to its key.
 
 use minicbor::{Decode, Encode};
+use types::storage_class::ClassId;
 use types::versioning::ObjectLock;
 use types::{InodeId, SnapshotId};
 
@@ -107,6 +108,9 @@ pub enum Content {
         layout: Layout,
         #[n(2)]
         source: Source,
+        /// Replaces the class of the layout, and that of the shared blocks. Needs level 3.
+        #[n(3)]
+        class: Option<ClassId>,
     },
     /// None: the key ends with a slash, and means the directory.
     #[n(2)]

@@ -1,6 +1,7 @@
 //! Multipart uploads and their parts.
 
 use minicbor::{Decode, Encode};
+use types::storage_class::ClassId;
 use types::versioning::ObjectLock;
 use types::{ByteSize, ClusterLevel, InodeId, Timestamp};
 
@@ -105,6 +106,9 @@ pub struct Completion {
     /// Needs level 3.
     #[n(9)]
     pub lock: Option<ObjectLock>,
+    /// Replaces the class of the upload and of the layout, also in shared blocks. Needs level 3.
+    #[n(10)]
+    pub class: Option<ClassId>,
 }
 
 impl Completion {
@@ -130,6 +134,9 @@ pub(crate) struct UploadRow {
     #[n(3)]
     #[cbor(with = "minicbor::bytes")]
     pub(crate) properties: Vec<u8>,
+    /// The class of the object, if the upload names one. Needs level 3.
+    #[n(4)]
+    pub(crate) class: Option<ClassId>,
 }
 
 /// A part: its extents are under its inode number.

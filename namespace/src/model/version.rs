@@ -77,7 +77,7 @@ pub(crate) struct LifecycleRow {
     pub(crate) rules: Vec<LifecycleRule>,
 }
 
-/// A version or an upload that a lifecycle rule has expired.
+/// A version, an upload, or the storage class of a version that a lifecycle rule has expired.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum ExpiredObject {
     #[n(0)]
@@ -95,5 +95,16 @@ pub enum ExpiredObject {
         key: Vec<u8>,
         #[n(1)]
         id: InodeId,
+    },
+    /// One step of a transition to another class, which covers the extents from `offset` on.
+    #[n(2)]
+    Class {
+        #[n(0)]
+        #[cbor(with = "minicbor::bytes")]
+        key: Vec<u8>,
+        #[n(1)]
+        version: VersionId,
+        #[n(2)]
+        offset: u64,
     },
 }

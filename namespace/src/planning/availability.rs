@@ -7,14 +7,18 @@ use types::NodeId;
 use crate::model::{BlockLocation, BlockRow, BlockState};
 use crate::planning::repair::{Availability, Facts, Liveness};
 
-fn is_running(location: &BlockLocation, facts: &Facts) -> bool {
+pub(super) fn is_running(location: &BlockLocation, facts: &Facts) -> bool {
     facts.members.get(&location.storage).is_some_and(|member| member.liveness <= Liveness::Held)
 }
 
-/// Returns the good replicas that readers can rely on. A datanode in maintenance may stop at any time.
+/// Returns whether readers can rely on a replica. A datanode in maintenance may stop at any time.
+pub(super) fn is_dependable(location: &BlockLocation, facts: &Facts) -> bool {
+    is_running(location, facts) && facts.standing(location.node) != Availability::Maintenance
+}
+
+/// Returns the good replicas that readers can rely on.
 pub fn dependable<'a>(row: &'a BlockRow, facts: &'a Facts) -> impl Iterator<Item = &'a BlockLocation> {
-    let stays = |location: &BlockLocation| facts.standing(location.node) != Availability::Maintenance;
-    row.replicas.iter().filter(move |location| is_running(location, facts) && stays(location))
+    row.replicas.iter().filter(|location| is_dependable(location, facts))
 }
 
 /// Returns whether one of the `stopping` datanodes serves a block that has no dependable replica on another one.

@@ -1,6 +1,6 @@
 //! Plans moves of replicas that even out how full the volumes are: facts and rows in, moves out.
 //!
-//! How full a volume is, is what its replicas take of its capacity. All volumes together that take part have a mean; each
+//! How full a volume is, is what its replicas take of its capacity. The volumes of one medium that take part have a mean; each
 //! should hold its share of it.
 //!
 //! 1. A block that is moved has all its copies before and after: the new one is made before the old one is given up.
@@ -9,20 +9,26 @@
 //!    length: planning comes to an end, and no byte moves twice.
 //! 4. Only what is well moves: repair comes first.
 //! 5. No move leaves less than a tenth of a disk free, whatever else is on it. Volumes on one disk share the rest equally.
+//! 6. No move changes the medium of a replica. The blocks of a stripe move as whole columns.
 
 pub mod foreground;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::storage_class::Medium;
 use types::{BlockId, ByteSize, GenStamp, NodeId, StorageId};
 
+use crate::model::stripe::{Column, Stripe};
 use crate::model::{BlockLocation, BlockRow, BlockState};
+use crate::planning::placement::Candidate;
 use crate::planning::repair::{self, Availability, Facts, Liveness, Member};
+use crate::planning::stripes;
 
 /// The share of a disk that moves leave free (invariant 5).
 const HEADROOM_PERCENT: u64 = 10;
 
-/// One replica to be moved.
+/// One replica to be moved, or a column of a stripe under the name of its first block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Move {
     pub block: BlockId,
@@ -36,6 +42,7 @@ pub struct Move {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Volume {
     pub location: BlockLocation,
+    pub medium: Medium,
     pub capacity: u64,
     /// By replicas, with what is planned.
     pub used: u64,
@@ -85,10 +92,15 @@ pub struct Plan {
 }
 
 /// Whether a volume takes part: what is suspect or leaves neither gives nor takes.
-fn takes_part(member: &Member, facts: &Facts) -> bool {
+pub(super) fn takes_part(member: &Member, facts: &Facts) -> bool {
     member.liveness == Liveness::Alive
         && facts.availability(member.candidate.location) == Availability::InService
         && member.candidate.capacity > ByteSize::ZERO
+}
+
+/// Returns the bytes that moves may add to a disk (invariant 5).
+pub(super) const fn room(volume: &Candidate) -> u64 {
+    volume.free.get().saturating_sub(volume.capacity.get() / 100 * HEADROOM_PERCENT)
 }
 
 /// The volumes that take part. When others do, a plan is out of date.
@@ -117,22 +129,31 @@ impl Plan {
     pub fn new(facts: &Facts, used: &BTreeMap<StorageId, u64>, threshold_permille: u32) -> Self {
         let of = |storage: &StorageId| used.get(storage).copied().unwrap_or_default();
         let parts = || facts.members.iter().filter(|(_, member)| takes_part(member, facts));
-        let all_used: u128 = parts().map(|(storage, _)| u128::from(of(storage))).sum();
-        let all: u128 = parts().map(|(_, member)| u128::from(member.candidate.capacity.get())).sum();
+        let totals = |medium: Option<Medium>| {
+            parts().filter(|(_, member)| member.candidate.has_medium(medium)).fold(
+                (0, 0),
+                |(used, all), (storage, member)| {
+                    (used + u128::from(of(storage)), all + u128::from(member.candidate.capacity.get()))
+                },
+            )
+        };
+        let media: BTreeMap<Medium, (u128, u128)> = Medium::ALL.map(|medium| (medium, totals(Some(medium)))).into();
         let volume = |(storage, member): (&StorageId, &Member)| {
             let capacity = member.candidate.capacity.get();
+            let (all_used, all) = media[&member.candidate.medium];
             let share = all_used * u128::from(capacity) / all.max(1);
-            let room = member.candidate.free.get().saturating_sub(capacity / 100 * HEADROOM_PERCENT);
             let volume = Volume {
                 location: member.candidate.location,
+                medium: member.candidate.medium,
                 capacity,
                 used: of(storage),
                 used_before: of(storage),
-                room: room / facts.volumes_on_disk_of(*storage).count() as u64,
+                room: room(&member.candidate) / facts.volumes_on_disk_of(*storage).count() as u64,
                 share: u64::try_from(share).unwrap_or(u64::MAX),
             };
             (*storage, volume)
         };
+        let (all_used, all) = totals(None);
         let mean = u64::try_from(all_used * 1_000_000 / all.max(1)).unwrap_or(u64::MAX);
         Self { volumes: parts().map(volume).collect(), threshold_permille, mean }
     }
@@ -158,24 +179,50 @@ impl Plan {
 
     /// What to move of a block, if anything; the plan counts on it from then on.
     pub fn consider(&mut self, block: BlockId, row: &BlockRow, facts: &Facts) -> Option<Move> {
-        let length = row.length.get();
-        if length == 0 || !is_well(row, facts) {
+        if row.length == ByteSize::ZERO || !is_well(row, facts) {
             return None;
         }
-        let gives = |location: &&BlockLocation| {
-            self.volumes.get(&location.storage).is_some_and(|volume| volume.surplus() >= length)
-        };
-        let takes = |volume: &&Volume| volume.deficit() >= length && volume.room >= length;
-        let outside = |storage: &StorageId| self.volumes.get(storage).is_some_and(|volume| self.is_outside(volume));
-        let distance = |storage: &StorageId| self.volumes.get(storage).map_or(0, Volume::distance);
-        let pairs = row.replicas.iter().filter(gives).flat_map(|source| {
-            let targets = self.volumes.values().filter(takes).map(|volume| volume.location);
-            targets.map(move |target| (*source, target))
-        });
-        let (source, target) = pairs
-            .filter(|(source, target)| outside(&source.storage) || outside(&target.storage))
-            .filter(|(source, target)| keeps_the_rules(row, *source, *target, facts))
-            .max_by_key(|(source, target)| (distance(&source.storage), distance(&target.storage)))?;
+        let is_allowed = |source, target| keeps_the_rules(row, source, target, facts);
+        let (source, target) = self.choose(&row.replicas, row.length.get(), is_allowed)?;
+        Some(Move { block, generation: row.generation, length: row.length, source, target })
+    }
+
+    /// Returns the column of a stripe to move, if any. The plan counts on it from then on.
+    pub fn consider_stripe(&mut self, stripe: &Stripe, facts: &Facts) -> Option<Move> {
+        let mut columns: Vec<&Column> = stripe.columns.iter().filter(|_| stripes::is_settled(stripe, facts)).collect();
+        columns.sort_by_key(|column| Reverse(self.volumes.get(&column.home.storage).map_or(0, Volume::surplus)));
+        columns.into_iter().find_map(|column| {
+            let is_allowed = |_, target| stripes::may_move(stripe, column, target, facts);
+            let (source, target) = self.choose(&[column.home], column.bytes(), is_allowed)?;
+            let (block, row) = &column.blocks[0];
+            Some(Move {
+                block: *block,
+                generation: row.generation,
+                length: ByteSize::new(column.bytes()),
+                source,
+                target,
+            })
+        })
+    }
+
+    /// Chooses the source and the target for `length` bytes, and counts the move.
+    fn choose(
+        &mut self,
+        sources: &[BlockLocation],
+        length: u64,
+        is_allowed: impl Fn(BlockLocation, BlockLocation) -> bool,
+    ) -> Option<(BlockLocation, BlockLocation)> {
+        let sources = sources.iter().filter_map(|location| self.volumes.get(&location.storage));
+        let targets = || self.volumes().filter(|volume| volume.deficit() >= length && volume.room >= length);
+        let (source, target) = sources
+            .filter(|source| source.surplus() >= length)
+            .flat_map(|source| targets().map(move |target| (source, target)))
+            .filter(|(source, target)| {
+                source.medium == target.medium && (self.is_outside(source) || self.is_outside(target))
+            })
+            .filter(|(source, target)| is_allowed(source.location, target.location))
+            .max_by_key(|(source, target)| (source.distance(), target.distance()))
+            .map(|(source, target)| (source.location, target.location))?;
         let mut change = |location: BlockLocation, change: &dyn Fn(&mut Volume)| {
             change(self.volumes.get_mut(&location.storage).expect("both were found among the volumes"));
         };
@@ -184,14 +231,15 @@ impl Plan {
             volume.used += length;
             volume.room -= length;
         });
-        Some(Move { block, generation: row.generation, length: row.length, source, target })
+        Some((source, target))
     }
 }
 
 /// Invariant 4.
-fn is_well(row: &BlockRow, facts: &Facts) -> bool {
+pub(super) fn is_well(row: &BlockRow, facts: &Facts) -> bool {
     let health = repair::health(row, facts);
     row.state == BlockState::Committed
+        && row.stripe.is_none()
         && row.recovery.is_none()
         && row.bad.is_empty()
         && health.unreachable == 0
@@ -200,7 +248,7 @@ fn is_well(row: &BlockRow, facts: &Facts) -> bool {
 }
 
 /// Invariant 2.
-fn keeps_the_rules(row: &BlockRow, source: BlockLocation, target: BlockLocation, facts: &Facts) -> bool {
+pub(super) fn keeps_the_rules(row: &BlockRow, source: BlockLocation, target: BlockLocation, facts: &Facts) -> bool {
     let member = |location: &BlockLocation| facts.members.get(&location.storage);
     let Some(new) = member(&target) else { return false };
     if row.is_listed_on(target.storage) {
@@ -223,6 +271,13 @@ pub fn is_sound(step: &Move, row: &BlockRow, facts: &Facts) -> bool {
         && takes(&step.source)
         && takes(&step.target)
         && keeps_the_rules(row, step.source, step.target, facts)
+}
+
+/// Returns whether the planned move of a column still makes sense for its stripe.
+pub fn is_sound_column(step: &Move, stripe: &Stripe, facts: &Facts) -> bool {
+    let column = stripe.columns.iter().find(|column| column.home == step.source);
+    stripes::is_settled(stripe, facts)
+        && column.is_some_and(|column| stripes::may_move(stripe, column, step.target, facts))
 }
 
 /// Whether the source may be given up, now that the copy on the target is made: enough others answer, and stay (invariant 1).

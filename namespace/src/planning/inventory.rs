@@ -153,6 +153,10 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
     if repair::health(row, facts).short() || availability::dependable(row, facts).count() < row.copies() {
         return if fits { Verdict::Adopt } else { Verdict::Wait };
     }
+    // After a restore, the one listed replica may no longer exist. Repair reads it before it removes this one.
+    if row.stripe.is_some() && fits {
+        return Verdict::Adopt;
+    }
     // A newer generation than the state knows is not for this state to judge.
     if stored.generation <= row.generation { Verdict::Drop } else { Verdict::Wait }
 }

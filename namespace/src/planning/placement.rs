@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use types::storage_class::Medium;
 use types::{ByteSize, NodeId, StorageId};
 
 use crate::model::{BlockLocation, SpreadRule};
@@ -18,10 +19,18 @@ pub struct Candidate {
     pub location: BlockLocation,
     pub host: String,
     pub rack: String,
+    pub medium: Medium,
     pub capacity: ByteSize,
     pub free: ByteSize,
     /// Blocks being written there now.
     pub writers: u32,
+}
+
+impl Candidate {
+    /// Returns whether the volume has this medium, or none is requested.
+    pub fn has_medium(&self, medium: Option<Medium>) -> bool {
+        medium.is_none_or(|medium| medium == self.medium)
+    }
 }
 
 /// What keeps new replicas away, or draws them: a replica that exists or has just been chosen.
@@ -96,7 +105,7 @@ fn dominant_host<'a>(candidates: impl Iterator<Item = &'a Candidate>, replicas: 
 }
 
 /// Weighted rendezvous hashing: a candidate has the lowest draw with a probability that is proportional to its weight.
-fn draw(candidate: &Candidate, seed: u64) -> u64 {
+pub(super) fn draw(candidate: &Candidate, seed: u64) -> u64 {
     let weight = candidate.free.get().max(1) as f64 / (1.0 + f64::from(candidate.writers));
     let uniform = ((turn(candidate.location, seed) >> 11) + 1) as f64 / (1_u64 << 53) as f64;
     // Non-negative floats have the order of their bits.

@@ -14,8 +14,10 @@ pub mod stability;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::storage_class::Medium;
 use types::{BlockId, NodeId, StorageId, Timestamp};
 
+use crate::model::class::{ClassTable, StorageGoal};
 use crate::model::{BlockLocation, BlockRow, BlockState, Service, SpreadRule};
 use crate::planning::placement::{self, Candidate, Neighbour};
 
@@ -67,6 +69,9 @@ pub struct Facts {
     pub disks: BTreeMap<StorageId, u64>,
     /// Of blocks that say nothing else.
     pub policy: SpreadRule,
+    pub classes: ClassTable,
+    /// The time from which the ages of blocks are counted.
+    pub now: Timestamp,
 }
 
 /// One thing to do for a block.
@@ -89,6 +94,11 @@ pub struct Urgency {
     pub live: usize,
     /// Racks that those are in.
     pub racks: usize,
+}
+
+impl Urgency {
+    /// The urgency of a move, which comes after every repair.
+    pub const LOWEST: Self = Self { tidying: true, live: usize::MAX, racks: usize::MAX };
 }
 
 /// How a block stands.
@@ -135,10 +145,15 @@ pub fn is_crowded(row: &BlockRow, facts: &Facts) -> bool {
     hosts(counted()) >= wanted && racks.len() < rule.racks(wanted)
 }
 
+/// Returns whether a block has a replica on another medium than its class requests.
+pub fn is_misplaced(row: &BlockRow, facts: &Facts) -> bool {
+    facts.misplaced(row, facts.goal(row).stage.medium).next().is_some()
+}
+
 /// What to do next for a block, and how urgent it is; nothing for one that is well, cannot be read anywhere, or is not
-/// written to its end yet.
+/// written to its end yet. Blocks of stripes are planned together, in module `stripes`.
 pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<(Urgency, RepairStep)> {
-    if row.state != BlockState::Committed {
+    if row.state != BlockState::Committed || row.stripe.is_some() {
         return None;
     }
     let live: Vec<&Member> = row.replicas.iter().filter_map(|location| facts.live(location)).collect();
@@ -150,7 +165,7 @@ pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<
     }
     let counted: Vec<&Member> = row.replicas.iter().filter_map(|location| facts.counted(location)).collect();
     if hosts(counted.iter().copied()) < wanted {
-        let copy = |liveness| copy(block, row, facts, (&live, &counted), &|member| member.liveness == liveness, seed);
+        let copy = |liveness| copy(block, row, facts, &counted, &|member| member.liveness == liveness, seed);
         let copy = copy(Liveness::Alive).or_else(|| copy(Liveness::Held));
         return Some((urgency(false), copy.or_else(|| make_room(row))?));
     }
@@ -161,7 +176,7 @@ pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<
     }
     // What is away for a while is in its rack still.
     if sure.len() <= wanted
-        && let Some(work) = spread(block, row, facts, (&live, &counted), seed)
+        && let Some(work) = spread(block, row, facts, &counted, seed)
     {
         return Some((urgency(false), work));
     }
@@ -190,13 +205,37 @@ impl Facts {
         others.map(|(other, _)| *other).chain([storage])
     }
 
+    /// Returns the replicas that can be copied, best first.
+    pub fn sources<'a>(&self, replicas: impl IntoIterator<Item = &'a BlockLocation>) -> Vec<BlockLocation> {
+        let mut live: Vec<&Member> = replicas.into_iter().filter_map(|location| self.live(location)).collect();
+        live.sort_by_key(|member| (member.liveness, member.candidate.writers, member.candidate.location.storage));
+        live.iter().map(|member| member.candidate.location).collect()
+    }
+
+    /// Returns the storage that its class requests for a block.
+    pub fn goal(&self, row: &BlockRow) -> StorageGoal {
+        self.classes.goal(row, self.now)
+    }
+
+    /// Returns the replicas that are not on a medium, if one is requested.
+    pub fn misplaced<'a>(
+        &'a self,
+        row: &'a BlockRow,
+        medium: Option<Medium>,
+    ) -> impl Iterator<Item = &'a BlockLocation> {
+        let is_elsewhere = move |location: &&BlockLocation| {
+            self.members.get(&location.storage).is_some_and(|member| !member.candidate.has_medium(medium))
+        };
+        row.replicas.iter().filter(is_elsewhere)
+    }
+
     /// The storage of a replica, if it answers.
-    fn live(&self, location: &BlockLocation) -> Option<&Member> {
+    pub fn live(&self, location: &BlockLocation) -> Option<&Member> {
         self.members.get(&location.storage).filter(|member| member.liveness != Liveness::Dead)
     }
 
     /// The storage of a replica that counts (invariant 4).
-    fn counted(&self, location: &BlockLocation) -> Option<&Member> {
+    pub(super) fn counted(&self, location: &BlockLocation) -> Option<&Member> {
         let counts = |member: &&Member| match self.availability(*location) {
             Availability::InService => member.liveness != Liveness::Dead,
             Availability::Draining => false,
@@ -237,18 +276,12 @@ impl Facts {
 
 /// Enough copies are there: one more in another rack, if those that count share too few (invariant 5). One at a time: what
 /// makes up for this one is taken away first.
-fn spread(
-    block: BlockId,
-    row: &BlockRow,
-    facts: &Facts,
-    (live, counted): (&[&Member], &[&Member]),
-    seed: u64,
-) -> Option<RepairStep> {
+fn spread(block: BlockId, row: &BlockRow, facts: &Facts, counted: &[&Member], seed: u64) -> Option<RepairStep> {
     let used: BTreeSet<&str> = counted.iter().map(|member| member.candidate.rack.as_str()).collect();
     let elsewhere =
         |member: &Member| member.liveness == Liveness::Alive && !used.contains(member.candidate.rack.as_str());
     let enough = used.len() >= facts.rule(row).racks(row.copies());
-    if enough { None } else { copy(block, row, facts, (live, counted), &elsewhere, seed) }
+    if enough { None } else { copy(block, row, facts, counted, &elsewhere, seed) }
 }
 
 /// One more copy, if there is a place for it that will do.
@@ -256,26 +289,27 @@ fn copy(
     block: BlockId,
     row: &BlockRow,
     facts: &Facts,
-    (live, counted): (&[&Member], &[&Member]),
+    counted: &[&Member],
     will_do: &dyn Fn(&Member) -> bool,
     seed: u64,
 ) -> Option<RepairStep> {
     let may_hold = |member: &&Member| {
         will_do(member) && member.candidate.free >= row.length && facts.admits(&member.candidate, row)
     };
-    let candidates: Vec<Candidate> =
+    let mut candidates: Vec<Candidate> =
         facts.members.values().filter(may_hold).map(|member| member.candidate.clone()).collect();
+    let medium = facts.goal(row).stage.medium;
+    if candidates.iter().any(|candidate| candidate.has_medium(medium)) {
+        candidates.retain(|candidate| candidate.has_medium(medium));
+    }
     let neighbours: Vec<Neighbour<'_>> =
         counted.iter().map(|member| Neighbour { host: &member.candidate.host, rack: &member.candidate.rack }).collect();
     let target = *placement::extend(&candidates, &neighbours, 1, None, facts.rule(row), turns(block, seed)).first()?;
-    let mut sources = live.to_vec();
-    sources.sort_by_key(|member| (member.liveness, member.candidate.writers, member.candidate.location.storage));
-    let sources = sources.iter().map(|member| member.candidate.location).collect();
-    Some(RepairStep::Copy { sources, target })
+    Some(RepairStep::Copy { sources: facts.sources(&row.replicas), target })
 }
 
 /// Blocks differ in their seed, or all copies of a lost disk would go to one place, and all surplus come from one.
-fn turns(block: BlockId, seed: u64) -> u64 {
+pub(super) fn turns(block: BlockId, seed: u64) -> u64 {
     seed ^ block.inode().get().rotate_left(32) ^ u64::from(block.number())
 }
 
@@ -299,6 +333,7 @@ fn tidy(row: &BlockRow, facts: &Facts, live: &[&Member], wanted: usize, seed: u6
     if live.len() <= wanted {
         return None;
     }
+    let medium = facts.goal(row).stage.medium;
     let excess = live.iter().max_by_key(|member| {
         let others = || live.iter().filter(|other| other.candidate.location != member.candidate.location);
         let same_host = others().filter(|other| other.candidate.host == member.candidate.host).count();
@@ -307,7 +342,7 @@ fn tidy(row: &BlockRow, facts: &Facts, live: &[&Member], wanted: usize, seed: u6
         // room take turns.
         let room = member.candidate.free.get().checked_ilog2();
         let turn = placement::turn(member.candidate.location, seed);
-        (same_host, same_rack, member.liveness, Reverse(room), turn)
+        (same_host, same_rack, member.liveness, !member.candidate.has_medium(medium), Reverse(room), turn)
     });
     excess.map(|member| RepairStep::RemoveExcess { replica: member.candidate.location })
 }

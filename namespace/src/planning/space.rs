@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use types::ByteSize;
+use types::storage_class::ErasureCode;
 
 /// A volume that may get new replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +27,12 @@ pub fn writable(volumes: &[VolumeSpace<'_>], replicas: u8, least: u8) -> ByteSiz
         hosts.iter_mut().for_each(|bytes| *bytes = bytes.saturating_sub(length));
     }
     ByteSize::new(u64::try_from(total).unwrap_or(u64::MAX))
+}
+
+/// Returns the length of the coded blocks that fit, with at most one column of a stripe on each host.
+pub fn coded(volumes: &[VolumeSpace<'_>], code: ErasureCode) -> ByteSize {
+    let length = longest(&by_host(volumes), code.width() as u8) * code.data() as u128;
+    ByteSize::new(u64::try_from(length).unwrap_or(u64::MAX))
 }
 
 /// Returns the bytes of each host, the largest first. Volumes on one file system share it equally.
@@ -72,6 +79,12 @@ mod tests {
     }
 
     #[test]
+    fn coded_space_needs_a_host_for_each_column() {
+        let fits = |sizes: &[u64]| coded(&volumes(sizes, None), ErasureCode::new(4, 2).expect("allowed")).get();
+        assert_eq!([fits(&[60; 7]), fits(&[900, 60, 60, 60, 60, 60]), fits(&[60; 5])], [280, 240, 0]);
+    }
+
+    #[test]
     fn a_shared_disk_counts_once() {
         assert_eq!(writable(&volumes(&[900, 900, 900], Some(7)), 3, 2).get(), 300);
     }
@@ -82,6 +95,7 @@ mod tests {
             location: BlockLocation { node: NodeId::new(id.into()), storage: StorageId::from_bytes([id; 16]) },
             host: volume.host.to_owned(),
             rack: "/r".to_owned(),
+            medium: Default::default(),
             capacity: volume.bytes,
             free: volume.bytes,
             writers: 0,

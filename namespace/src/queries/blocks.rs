@@ -3,6 +3,7 @@
 use types::{BlockId, ByteSize, InodeId, StorageId, Timestamp};
 
 use crate::model::codec::{self, EMPTY};
+use crate::model::stripe::{ProtectedData, Stripe};
 use crate::model::{BlockRow, DeletedReplica, ExtentRow, JoinedExtent, RemovalRow, Rows, View, ViewError, key};
 
 /// At most `limit` blocks of the whole cluster, in the order of their ids, that follow `after`.
@@ -13,6 +14,33 @@ pub fn blocks(view: &impl View, after: Option<BlockId>, limit: usize) -> Result<
     }
     let rows = view.page(&range, limit)?;
     rows.into_iter().map(|(key, value)| Ok((key::block_of(&key)?, codec::decode(&key, &value)?))).collect()
+}
+
+/// Returns the blocks and stripes that follow `after`, until about `limit` rows are read, and the position from which to continue. A stripe
+/// stands in the place of its first parity block.
+pub fn protected_data(
+    view: &impl View,
+    after: Option<BlockId>,
+    limit: usize,
+) -> Result<(Vec<ProtectedData>, Option<BlockId>), ViewError> {
+    let page = blocks(view, after, limit)?;
+    let (mut found, mut rows) = (Vec::new(), 0);
+    for (block, row) in page {
+        rows += 1;
+        match row.stripe {
+            None => found.push(ProtectedData::Block(block, row)),
+            Some(id) if block == id.parity_block(0) => {
+                let stripe = Stripe::load(view, id)?;
+                rows += stripe.iter().flat_map(Stripe::members).count();
+                found.extend(stripe.map(ProtectedData::Stripe));
+            }
+            Some(_) => {}
+        }
+        if rows >= limit {
+            return Ok((found, Some(block)));
+        }
+    }
+    Ok((found, None))
 }
 
 /// At most `limit` extents of all files, by inode and offset, after this one.

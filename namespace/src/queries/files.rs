@@ -1,8 +1,11 @@
 //! Files, directories and their attributes.
 
+use std::collections::BTreeMap;
+
 use types::{ByteSize, InodeId};
 
 use crate::model::key::{self, Range};
+use crate::model::stripe;
 use crate::model::{
     Attributes, BlockRow, Body, Data, Error, ExtentRow, FileBody, InodeRow, LocatedBlock, QueryError, Right, Rows,
     View, ViewError, Where, codec, path,
@@ -226,7 +229,7 @@ fn located(
     if let Some((key, _)) = view.last(&key::extent(inode, 0), &range.from)? {
         range.from = key;
     }
-    let mut found = Vec::new();
+    let (mut found, mut decoders) = (Vec::new(), BTreeMap::new());
     loop {
         let page = view.page(&range, EXTENT_PAGE)?;
         let Some((last, _)) = page.last() else { return Ok((found, end)) };
@@ -244,7 +247,14 @@ fn located(
                 return Ok((found, offset));
             }
             let ExtentRow { block, block_offset, .. } = extent;
-            found.push(LocatedBlock { block, offset, length, block_offset, row });
+            let decoders = match row.stripe {
+                Some(id) if !decoders.contains_key(&id) => {
+                    decoders.entry(id).or_insert(stripe::decoders(view, id)?).clone()
+                }
+                Some(id) => decoders[&id].clone(),
+                None => Vec::new(),
+            };
+            found.push(LocatedBlock { block, offset, length, block_offset, row, decoders });
         }
         if !more {
             return Ok((found, end));

@@ -1,6 +1,7 @@
 //! Questions about a state that change nothing. Any member answers them.
 
 mod blocks;
+mod classes;
 mod cluster;
 mod difference;
 mod files;
@@ -13,9 +14,12 @@ mod uploads;
 mod writers;
 
 pub use crate::model::rows::nodes;
+pub use crate::rules::classes::latest_commit;
 pub use blocks::{
-    all_extents, block, blocks, due_deletes, garbage_pending, removals, removals_with_lengths, was_handed_out,
+    all_extents, block, blocks, due_deletes, garbage_pending, protected_data, removals, removals_with_lengths,
+    was_handed_out,
 };
+pub use classes::{FileBlocks, file_blocks};
 pub use cluster::{cluster, draining_volumes, level, supergroup, time, token_keys, totals};
 pub use difference::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, difference};
 pub use files::{

@@ -1,5 +1,6 @@
 //! Questions about multipart uploads.
 
+use types::storage_class::ClassId;
 use types::{ByteSize, InodeId, Timestamp};
 
 use crate::model::{PartRow, QueryError, Right, Rows, UploadName, UploadRow, View, ViewError, codec, key};
@@ -50,6 +51,8 @@ pub struct Upload {
     pub gid: u32,
     /// What was said when it was begun.
     pub properties: Vec<u8>,
+    /// The class of the object, if the upload names one.
+    pub class: Option<ClassId>,
 }
 
 /// An upload, and some of its parts.
@@ -149,8 +152,8 @@ fn rolled_up<'k>(name: &'k [u8], query: &UploadQuery<'_>) -> Option<&'k [u8]> {
 }
 
 fn upload_of(name: &[u8], id: InodeId, row: UploadRow) -> Upload {
-    let UploadRow { initiated, uid, gid, properties } = row;
-    Upload { key: name.to_vec(), id, initiated, uid, gid, properties }
+    let UploadRow { initiated, uid, gid, properties, class } = row;
+    Upload { key: name.to_vec(), id, initiated, uid, gid, properties, class }
 }
 
 /// An upload, and at most `limit` of its parts that follow the number `after`.

@@ -1,4 +1,4 @@
-//! What a directory says of the files that are made below it: how many copies, and over which racks.
+//! What a directory says of the files that are made below it: how many copies, over which racks, and which storage class.
 //!
 //! 1. The nearest directory above that says something decides, for each field by itself.
 //! 2. It decides when a file is made. The file keeps what it was made with, wherever it is moved and whatever is said later.
@@ -19,10 +19,11 @@ pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<InheritedP
     let mut found = InheritedPolicy::default();
     let mut at = directory;
     while let Some(row) = view.directory(at)? {
-        let DirectoryPolicy { replication, spread } = row.policy.unwrap_or_default();
+        let DirectoryPolicy { replication, spread, class } = row.policy.unwrap_or_default();
         found.replication = found.replication.or(replication.map(|count| (count, at)));
         found.spread = found.spread.or(spread.map(|rule| (rule, at)));
-        if found.replication.is_some() && found.spread.is_some() {
+        found.class = found.class.or(class.map(|class| (class, at)));
+        if found.replication.is_some() && found.spread.is_some() && found.class.is_some() {
             break;
         }
         at = row.parent;
@@ -36,11 +37,12 @@ pub fn in_force(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<E
     if row.body != Body::Directory {
         return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
     }
-    let InheritedPolicy { replication, spread } = nearest(view, row.inode)?;
+    let InheritedPolicy { replication, spread, class } = nearest(view, row.inode)?;
     let path = |directory| Ok::<_, ViewError>(resolve::path_to(view, directory)?.unwrap_or_default());
     Ok(EffectivePolicy {
         replication: replication.map(|(count, from)| Ok::<_, ViewError>((count, path(from)?))).transpose()?,
         spread: spread.map(|(rule, from)| Ok::<_, ViewError>((rule, path(from)?))).transpose()?,
+        class: class.map(|(class, from)| Ok::<_, ViewError>((class, path(from)?))).transpose()?,
     })
 }
 

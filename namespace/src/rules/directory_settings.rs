@@ -17,6 +17,7 @@ pub(crate) fn set_policy<V: View>(
     match setting {
         DirectorySetting::Replication { count } => policy.replication = count,
         DirectorySetting::Spread { rule } => policy.spread = rule,
+        DirectorySetting::Class { class } => policy.class = class,
     }
     directory.policy = (policy != DirectoryPolicy::default()).then_some(policy);
     directory.ctime = txn.now;

@@ -3,7 +3,7 @@
 //! 1. Extents of a file do not overlap, and none ends behind its length. None is empty but that of a block being written,
 //!    whose row knows how much of it is visible.
 //! 2. The live bytes of a block are those that extents hold, of all files together. At zero it is dropped in the same command,
-//!    unless a snapshot has preserved an extent in it.
+//!    unless a snapshot has preserved an extent in it or it is in a stripe.
 
 use types::{BlockId, BlockOffset, ByteSize, InodeId, Timestamp};
 
@@ -178,8 +178,13 @@ pub(crate) fn release<V: View>(
     Ok(())
 }
 
-/// A block goes, and its replicas leave the disks at `due`.
+/// A block goes, and its replicas leave the disks at `due`. A member of a stripe is only marked as dead, because the others need it.
 pub(crate) fn drop_block<V: View>(txn: &mut Transaction<'_, V>, block: BlockId, row: &BlockRow, due: Timestamp) {
+    if row.stripe.is_some() {
+        let dead = BlockRow { live: ByteSize::ZERO, dead_at: Some(txn.now), delete_at: Some(due), ..row.clone() };
+        txn.put_block(block, &dead);
+        return;
+    }
     let removed = DeletedReplica { due, block, generation: row.newest_generation() };
     // Those that are leaving have their removal scheduled already.
     for location in row.replicas.iter().chain(&row.bad) {

@@ -8,6 +8,7 @@ pub(crate) mod acl;
 pub(crate) mod acl_xattr;
 pub(crate) mod bucket;
 pub(crate) mod calls;
+pub(crate) mod classes;
 pub(crate) mod content;
 pub(crate) mod delegation_guard;
 pub(crate) mod delegations;

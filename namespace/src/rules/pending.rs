@@ -3,6 +3,7 @@
 //! Such a block has an `a` row under its session. It ends in one of three ways: committed into a file, released, or freed
 //! with the session. Nobody has seen a byte of one that is not committed.
 
+use types::storage_class::ClassId;
 use types::{BlockId, ByteSize, SessionId};
 
 use crate::model::limits::{MAX_ALLOCATED, MAX_PENDING};
@@ -11,7 +12,7 @@ use crate::model::{
     ViewError, key,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{extents, writer};
+use crate::rules::{classes, extents, writer};
 
 /// Allocates one block for each of the chains. Their ids are those of an inode that no file gets.
 pub(crate) fn allocate<V: View>(
@@ -32,19 +33,7 @@ pub(crate) fn allocate<V: View>(
     for (number, targets) in (0..).zip(chains) {
         writer::check_targets(inode, targets)?;
         let block = BlockId::new(inode, number);
-        let row = BlockRow {
-            generation: txn.first_generation(),
-            length: ByteSize::ZERO,
-            state: BlockState::Pending,
-            wanted,
-            replicas: targets.clone(),
-            bad: Vec::new(),
-            leaving: Vec::new(),
-            recovery: None,
-            live: ByteSize::ZERO,
-            spread: None,
-            preserved: None,
-        };
+        let row = BlockRow::new(txn.first_generation(), BlockState::Pending, wanted, targets.clone());
         txn.put_block(block, &row);
         txn.mark(key::pending(session, block));
         txn.system.blocks += 1;
@@ -57,6 +46,7 @@ pub(crate) fn allocate<V: View>(
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CommitTerms {
     pub(crate) wanted: BlockRequirements,
+    pub(crate) class: Option<ClassId>,
     pub(crate) min_replicas: u8,
     pub(crate) longest: ByteSize,
 }
@@ -73,7 +63,8 @@ pub(crate) fn commit<V: View>(txn: &mut Transaction<'_, V>, done: &BlockDone, te
     }
     let (kept, unfinished) = Transaction::<V>::split(&row, block, &done.replicas)?;
     writer::check_finished(block, kept.len(), terms.min_replicas, terms.wanted.replicas)?;
-    row.state = BlockState::Committed;
+    classes::mark_committed(txn, &mut row);
+    row.class = terms.class;
     row.length = done.length;
     row.set_wanted(terms.wanted);
     row.replicas = kept;
@@ -89,10 +80,16 @@ pub(crate) fn commit<V: View>(txn: &mut Transaction<'_, V>, done: &BlockDone, te
 
 /// Gives a block back that is not wanted any more.
 pub(crate) fn release<V: View>(txn: &mut Transaction<'_, V>, block: BlockId) -> Outcome<()> {
-    let (key, row) = of_session(txn, block)?;
-    txn.remove(key);
+    let row = take(txn, block)?;
     extents::drop_block(txn, block, &row, txn.now);
     Ok(())
+}
+
+/// Takes a block from the session, and returns its row. The caller gives it another owner or drops it.
+pub(crate) fn take<V: View>(txn: &mut Transaction<'_, V>, block: BlockId) -> Outcome<BlockRow> {
+    let (key, row) = of_session(txn, block)?;
+    txn.remove(key);
+    Ok(row)
 }
 
 /// Frees what is left of an ended session's blocks, at most `budget`. True: none is left.

@@ -69,7 +69,7 @@ fn immutable(view: &impl View, inode: InodeId) -> Result<VersionError, ViewError
     Ok(VersionError::Immutable { place })
 }
 
-/// Returns whether two rows differ only in rights, tags, access times, the layout of extents, or by more replicas.
+/// Returns whether two rows differ only in rights, tags, access times, the layout of extents, the storage class, or by more replicas.
 fn is_same_version(old: &InodeRow, new: &InodeRow) -> bool {
     let replication = |row: &InodeRow| row.need_file().map_or(0, |file| file.replication);
     let essence = |row: &InodeRow| {
@@ -77,7 +77,7 @@ fn is_same_version(old: &InodeRow, new: &InodeRow) -> bool {
         row.set_ctime(Timestamp::EPOCH);
         row.xattrs.get_or_insert_default().retain(|xattr| !MUTABLE_XATTRS.contains(&xattr.name.as_slice()));
         if let Body::File(file) = &mut row.body {
-            (file.replication, file.holes) = (0, None);
+            (file.replication, file.holes, file.class) = (0, None, None);
             if let Data::Blocks { extents, .. } = &mut file.data {
                 *extents = 0;
             }

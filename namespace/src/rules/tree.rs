@@ -9,7 +9,7 @@ use crate::model::{
 use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{directory_settings, garbage, names, protection, resolve, xattr};
+use crate::rules::{classes, directory_settings, garbage, names, protection, resolve, xattr};
 
 /// The mode of parents that are made because they are missing, where no default access control list decides.
 const PARENT_MODE: u32 = 0o777;
@@ -379,6 +379,7 @@ pub(crate) struct NewFile {
 pub(crate) fn new_file<V: View>(txn: &mut Transaction<'_, V>, new: NewFile) -> Outcome<InodeRow> {
     check_mode(new.ownership.mode)?;
     check_replication(new.layout.replication)?;
+    classes::check(&txn.rows, new.layout.class)?;
     let block_size = new.layout.block_size;
     if block_size == ByteSize::ZERO || block_size > limits::MAX_BLOCK_SIZE {
         return Err(Error::BadBlockSize { block_size, limit: limits::MAX_BLOCK_SIZE }.into());
@@ -394,6 +395,7 @@ pub(crate) fn new_file<V: View>(txn: &mut Transaction<'_, V>, new: NewFile) -> O
         changes: 0,
         holes: None,
         spread: new.layout.spread,
+        class: new.layout.class,
     };
     let ownership = txn.caller.ownership(new.ownership);
     Ok(InodeRow::new(txn.next_inode(), ownership, txn.now, Body::File(file)))

@@ -11,7 +11,7 @@ use crate::model::{
 };
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{accounting, garbage, xattr};
+use crate::rules::{accounting, classes, garbage, xattr};
 
 pub(crate) struct OpenFile {
     pub(crate) row: InodeRow,
@@ -348,7 +348,7 @@ impl OpenFile {
         block: BlockId,
         mut row: BlockRow,
     ) -> Result<(), ViewError> {
-        row.state = BlockState::Committed;
+        classes::mark_committed(txn, &mut row);
         let start = self.row.need_file()?.length.get() - row.length.get();
         let extent = ExtentRow { block, length: row.length, block_offset: BlockOffset::ZERO };
         txn.put(key::extent(self.inode(), start), &extent);
@@ -400,19 +400,8 @@ pub(crate) fn add_block<V: View>(
     file: &FileBody,
     targets: &[BlockLocation],
 ) -> BlockRow {
-    let row = BlockRow {
-        generation: txn.first_generation(),
-        length: ByteSize::ZERO,
-        state: BlockState::Writing,
-        wanted: file.replication,
-        replicas: targets.to_vec(),
-        bad: Vec::new(),
-        leaving: Vec::new(),
-        live: ByteSize::ZERO,
-        recovery: None,
-        spread: file.spread,
-        preserved: None,
-    };
+    let row = BlockRow::new(txn.first_generation(), BlockState::Writing, file.replication, targets.to_vec());
+    let row = BlockRow { spread: file.spread, class: file.class, ..row };
     txn.put_block(block, &row);
     txn.system.blocks += 1;
     row

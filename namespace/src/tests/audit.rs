@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use types::storage_class::{ClassId, StorageClass};
 use types::token::Secret;
 use types::versioning::Versioning;
 use types::{
@@ -89,6 +90,7 @@ fn completion() -> Completion {
         condition: None,
         part_list: Vec::new(),
         lock: None,
+        class: None,
     }
 }
 
@@ -169,6 +171,7 @@ fn changes() -> Vec<(Command, &'static str)> {
             SetDirectoryPolicy { place: at("/d"), setting: DirectorySetting::Replication { count: None } }.into(),
             "SetDirectoryPolicy /d",
         ),
+        (SetFileClass { place: at("/f"), class: None, offset: 0 }.into(), "SetFileClass /f"),
         (SetTtl { place: at("/d"), ttl_nanos: None }.into(), "SetTtl /d"),
         (Link { from: at("/f"), to: at("/g") }.into(), "Link /f, /g"),
         (Symlink { place: at("/l"), target: Vec::new(), ownership: OWNER }.into(), "Symlink /l"),
@@ -202,7 +205,10 @@ fn changes() -> Vec<(Command, &'static str)> {
         (RenameKey { rename }.into(), "RenameKey b:k, b:l"),
         (PutAccessKey { id: text("AKIA"), row: access_key() }.into(), "PutAccessKey \"AKIA\""),
         (RemoveAccessKey { id: text("AKIA") }.into(), "RemoveAccessKey \"AKIA\""),
-        (CreateUpload { bucket: text("b"), key: b"k".to_vec(), properties: Vec::new() }.into(), "CreateUpload b:k"),
+        (
+            CreateUpload { bucket: text("b"), key: b"k".to_vec(), properties: Vec::new(), class: None }.into(),
+            "CreateUpload b:k",
+        ),
         (CompleteUpload { completion: completion() }.into(), "CompleteUpload b:k"),
         (AbortUpload { upload: upload() }.into(), "AbortUpload b:k"),
         (user(UserOrder::Add { principal }).into(), "AddUser \"ann\""),
@@ -229,6 +235,7 @@ fn changes() -> Vec<(Command, &'static str)> {
 }
 
 fn steps() -> Vec<(Command, &'static str)> {
+    let stripe = types::StripeId::new(9);
     let (block, generation) = (BLOCK, GENERATION);
     let lock = LockRequest { owner: 5, family: LockFamily::Whole, range: LockRange::ALL, kind: None, pid: 9 };
     let write = WriteExtents {
@@ -302,8 +309,13 @@ fn steps() -> Vec<(Command, &'static str)> {
         (AcknowledgeIncidents { until: Timestamp::EPOCH }.into(), "AcknowledgeIncidents"),
         (RecordBackup { completed: None }.into(), "RecordBackup"),
         (DrainVolume { storage: storage(1), drain: true }.into(), "DrainVolume"),
+        (DefineClass { class: StorageClass::built_in()[0].clone() }.into(), "DefineClass"),
+        (SetDefaultClass { class: ClassId::STANDARD }.into(), "SetDefaultClass"),
         (TakeLease { inode: INODE }.into(), "TakeLease ino_42"),
         (ExpireCalls { after: Vec::new(), limit: 1 }.into(), "ExpireCalls"),
+        (CommitStripes::default().into(), "CommitStripes"),
+        (MoveColumn { stripe, from: location(1), to: location(2) }.into(), "MoveColumn"),
+        (TrimStripe { stripe, homes: Vec::new(), blocks: Vec::new() }.into(), "TrimStripe"),
         (ExpireTrash { limit: 1 }.into(), "ExpireTrash"),
         (ExpireUpload { directory: INODE, key: b"k".to_vec(), id: INODE }.into(), "ExpireUpload"),
     ]

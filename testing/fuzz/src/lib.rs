@@ -56,5 +56,6 @@ pub const TARGETS: &[Target] = &[
     target("s3-tags", s3_gateway::fuzzing::tags),
     target("scrub-record", datanode::fuzzing::scrub_record),
     target("state-row", namespace::state_row),
+    target("stripe-layout", datanode::fuzzing::stripe_layout),
     target("text-file", types::text_file),
 ];

@@ -11,7 +11,7 @@ use types::{ByteSize, InodeId, NodeId, StorageId, TrashId};
 use crate::seeded_rng::SeededRng;
 
 const OWNER: Ownership = Ownership { uid: 1000, gid: 100, mode: 0o755, umask: None };
-const LAYOUT: Layout = Layout { replication: 2, block_size: ByteSize::new(1 << 20), spread: None };
+const LAYOUT: Layout = Layout { replication: 2, block_size: ByteSize::new(1 << 20), spread: None, class: None };
 /// What is removed may be had back for so long.
 const KEEP_NANOS: u64 = 300_000_000;
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];

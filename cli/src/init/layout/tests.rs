@@ -59,7 +59,7 @@ fn what_is_created_is_found_again() {
     assert_eq!((settings.member.node, settings.member.dir, settings.files.replication), (2, dir.path().join("nn2"), 2));
     let file = config::load_as_written(&node_file(dir.path(), "dn2")).expect("loads");
     let settings = file.datanode.expect("it is a datanode's");
-    assert_eq!((settings.host.as_str(), settings.volumes), ("dn2", vec![dir.path().join("dn2")]));
+    assert_eq!((settings.host.as_str(), settings.volumes), ("dn2", vec![dir.path().join("dn2").into()]));
 }
 
 #[test]

@@ -160,6 +160,8 @@ impl Default for Records {
 pub(crate) struct DatanodeEstimate {
     /// It failed lately.
     pub(crate) suspect: bool,
+    /// A hedged read overtook it recently, and it has not answered since.
+    pub(crate) late: bool,
     /// How long answers take, once those are done that are under way. One that nothing is known of is hoped to be fast:
     /// nobody would ever find out otherwise.
     pub(crate) wait: Duration,
@@ -222,14 +224,17 @@ impl Records {
 
     pub(crate) fn outlook(&mut self, node: SocketAddr, class: Class, now: Duration) -> DatanodeEstimate {
         let suspect = self.is_suspect(node, now);
-        let Some(record) = self.nodes.get_mut(&node) else { return DatanodeEstimate { suspect, wait: Duration::ZERO } };
+        let Some(record) = self.nodes.get_mut(&node) else {
+            return DatanodeEstimate { suspect, late: false, wait: Duration::ZERO };
+        };
         record.age(now);
         let outstanding = record.outstanding;
         let wait = match record.latencies(class).quantile(50) {
             Some(median) => median.saturating_mul(outstanding + 1),
             None => Duration::from_micros(FIRST_STEP).saturating_mul(outstanding),
         };
-        DatanodeEstimate { suspect, wait: if now < record.late_until { wait.max(record.late) } else { wait } }
+        let late = now < record.late_until;
+        DatanodeEstimate { suspect, late, wait: if late { wait.max(record.late) } else { wait } }
     }
 
     /// How long to wait for the first of `nodes` before a second one is asked: as long as the best of them would hardly

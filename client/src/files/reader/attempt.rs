@@ -121,7 +121,10 @@ impl BlockRead {
         let mut read = Self { connection, reader, load, patience, replica, block };
         match read.next().await? {
             Some(first) => {
-                read.load.answered();
+                // The time of a decode is no measure of the node's ordinary reads.
+                if !read.replica.decodes {
+                    read.load.answered();
+                }
                 Ok((read, first))
             }
             None => Err(ReadError::Protocol { problem: "a non-empty read returned no data" }.into()),

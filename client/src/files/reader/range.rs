@@ -238,8 +238,9 @@ impl Range {
                 }
                 Some((Output::Take(taken), first)) => {
                     for (competitor, since) in asked.iter().enumerate() {
-                        if let Some(since) = since.filter(|_| competitor != taken) {
-                            pool.overtaken(replicas[order[competitor]].hop.address, class, since.elapsed());
+                        let replica = &replicas[order[competitor]];
+                        if let Some(since) = since.filter(|_| competitor != taken && !replica.decodes) {
+                            pool.overtaken(replica.hop.address, class, since.elapsed());
                         }
                     }
                     return (first, failures);
@@ -303,9 +304,13 @@ impl Range {
             self.file.client.0.datanodes.suspect(address);
         }
         if error.is_damage(block) {
-            warn!(block = %id, %storage, %address, %error, "a replica is damaged");
             self.damaged = true;
-            self.report(block, storage).await;
+            if replica.decodes {
+                warn!(block = %id, %address, %error, "a decoder cannot restore the block");
+            } else {
+                warn!(block = %id, %storage, %address, %error, "a replica is damaged");
+                self.report(block, storage).await;
+            }
         }
     }
 

@@ -126,7 +126,7 @@ pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), Str
 /// Does nothing with a leader that is too old to issue a token for it.
 async fn read_back(client: &Client, written: &wire::NewBlock) -> Result<(), String> {
     let (Some(token), [hop]) = (written.read_token.clone(), &written.targets[..]) else { return Ok(()) };
-    let replica = wire::Replica { hop: hop.clone(), distance: 0, silent: false, socket: None };
+    let replica = wire::Replica { hop: hop.clone(), distance: 0, silent: false, socket: None, decodes: false };
     let (block, generation, length) = (written.block, written.generation, PROBE_LENGTH as u64);
     let block = wire::LocatedBlock {
         block,

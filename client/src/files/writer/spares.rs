@@ -157,13 +157,13 @@ impl Spares {
         let mut found = None;
         let mut at = 0;
         while found.is_none() && at < state.ready.len() {
-            let Spare { new, copies: of, since, session } = &state.ready[at];
+            let Spare { new, copies: of, storage_class, since, session } = &state.ready[at];
             let is_bad =
                 new.targets.iter().any(|hop| exclude.contains(&hop.node) || client.0.datanodes.is_suspect(hop.address));
             if since.elapsed() >= AGE || is_bad {
                 stale.extend(state.ready.remove(at));
                 state.batch = 0;
-            } else if *of == copies && client.0.metadata.may_use(*session) {
+            } else if (*of, storage_class) == (copies, &client.0.storage_class) && client.0.metadata.may_use(*session) {
                 found = state.ready.remove(at);
             } else {
                 at += 1;
@@ -214,13 +214,15 @@ async fn request(client: &Client, count: usize, copies: Copies, exclude: &[u64])
         count: u32::try_from(count).expect("few are asked for"),
         replication: copies.replication.into(),
         spread: placement::to_wire(copies.spread).into(),
+        storage_class: client.wire_class(),
         exclude: exclude.to_vec(),
         client_host: client.0.config.host.clone(),
     };
     match client.0.metadata.call(Op::AllocateBlocks(allocate), Scope::Update).await? {
         (v1::reply::Result::Blocks(v1::NewBlocks { blocks }), session) => {
             let since = Instant::now();
-            blocks.into_iter().map(|wire| Ok(Spare { new: wire::new_block(wire)?, session, copies, since })).collect()
+            let spare = |new| Spare { new, session, copies, storage_class: client.0.storage_class.clone(), since };
+            blocks.into_iter().map(|wire| wire::new_block(wire).map(spare)).collect()
         }
         (other, _) => Err(Metadata::unexpected(&other)),
     }

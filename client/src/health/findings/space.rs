@@ -57,7 +57,7 @@ impl Assessment {
     }
 
     /// Returns whether only the free space decides if a volume gets new replicas.
-    fn can_store(&self, volume: &StorageReport) -> bool {
+    pub(super) fn can_store(&self, volume: &StorageReport) -> bool {
         !volume.failed && self.details(volume).is_none_or(|details| details.obstacle.is_none())
     }
 }

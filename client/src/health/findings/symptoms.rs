@@ -5,9 +5,10 @@ use types::{Code, count};
 use super::{Assessment, Cause, HealthFinding, name};
 
 /// Causes that take replicas away.
-const LOSSES: [Cause; 4] = [Cause::DeadDisk, Cause::RefusedDatanode, Cause::LostDatanode, Cause::BlockedConnection];
+pub(super) const LOSSES: [Cause; 4] =
+    [Cause::DeadDisk, Cause::RefusedDatanode, Cause::LostDatanode, Cause::BlockedConnection];
 /// Causes that leave no space for new replicas.
-const NO_SPACE: [Cause; 4] = [Cause::StuckDisk, Cause::RemovedFiles, Cause::Uploads, Cause::FullVolume];
+pub(super) const NO_SPACE: [Cause; 4] = [Cause::StuckDisk, Cause::RemovedFiles, Cause::Uploads, Cause::FullVolume];
 
 impl Assessment {
     pub(super) fn check_writes(&self, found: &mut Vec<HealthFinding>) {
@@ -41,6 +42,12 @@ impl Assessment {
         }
     }
 
+    /// Returns the causes by which an operator keeps repair from running.
+    pub(super) fn repair_holds(&self) -> Vec<Cause> {
+        // Repair is the first task, and so is its finding.
+        [Cause::SafeMode].into_iter().chain(self.is_paused("repair").then_some(Cause::PausedTask)).collect()
+    }
+
     pub(super) fn check_blocks(&self, found: &mut Vec<HealthFinding>) {
         let Some(redundancy) = self.facts.leader().and_then(|leader| leader.redundancy) else { return };
         let symptom =
@@ -60,10 +67,7 @@ impl Assessment {
                 Cause::TooFewDatanodes,
             ]));
         }
-        // Repair is the first task, and so is its finding.
-        let is_repair_paused = self.tasks.iter().any(|task| task.name == "repair" && task.pause.is_some());
-        let mut held = vec![Cause::SafeMode];
-        held.extend(is_repair_paused.then_some(Cause::PausedTask));
+        let held = self.repair_holds();
         let way_out = "repair copies them automatically; the command lists the files";
         if redundancy.corrupt_replicas > 0 {
             let replicas = count(redundancy.corrupt_replicas, "damaged replica", "damaged replicas");

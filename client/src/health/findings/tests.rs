@@ -246,14 +246,21 @@ fn a_datanode_that_cannot_leave_is_named_with_the_reason() {
     assert_eq!(stuck[0].commands, ["ashlar admin job ls", "ashlar admin recommission 2"]);
 }
 
-fn paused(name: &str) -> BackgroundTask {
+pub(super) fn paused(name: &str) -> BackgroundTask {
     let pause = Some(TaskPause { by: "ann".to_owned(), since: types::Timestamp::EPOCH });
     BackgroundTask { name: name.to_owned(), unit: String::new(), done: 0, failed: 0, left: 0, pause }
 }
 
 fn refusing(is_full: bool) -> Writable {
     let refusal = Some(WriteRefusal { is_full, reason: "no host".to_owned() });
-    Writable { replication: 3, capacity: ByteSize::ZERO, free: ByteSize::ZERO, refusal, is_safe_mode: false }
+    Writable {
+        replication: 3,
+        capacity: ByteSize::ZERO,
+        free: ByteSize::ZERO,
+        coded_free: None,
+        refusal,
+        is_safe_mode: false,
+    }
 }
 
 #[test]

@@ -97,13 +97,15 @@ impl LocalChange<'_> {
     }
 
     fn open_handle(&mut self, op: &v1::OpenHandle) -> Result<InodeId, Miss> {
-        let inode = if let Some(create) = op.create {
-            require(create.layout.unwrap_or_default() == v1::Layout::default())?;
+        let inode = if let Some(create) = &op.create {
+            require(create.layout.as_ref().is_none_or(|layout| *layout == v1::Layout::default()))?;
             let entry = self.entry(op.place.as_ref())?;
             let new = self.new_inode(&entry, v1::Kind::File, create.ownership)?;
-            let v1::Grant { layout, spread, .. } = self.delegation().grant;
-            let v1::Layout { replication, block_size } = layout.ok_or(Miss::Unsupported)?;
-            self.create(&entry, v1::Attributes { replication, block_size, spread, ..new }, Body::Inline(Vec::new()))
+            let grant = &self.delegation().grant;
+            let &v1::Layout { replication, block_size, .. } = grant.layout.as_ref().ok_or(Miss::Unsupported)?;
+            let (spread, storage_class) = (grant.spread, grant.storage_class.clone());
+            let new = v1::Attributes { replication, block_size, spread, storage_class, ..new };
+            self.create(&entry, new, Body::Inline(Vec::new()))
         } else {
             let (inode, found) = self.existing(op.place.as_ref())?;
             require(found.kind() == v1::Kind::File && !op.read && !op.write)?;

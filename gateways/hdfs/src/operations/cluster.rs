@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use client::{DatanodeReport, Found, Liveness, Service};
 
-use super::locations::STORAGE_DISK;
 use super::paths::path;
 use super::{Call, place};
 use crate::protocol::checksum::BLOCK_CHUNK;
@@ -12,23 +11,12 @@ use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
     BlockStatistics, BoolResponse, ChecksumType, ClusterStatistics, CorruptFiles, CorruptFilesResponse, Empty,
     EncryptionZones, Node, NodeAddress, NumberResponse, PathAndName, PathRequest, ReportKind, ReportRequest,
-    ReportResponse, SafeModeAction, SafeModeRequest, ServerDefaults, ServerDefaultsResponse, StoragePolicies,
-    StoragePolicy, StorageTypes, TextMessage,
+    ReportResponse, SafeModeAction, SafeModeRequest, ServerDefaults, ServerDefaultsResponse, TextMessage,
 };
 use crate::protocol::now_ms;
 
-/// The default storage policy of HDFS, and its id.
-const HOT: (&str, u32) = ("HOT", 7);
 const MAX_CORRUPT_FILES: usize = 10_000;
 const HA_ACTIVE: u64 = 1;
-
-pub(super) fn check_storage_policy(name: &str) -> Result<()> {
-    let unsupported = || {
-        ExceptionClass::IllegalArgument
-            .with(format!("Cannot find a block policy with the name {name}; there is only HOT"))
-    };
-    if name.eq_ignore_ascii_case(HOT.0) { Ok(()) } else { Err(unsupported()) }
-}
 
 impl Call {
     pub(crate) async fn server_defaults(&self, _: Empty) -> Result<ServerDefaultsResponse> {
@@ -140,21 +128,6 @@ impl Call {
 
     pub(crate) async fn enclosing_root(&self, _: Empty) -> Result<TextMessage> {
         Ok(TextMessage { text: "/".to_owned() })
-    }
-
-    pub(crate) async fn storage_policies(&self, _: Empty) -> Result<StoragePolicies> {
-        let hot =
-            StoragePolicy { id: HOT.1, name: HOT.0.to_owned(), creation: StorageTypes { types: vec![STORAGE_DISK] } };
-        Ok(StoragePolicies { policies: vec![hot] })
-    }
-
-    pub(crate) async fn storage_policy(&self, request: PathRequest) -> Result<StoragePolicies> {
-        self.storage_policies(self.nothing_at(request).await?).await
-    }
-
-    pub(crate) async fn set_storage_policy(&self, request: PathAndName) -> Result<Empty> {
-        check_storage_policy(request.name())?;
-        self.nothing_at(PathRequest { path: request.path }).await
     }
 }
 

@@ -63,6 +63,7 @@ fn file_status(name: &[u8], attributes: &Attributes, allows_snapshots: bool, own
         replication: Some(attributes.replication.into()),
         block_size: Some(attributes.block_size.get()),
         locations: None,
+        storage_policy: None,
         id: Some(attributes.inode.get()),
         children: Some(attributes.usage.map_or(0, |usage| i32::try_from(usage.entries).unwrap_or(i32::MAX))),
         flags: Some(if has_acl { ACL_FLAG } else { 0 } | if allows_snapshots { SNAPSHOT_FLAG } else { 0 }),
@@ -81,7 +82,9 @@ impl Call {
     }
 
     async fn full_status(&self, name: &[u8], found: &InodeStatus) -> Result<FileStatus> {
-        Ok(file_status(name, &found.attributes, found.allows_snapshots, &self.owner_names(&found.attributes).await?))
+        let status =
+            file_status(name, &found.attributes, found.allows_snapshots, &self.owner_names(&found.attributes).await?);
+        Ok(FileStatus { storage_policy: self.policy_id_of(found).await?, ..status })
     }
 
     async fn optional_status(&self, found: Result<InodeStatus, client::Error>) -> Result<StatusResponse> {
@@ -163,12 +166,13 @@ impl Call {
     /// Converts entries that need no further query. Neighbors usually have the same owner.
     async fn plain_statuses(&self, entries: &[(Name, InodeStatus)]) -> Result<Vec<FileStatus>> {
         let (mut statuses, mut last) = (Vec::with_capacity(entries.len()), None::<OwnerNames>);
-        for (name, InodeStatus { attributes, allows_snapshots, .. }) in entries {
+        for (name, found @ InodeStatus { attributes, allows_snapshots, .. }) in entries {
             let owner = match last.take().filter(|last| last.ids == (attributes.uid, attributes.gid)) {
                 Some(owner) => owner,
                 None => self.owner_names(attributes).await?,
             };
-            statuses.push(file_status(name.as_bytes(), attributes, *allows_snapshots, last.insert(owner)));
+            let status = file_status(name.as_bytes(), attributes, *allows_snapshots, last.insert(owner));
+            statuses.push(FileStatus { storage_policy: self.policy_id_of(found).await?, ..status });
         }
         Ok(statuses)
     }

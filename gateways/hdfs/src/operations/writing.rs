@@ -9,7 +9,6 @@ use client::{Attributes, ByteSize, Code, ContentOptions, CreateOptions, InodeId,
 use tracing::warn;
 
 use super::attributes::replication;
-use super::cluster::check_storage_policy;
 use super::listing::existing;
 use super::locations::{FIRST_GENERATION, inode_of, is_at, node};
 use super::names::{creation_error, mode_and_umask};
@@ -48,11 +47,6 @@ impl Call {
         if !["", "replication"].contains(&request.erasure_coding()) {
             return Err(ExceptionClass::Unsupported.with("erasure coding policies are not supported"));
         }
-        request
-            .storage_policy
-            .iter()
-            .filter(|name| !name.is_empty())
-            .try_for_each(|name| check_storage_policy(name))?;
         let (mode, umask) = mode_and_umask(request.masked, request.unmasked);
         Ok(CreateOptions {
             overwrite: request.flags & OVERWRITE != 0,
@@ -72,7 +66,11 @@ impl Call {
         if request.flags & CREATE == 0 {
             self.client().stat(&at).await?;
         }
-        match self.writer(&request.writer).create(&at, &Self::create_options(&request)?).await {
+        let mut writer = self.writer(&request.writer);
+        if let Some(class) = self.class_for_new_file(request.storage_policy()).await? {
+            writer = writer.with_storage_class(&class).await?;
+        }
+        match writer.create(&at, &Self::create_options(&request)?).await {
             Ok(file) => Ok(StatusResponse { status: Some(self.status_of(b"", &file).await?) }),
             Err(error)
                 if error.code() == Code::Exists

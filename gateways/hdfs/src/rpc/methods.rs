@@ -92,6 +92,7 @@ methods! {
     "renewDelegationToken" => renew_token,
     "renewLease" => renew_lease,
     "reportBadBlocks" => report_bad_blocks,
+    "satisfyStoragePolicy" => satisfy_storage_policy,
     "setAcl" => set_acl,
     "setOwner" => set_owner,
     "setPermission" => set_permission,
@@ -102,7 +103,7 @@ methods! {
     "setTimes" => set_times,
     "setXAttr" => set_xattr,
     "truncate" => truncate,
-    "unsetStoragePolicy" => nothing_at,
+    "unsetStoragePolicy" => unset_storage_policy,
     "updateBlockForPipeline" => update_block,
     "updatePipeline" => update_pipeline,
 }

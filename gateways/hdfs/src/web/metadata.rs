@@ -100,7 +100,8 @@ pub(super) async fn run(call: &Call, method: &str, query: &Query) -> Result<Opti
         ("PUT", "SETSTORAGEPOLICY") => {
             done(call.set_storage_policy(PathAndName { path, name: Some(query.required("storagepolicy")?) }).await?)
         }
-        ("POST", "UNSETSTORAGEPOLICY") => done(call.nothing_at(query.path_request()).await?),
+        ("POST", "UNSETSTORAGEPOLICY") => done(call.unset_storage_policy(query.path_request()).await?),
+        ("PUT", "SATISFYSTORAGEPOLICY") => done(call.satisfy_storage_policy(query.path_request()).await?),
         ("PUT", "RENEWDELEGATIONTOKEN") => Some(json!({"long": call.renew_token(token()?).await?.number})),
         ("PUT", "CANCELDELEGATIONTOKEN") => done(call.cancel_token(token()?).await?),
         _ => return Err(unknown(method, query)),

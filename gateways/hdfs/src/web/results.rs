@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
+use crate::operations::storage_policies::{STORAGE_ARCHIVE, STORAGE_SSD};
 use crate::operations::{ACL_FLAG, SNAPSHOT_FLAG};
 use crate::protocol::exception::Result;
 use crate::protocol::messages::{
@@ -34,7 +35,7 @@ pub(super) fn status(status: &FileStatus) -> Value {
         "pathSuffix": text(&status.name),
         "permission": format!("{:o}", status.permission.mode & 0o1777),
         "replication": status.replication(),
-        "storagePolicy": 0,
+        "storagePolicy": status.storage_policy(),
         "type": kind,
     });
     for (flag, key) in [(ACL_FLAG, "aclBit"), (SNAPSHOT_FLAG, "snapshotEnabled")] {
@@ -126,10 +127,15 @@ pub(super) fn snapshot(snapshot: &SnapshotStatus) -> Value {
 }
 
 pub(super) fn storage_policy(policy: &StoragePolicy) -> Value {
+    let name = |storage: &u32| match *storage {
+        STORAGE_SSD => "SSD",
+        STORAGE_ARCHIVE => "ARCHIVE",
+        _ => "DISK",
+    };
     json!({
         "id": policy.id,
         "name": policy.name,
-        "storageTypes": vec!["DISK"; policy.creation.types.len()],
+        "storageTypes": policy.creation.types.iter().map(name).collect::<Value>(),
         "creationFallbacks": [],
         "replicationFallbacks": [],
         "copyOnCreateFile": false,

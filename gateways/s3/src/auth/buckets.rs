@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use client::objects::lifecycle::LifecycleRule;
 use client::objects::{BucketDetails, BucketSetting, Objects};
-use client::{Client, User};
+use client::{ClassCache, Client, User};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::InodeId;
 
@@ -83,6 +83,7 @@ struct BucketState {
     /// Speaks as uid 0.
     client: Client,
     known: Mutex<BucketCache>,
+    classes: ClassCache,
 }
 
 #[derive(Default)]
@@ -100,12 +101,16 @@ impl fmt::Debug for Buckets {
 
 impl Buckets {
     pub(crate) fn new(client: Client) -> Self {
-        Self(Arc::new(BucketState { client, known: Mutex::default() }))
+        Self(Arc::new(BucketState { classes: ClassCache::new(client.admin()), client, known: Mutex::default() }))
     }
 
     /// What gateways do by themselves.
     pub(crate) fn superuser(&self) -> &Client {
         &self.0.client
+    }
+
+    pub(crate) fn classes(&self) -> &ClassCache {
+        &self.0.classes
     }
 
     /// What is done on behalf of a user.

@@ -4,11 +4,12 @@ use client::objects::Found;
 use s3s::S3Result;
 use s3s::dto::{
     Checksum as Sums, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts, ObjectAttributes,
-    ObjectPart, StorageClass,
+    ObjectPart,
 };
 
 use super::complete::checksum_type;
 use super::lookup::requested_object;
+use super::storage_class::ClassNames;
 use crate::auth::access::Caller;
 use crate::protocol::dto::timestamp;
 use crate::protocol::failure::{invalid, not_implemented};
@@ -31,14 +32,15 @@ pub(crate) async fn get(caller: &Caller, input: &GetObjectAttributesInput) -> S3
     if asked.is_empty() || asked.iter().any(|name| !known.contains(name)) {
         return Err(invalid("Invalid attribute name specified."));
     }
-    let (found, version) = name.head(caller, true).await?;
+    let (found, version, class) = name.head_with_class(caller, true).await?;
+    let classes = ClassNames::load(caller).await?;
     let asks = |name: &str| asked.contains(&name);
     let mut output = GetObjectAttributesOutput {
         version_id: version::header(version),
         last_modified: Some(timestamp(found.attributes.mtime)),
         e_tag: asks("ETag").then(|| s3s::dto::ETag::Strong(found.etag.clone())),
         object_size: asks("ObjectSize").then(|| i64::try_from(found.attributes.length.get()).unwrap_or(i64::MAX)),
-        storage_class: asks("StorageClass").then(|| StorageClass::from_static("STANDARD")),
+        storage_class: asks("StorageClass").then(|| classes.of(class)),
         ..Default::default()
     };
     let checksum = Properties::decode(&found.properties).checksum.filter(|_| asks("Checksum") && found.as_given);

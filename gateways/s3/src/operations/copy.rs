@@ -5,7 +5,7 @@ use client::objects::{Found, ObjectLock, ObjectReader, ObjectVersion, PutOptions
 use md5::{Digest as _, Md5};
 use s3s::dto::{
     CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopyPartResult, CopySource, ETag, MetadataDirective,
-    TaggingDirective, UploadPartCopyInput, UploadPartCopyOutput,
+    StorageClass, TaggingDirective, UploadPartCopyInput, UploadPartCopyOutput,
 };
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::{Code, VersionId};
@@ -14,7 +14,7 @@ use super::complete::checksum_type;
 use super::lookup::RequestedObject;
 use super::unsupported::{acl_of, properties_of, unsupported};
 use super::upload;
-use super::{lifecycle, lock, put};
+use super::{lifecycle, lock, put, storage_class};
 use crate::auth::access::{Caller, SourceReader};
 use crate::protocol::condition::{self, Verdict, Wanted};
 use crate::protocol::digest::{self, Digested, Digester};
@@ -78,6 +78,7 @@ pub(crate) fn reader(extensions: &http::Extensions) -> S3Result<&Caller> {
 pub(crate) async fn object(caller: &Caller, reader: &Caller, input: CopyObjectInput) -> S3Result<CopyObjectOutput> {
     key::check(&input.key)?;
     unsupported!(input).refuse()?;
+    let caller = &storage_class::storing_in(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
     let lock = lock_of!(input)?;
     lock::check_new(caller, &input.bucket, &input.key, lock).await?;
     let readers = caller.readers(&input.bucket, acl_of!(input)).await?;
@@ -86,7 +87,8 @@ pub(crate) async fn object(caller: &Caller, reader: &Caller, input: CopyObjectIn
     }
     let from = from(&input.copy_source)?;
     let replaces = replaces_metadata(input.metadata_directive.as_ref())?;
-    if from.bucket == input.bucket && from.key == input.key && from.version.is_none() && !replaces {
+    let is_onto_itself = from.bucket == input.bucket && from.key == input.key && from.version.is_none();
+    if is_onto_itself && !replaces && input.storage_class.is_none() {
         let message = "This copy request is illegal because it is trying to copy an object to itself without changing the \
                        object's metadata, storage class, website redirect location or encryption attributes.";
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
@@ -254,6 +256,7 @@ pub(crate) async fn part(
     let from = from(&input.copy_source)?;
     let asked = input.copy_source_range.as_deref().map(range).transpose()?;
     let begun = upload::begun(caller, &name).await?;
+    let caller = &storage_class::storing_in(caller, begun.storage_class.as_deref()).await?;
     let wanted = Wanted {
         if_match: input.copy_source_if_match.as_ref(),
         if_none_match: input.copy_source_if_none_match.as_ref(),

@@ -12,6 +12,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use super::complete::checksum_type;
 use super::lookup::{RequestedObject, requested_object};
+use super::storage_class::ClassNames;
 use super::{lifecycle, lock};
 use crate::auth::access::Caller;
 use crate::protocol::condition::{Verdict, Wanted};
@@ -101,7 +102,7 @@ pub(crate) async fn get(caller: &Caller, input: &GetObjectInput, headers: &Heade
         return Err(not_implemented("server-side encryption"));
     }
     let name = requested_object!(input)?;
-    let (reader, version) = name.open(caller, input.part_number.is_some()).await?;
+    let (reader, version, class) = name.open(caller, input.part_number.is_some()).await?;
     let found = reader.found().clone();
     let wanted = Wanted {
         if_match: input.if_match.as_ref(),
@@ -115,7 +116,8 @@ pub(crate) async fn get(caller: &Caller, input: &GetObjectInput, headers: &Heade
     let version = VersionHeaders::of(caller, name, &found, version).await;
     let described = Described::of(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
     let body = Some(body(reader, part.start, part.end));
-    Ok(GetObjectOutput { body, ..output!(GetObjectOutput, input, found, part, described, version) })
+    let storage_class = ClassNames::load(caller).await?.header(class);
+    Ok(GetObjectOutput { body, storage_class, ..output!(GetObjectOutput, input, found, part, described, version) })
 }
 
 pub(crate) async fn head(caller: &Caller, input: &HeadObjectInput, headers: &HeaderMap) -> S3Result<HeadObjectOutput> {
@@ -124,7 +126,7 @@ pub(crate) async fn head(caller: &Caller, input: &HeadObjectInput, headers: &Hea
         return Err(not_implemented("server-side encryption"));
     }
     let name = requested_object!(input)?;
-    let (found, version) = name.head(caller, input.part_number.is_some()).await?;
+    let (found, version, class) = name.head_with_class(caller, input.part_number.is_some()).await?;
     let wanted = Wanted {
         if_match: input.if_match.as_ref(),
         if_none_match: input.if_none_match.as_ref(),
@@ -136,7 +138,8 @@ pub(crate) async fn head(caller: &Caller, input: &HeadObjectInput, headers: &Hea
     let part = part(&found, range, input.part_number)?;
     let version = VersionHeaders::of(caller, name, &found, version).await;
     let described = Described::of(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
-    Ok(output!(HeadObjectOutput, input, found, part, described, version))
+    let storage_class = ClassNames::load(caller).await?.header(class);
+    Ok(HeadObjectOutput { storage_class, ..output!(HeadObjectOutput, input, found, part, described, version) })
 }
 
 /// What was kept with an object.

@@ -8,6 +8,7 @@ use s3s::dto::{
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use super::settings::own;
+use super::storage_class;
 use crate::auth::access::Caller;
 use crate::protocol::dto::{http_date, timestamp};
 use crate::protocol::lifecycle::{document, parse};
@@ -27,6 +28,9 @@ pub(crate) async fn put(
     input: &PutBucketLifecycleConfigurationInput,
 ) -> S3Result<PutBucketLifecycleConfigurationOutput> {
     let rules = parse(input.lifecycle_configuration.as_ref().map_or(&[], |document| &document.rules))?;
+    for transition in rules.iter().flat_map(|rule| &rule.transitions) {
+        storage_class::resolve(caller, &transition.class).await?;
+    }
     set(caller, &input.bucket, &rules).await.map(|()| PutBucketLifecycleConfigurationOutput::default())
 }
 

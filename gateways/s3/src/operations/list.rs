@@ -3,18 +3,17 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use client::Attributes;
-use client::objects::{KeyItem, KeyPage, ListKeys, MAX_KEYS};
+use client::objects::{ClassifiedKeyPage, KeyItem, ListKeys, MAX_KEYS};
 use s3s::S3Result;
 use s3s::dto::{
     CommonPrefix, ETag, EncodingType, ListObjectsInput, ListObjectsOutput, ListObjectsV2Input, ListObjectsV2Output,
-    Object, ObjectStorageClass,
+    Object,
 };
 
+use super::storage_class::ClassNames;
 use crate::auth::access::Caller;
 use crate::protocol::dto::{owner, timestamp};
 use crate::protocol::failure::{self, invalid};
-
-const STANDARD: &str = "STANDARD";
 
 /// What a listing asks for, whichever version of it.
 struct ListRequest<'a> {
@@ -79,7 +78,7 @@ pub(super) fn max(asked: Option<i32>) -> S3Result<u32> {
     }
 }
 
-async fn ask(caller: &Caller, asked: &ListRequest<'_>) -> S3Result<KeyPage> {
+async fn ask(caller: &Caller, asked: &ListRequest<'_>) -> S3Result<ClassifiedKeyPage> {
     let list = ListKeys {
         prefix: asked.prefix.unwrap_or_default().into(),
         delimiter: asked.delimiter.unwrap_or_default().into(),
@@ -89,9 +88,9 @@ async fn ask(caller: &Caller, asked: &ListRequest<'_>) -> S3Result<KeyPage> {
     if asked.max == 0 {
         // Asks for nothing, but the bucket must be there.
         caller.objects.bucket(asked.bucket).await.map_err(failure::of)?;
-        return Ok(KeyPage { items: Vec::new(), more: false });
+        return Ok(ClassifiedKeyPage::default());
     }
-    caller.objects.list(asked.bucket, list).await.map_err(failure::of)
+    caller.objects.list_with_classes(asked.bucket, list).await.map_err(failure::of)
 }
 
 pub(crate) async fn v2(caller: &Caller, input: ListObjectsV2Input) -> S3Result<ListObjectsV2Output> {
@@ -121,9 +120,9 @@ pub(crate) async fn v2(caller: &Caller, input: ListObjectsV2Input) -> S3Result<L
     };
     let page = ask(caller, &asked).await?;
     let with_owner = fetch_owner == Some(true);
-    let next = page.items.last().filter(|_| page.more).map(|last| to_token(last.name()));
+    let next = page.items.last().filter(|_| page.more).map(|(last, _)| to_token(last.name()));
     let count = page.items.len();
-    let (contents, prefixes) = split(page, asked.encoding, with_owner);
+    let (contents, prefixes) = split(page, &ClassNames::load(caller).await?, asked.encoding, with_owner);
     Ok(ListObjectsV2Output {
         name: Some(asked.bucket.to_owned()),
         prefix: Some(encoding.text(asked.prefix).unwrap_or_default()),
@@ -155,8 +154,9 @@ pub(crate) async fn v1(caller: &Caller, input: ListObjectsInput) -> S3Result<Lis
     let page = ask(caller, &asked).await?;
     let more = page.more;
     // Without a delimiter the last key is the next marker, and S3 does not say it.
-    let next = page.items.last().filter(|_| more && asked.delimiter.is_some()).map(|last| encoding.key(last.name()));
-    let (contents, prefixes) = split(page, asked.encoding, true);
+    let next =
+        page.items.last().filter(|_| more && asked.delimiter.is_some()).map(|(last, _)| encoding.key(last.name()));
+    let (contents, prefixes) = split(page, &ClassNames::load(caller).await?, asked.encoding, true);
     Ok(ListObjectsOutput {
         name: Some(asked.bucket.to_owned()),
         prefix: Some(encoding.text(asked.prefix).unwrap_or_default()),
@@ -172,9 +172,14 @@ pub(crate) async fn v1(caller: &Caller, input: ListObjectsInput) -> S3Result<Lis
     })
 }
 
-fn split(page: KeyPage, encoding: Encoding, with_owner: bool) -> (Vec<Object>, Vec<CommonPrefix>) {
+fn split(
+    page: ClassifiedKeyPage,
+    classes: &ClassNames,
+    encoding: Encoding,
+    with_owner: bool,
+) -> (Vec<Object>, Vec<CommonPrefix>) {
     let (mut contents, mut prefixes) = (Vec::new(), Vec::new());
-    for item in page.items {
+    for (item, class) in page.items {
         match item {
             KeyItem::Prefix(prefix) => prefixes.push(CommonPrefix { prefix: Some(encoding.key(&prefix)) }),
             KeyItem::Object { key, attributes, etag } => contents.push(Object {
@@ -183,7 +188,7 @@ fn split(page: KeyPage, encoding: Encoding, with_owner: bool) -> (Vec<Object>, V
                 last_modified: Some(timestamp(attributes.mtime)),
                 owner: with_owner.then(|| owner(attributes.uid)),
                 size: Some(size(&attributes)),
-                storage_class: Some(ObjectStorageClass::from_static(STANDARD)),
+                storage_class: Some(classes.of(class)),
                 ..Default::default()
             }),
         }

@@ -6,12 +6,12 @@ use client::objects::{KeyItem, ListKeys};
 use s3s::S3Result;
 use s3s::dto::{
     CommonPrefix, DeleteMarkerEntry, ETag, ListObjectVersionsInput, ListObjectVersionsOutput, ObjectVersion,
-    ObjectVersionStorageClass,
 };
 use s3s::xml::{SerResult, Serialize, SerializeContent as _, Serializer};
 use types::{ByteSize, Timestamp, VersionId};
 
 use super::list::{self, Encoding};
+use super::storage_class::ClassNames;
 use super::versioning;
 use crate::auth::access::Caller;
 use crate::protocol::dto::{owner, timestamp};
@@ -23,6 +23,7 @@ pub(crate) struct VersionListing {
     summary: ListObjectVersionsOutput,
     entries: Vec<ListedItem>,
     encoding: Encoding,
+    classes: ClassNames,
 }
 
 struct ListedItem {
@@ -38,6 +39,7 @@ struct ListedVersion {
     uid: u32,
     /// The length and the etag, or `None` for a delete marker.
     content: Option<(ByteSize, String)>,
+    storage_class: Option<String>,
 }
 
 pub(crate) async fn list(caller: &Caller, input: ListObjectVersionsInput) -> S3Result<VersionListing> {
@@ -71,7 +73,7 @@ pub(crate) async fn list(caller: &Caller, input: ListObjectVersionsInput) -> S3R
     summary.is_truncated = Some(last.is_some());
     summary.next_key_marker = last.map(|last| encoding.key(&last.key));
     summary.next_version_id_marker = last.and_then(|last| last.version.as_ref()).map(|last| version::format(last.id));
-    Ok(VersionListing { summary, entries, encoding })
+    Ok(VersionListing { summary, entries, encoding, classes: ClassNames::load(caller).await? })
 }
 
 async fn versions(
@@ -89,6 +91,7 @@ async fn versions(
             modified: version.modified,
             uid: version.uid,
             content: (!version.is_delete_marker).then_some((item.length, item.etag)),
+            storage_class: item.storage_class,
         }),
     });
     Ok((items.collect(), page.more))
@@ -96,14 +99,21 @@ async fn versions(
 
 /// Lists objects as null versions, which also works with namenodes that predate versioning.
 async fn objects(caller: &Caller, bucket: &str, query: ListKeys) -> Result<(Vec<ListedItem>, bool), client::Error> {
-    let page = caller.objects.list(bucket, query).await?;
-    let items = page.items.into_iter().map(|item| match item {
+    let page = caller.objects.list_with_classes(bucket, query).await?;
+    let items = page.items.into_iter().map(|(item, storage_class)| match item {
         KeyItem::Prefix(key) => ListedItem { key, version: None },
         KeyItem::Object { key, attributes, etag } => {
             let (modified, uid, content) = (attributes.mtime, attributes.uid, Some((attributes.length, etag)));
             ListedItem {
                 key,
-                version: Some(ListedVersion { id: VersionId::NULL, is_latest: true, modified, uid, content }),
+                version: Some(ListedVersion {
+                    id: VersionId::NULL,
+                    is_latest: true,
+                    modified,
+                    uid,
+                    content,
+                    storage_class,
+                }),
             }
         }
     });
@@ -115,7 +125,7 @@ impl Serialize for VersionListing {
         out.element_with_ns("ListVersionsResult", "http://s3.amazonaws.com/doc/2006-03-01/", |out| {
             self.summary.serialize_content(out)?;
             for ListedItem { key, version } in &self.entries {
-                version.iter().try_for_each(|version| version.write(self.encoding.key(key), out))?;
+                version.iter().try_for_each(|version| version.write(self.encoding.key(key), &self.classes, out))?;
             }
             let mut prefixes = self.entries.iter().filter(|entry| entry.version.is_none());
             prefixes.try_for_each(|entry| {
@@ -126,7 +136,7 @@ impl Serialize for VersionListing {
 }
 
 impl ListedVersion {
-    fn write<W: Write>(&self, key: String, out: &mut Serializer<W>) -> SerResult {
+    fn write<W: Write>(&self, key: String, classes: &ClassNames, out: &mut Serializer<W>) -> SerResult {
         let (key, version_id, is_latest) = (Some(key), Some(version::format(self.id)), Some(self.is_latest));
         let (last_modified, owner) = (Some(timestamp(self.modified)), Some(owner(self.uid)));
         let Some((length, etag)) = &self.content else {
@@ -141,7 +151,7 @@ impl ListedVersion {
             owner,
             e_tag: Some(ETag::Strong(etag.clone())),
             size: i64::try_from(length.get()).ok(),
-            storage_class: Some(ObjectVersionStorageClass::from_static(ObjectVersionStorageClass::STANDARD)),
+            storage_class: Some(classes.of(self.storage_class.clone())),
             ..Default::default()
         };
         out.content("Version", &version)

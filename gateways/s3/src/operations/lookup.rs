@@ -27,6 +27,9 @@ macro_rules! requested_object {
 }
 pub(crate) use requested_object;
 
+/// The metadata or the reader of an object, with its version and the storage class that it names.
+pub(crate) type FoundVersion<T> = (T, Option<ObjectVersion>, Option<String>);
+
 impl<'a> RequestedObject<'a> {
     pub(crate) fn new(bucket: &'a str, key: &'a str, version: Option<&str>) -> S3Result<Self> {
         key::check(key)?;
@@ -34,30 +37,30 @@ impl<'a> RequestedObject<'a> {
     }
 
     pub(crate) async fn head(self, caller: &Caller, with_parts: bool) -> S3Result<(Found, Option<ObjectVersion>)> {
-        let found = caller.objects.head_version(self.bucket, self.key.as_bytes(), self.version, with_parts).await;
-        let (found, version) = self.expect_object(caller, found).await?;
-        caller.check_found(&found)?;
-        Ok((found, version))
+        self.head_with_class(caller, with_parts).await.map(|(found, version, _)| (found, version))
     }
 
-    pub(crate) async fn open(
-        self,
-        caller: &Caller,
-        with_parts: bool,
-    ) -> S3Result<(ObjectReader, Option<ObjectVersion>)> {
+    pub(crate) async fn head_with_class(self, caller: &Caller, with_parts: bool) -> S3Result<FoundVersion<Found>> {
+        let found = caller.objects.head_version(self.bucket, self.key.as_bytes(), self.version, with_parts).await;
+        let (found, version, class) = self.expect_object(caller, found).await?;
+        caller.check_found(&found)?;
+        Ok((found, version, class))
+    }
+
+    pub(crate) async fn open(self, caller: &Caller, with_parts: bool) -> S3Result<FoundVersion<ObjectReader>> {
         let opened = caller.objects.open_version(self.bucket, self.key.as_bytes(), self.version, with_parts).await;
-        let (reader, version) = self.expect_object(caller, opened).await?;
+        let (reader, version, class) = self.expect_object(caller, opened).await?;
         caller.check_found(reader.found())?;
-        Ok((reader, version))
+        Ok((reader, version, class))
     }
 
     async fn expect_object<T>(
         self,
         caller: &Caller,
         found: Result<Versioned<Option<T>>, client::Error>,
-    ) -> S3Result<(T, Option<ObjectVersion>)> {
+    ) -> S3Result<FoundVersion<T>> {
         match found {
-            Ok(Versioned { value: Some(value), version, .. }) => Ok((value, version)),
+            Ok(Versioned { value: Some(value), version, storage_class, .. }) => Ok((value, version, storage_class)),
             Ok(Versioned { version, .. }) => Err(self.marker_error(version)),
             Err(error) if error.code() == Code::NotFound => Err(self.not_found(caller).await),
             Err(error) => Err(failure::of(error)),

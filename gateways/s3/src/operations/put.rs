@@ -4,14 +4,14 @@ use bytes::Bytes;
 use client::objects::{ObjectWriter, PartWriter, PutOptions, Stored, TAGS};
 use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode};
-use s3s::dto::{ChecksumType, ETag, PutObjectInput, PutObjectOutput, StreamingBlob};
+use s3s::dto::{ChecksumType, ETag, PutObjectInput, PutObjectOutput, StorageClass, StreamingBlob};
 use s3s::header::{X_AMZ_EXPIRATION, X_AMZ_VERSION_ID};
 use s3s::stream::aws_chunked_stream::AwsChunkedStreamError;
 use s3s::stream::upload_stream::UploadStreamError;
 use s3s::{BodySizeLimitExceeded, S3Error, S3ErrorCode, S3Request, S3Result, StdError};
 
 use super::unsupported::{acl_of, properties_of, unsupported};
-use super::{lifecycle, lock};
+use super::{lifecycle, lock, storage_class};
 use crate::auth::access::Caller;
 use crate::protocol::condition;
 use crate::protocol::digest::{Digested, Digester, Wanted};
@@ -41,6 +41,7 @@ pub(crate) async fn object(
     let S3Request { mut input, headers, trailing_headers, .. } = request;
     key::check(&input.key)?;
     refuse_unsupported(&input)?;
+    let caller = &storage_class::storing_in(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
     let lock = lock_of!(input)?;
     lock::check_new(caller, &input.bucket, &input.key, lock).await?;
     let readers = caller.readers(&input.bucket, acl_of!(input)).await?;

@@ -1,25 +1,21 @@
 //! What may be asked for where an object is stored, and is not there (invariant 5); and what is kept of the rest.
 
-use s3s::{S3Error, S3ErrorCode, S3Result};
+use s3s::S3Result;
 
 use crate::protocol::failure::not_implemented;
 
 /// What the request asks for besides storing an object.
-pub(crate) struct Unsupported<'a> {
+pub(crate) struct Unsupported {
     pub(crate) encrypted: bool,
     pub(crate) redirected: bool,
-    pub(crate) class: Option<&'a str>,
 }
 
-impl Unsupported<'_> {
+impl Unsupported {
     pub(crate) fn refuse(&self) -> S3Result<()> {
         for (asked, what) in [(self.encrypted, "server-side encryption"), (self.redirected, "website redirection")] {
             if asked {
                 return Err(not_implemented(what));
             }
-        }
-        if self.class.is_some_and(|class| class != "STANDARD") {
-            return Err(S3Error::new(S3ErrorCode::InvalidStorageClass));
         }
         Ok(())
     }
@@ -34,7 +30,6 @@ macro_rules! unsupported {
                 || $input.sse_customer_key.is_some()
                 || $input.ssekms_key_id.is_some(),
             redirected: $input.website_redirect_location.is_some(),
-            class: $input.storage_class.as_ref().map(|class| class.as_str()),
         }
     };
 }

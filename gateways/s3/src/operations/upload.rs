@@ -10,7 +10,7 @@ use s3s::dto::{
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
 use super::unsupported::{acl_of, properties_of, unsupported};
-use super::{lock, put};
+use super::{lock, put, storage_class};
 use crate::auth::access::Caller;
 use crate::auth::acl::Readers;
 use crate::protocol::expected::Expected;
@@ -30,6 +30,8 @@ pub(crate) async fn create(
 ) -> S3Result<CreateMultipartUploadOutput> {
     key::check(&input.key)?;
     unsupported!(input).refuse()?;
+    let storage_class = input.storage_class.as_ref().map(|class| class.as_str().to_ascii_uppercase());
+    let caller = &storage_class::storing_in(caller, storage_class.as_deref()).await?;
     let lock = lock_of!(input)?;
     lock::check_new(caller, &input.bucket, &input.key, lock).await?;
     let readers = caller.readers(&input.bucket, acl_of!(input)).await?;
@@ -40,7 +42,8 @@ pub(crate) async fn create(
     put::check_metadata(&properties)?;
     put::tags(input.tagging.as_deref())?;
     let tags = input.tagging.clone().filter(|tags| !tags.is_empty());
-    let begun = Begun { properties, tags, algorithm, kind, acl, lock: (lock != ObjectLock::default()).then_some(lock) };
+    let lock = (lock != ObjectLock::default()).then_some(lock);
+    let begun = Begun { properties, tags, algorithm, kind, acl, lock, storage_class };
     let upload = caller.objects.create_upload(&input.bucket, input.key.as_bytes(), begun.to_bytes()).await;
     let upload = upload.map_err(failure::of)?;
     Ok(CreateMultipartUploadOutput {
@@ -110,7 +113,8 @@ pub(crate) async fn part(caller: &Caller, request: S3Request<UploadPartInput>) -
     let body = input.body.take().unwrap_or_else(|| StreamingBlob::from_bytes(Bytes::new()));
     let length = put::length_said(input.content_length, &headers)?;
     check_length(length)?;
-    let (upload, number, expected) = prepared(caller, &input, &headers).await?;
+    let (upload, number, expected, class) = prepared(caller, &input, &headers).await?;
+    let caller = storage_class::storing_in(caller, class.as_deref()).await?;
     let writer = caller.objects.part_writer(&upload, number).await.map_err(failure::of)?;
     let (writer, digested) = put::receive(writer, body, length, expected.wanted(true)).await?;
     check_length(Some(writer.position()))?;
@@ -123,12 +127,12 @@ pub(crate) async fn part(caller: &Caller, request: S3Request<UploadPartInput>) -
     Ok(output)
 }
 
-/// Which part of which upload it is, and what its bytes are held against.
+/// Returns the upload, the part number, the expected digests and the storage class of a part.
 async fn prepared(
     caller: &Caller,
     input: &UploadPartInput,
     headers: &HeaderMap,
-) -> S3Result<(UploadName, u16, Expected)> {
+) -> S3Result<(UploadName, u16, Expected, Option<String>)> {
     if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
@@ -146,7 +150,7 @@ async fn prepared(
         }
         Some(_) | None => {}
     }
-    Ok((upload, number, expected))
+    Ok((upload, number, expected, begun.storage_class))
 }
 
 fn check_length(length: Option<u64>) -> S3Result<()> {

@@ -4,10 +4,11 @@ use client::objects::{ListUploads, MAX_KEYS, Upload, UploadId, UploadItem};
 use s3s::S3Result;
 use s3s::dto::{
     ChecksumAlgorithm, ChecksumType, CommonPrefix, ETag, Initiator, ListMultipartUploadsInput,
-    ListMultipartUploadsOutput, ListPartsInput, ListPartsOutput, MultipartUpload, Part, StorageClass,
+    ListMultipartUploadsOutput, ListPartsInput, ListPartsOutput, MultipartUpload, Part,
 };
 
 use super::list::Encoding;
+use super::storage_class::ClassNames;
 use super::upload;
 use crate::auth::access::Caller;
 use crate::protocol::dto::{owner, timestamp};
@@ -15,7 +16,6 @@ use crate::protocol::failure::{self, invalid};
 use crate::protocol::parts::{Begun, Kept as _, PartNotes};
 use crate::protocol::properties::set_checksum;
 
-const STANDARD: &str = "STANDARD";
 /// No part has a higher number.
 const MAX_NUMBER: u16 = u16::MAX - 1;
 
@@ -53,7 +53,7 @@ pub(crate) async fn parts(caller: &Caller, input: ListPartsInput) -> S3Result<Li
         parts: Some(parts?),
         initiator: Some(initiator(uid)),
         owner: Some(owner(uid)),
-        storage_class: Some(StorageClass::from_static(STANDARD)),
+        storage_class: Some(ClassNames::load(caller).await?.of(begun.storage_class)),
         checksum_algorithm: begun.algorithm.map(|algorithm| ChecksumAlgorithm::from_static(algorithm.name())),
         checksum_type: begun.kind.map(|kind| ChecksumType::from_static(kind.name())),
         ..Default::default()
@@ -104,10 +104,11 @@ pub(crate) async fn uploads(caller: &Caller, input: ListMultipartUploadsInput) -
         UploadItem::Upload(upload) => (encoding.key(&upload.key), upload.id.to_string()),
         UploadItem::Prefix(prefix) => (encoding.key(prefix), String::new()),
     });
+    let classes = ClassNames::load(caller).await?;
     let (mut found, mut prefixes) = (Vec::new(), Vec::new());
     for item in page.items {
         match item {
-            UploadItem::Upload(upload) => found.push(listed(upload, encoding)?),
+            UploadItem::Upload(upload) => found.push(listed(upload, encoding, &classes)?),
             UploadItem::Prefix(prefix) => prefixes.push(CommonPrefix { prefix: Some(encoding.key(&prefix)) }),
         }
     }
@@ -129,7 +130,7 @@ pub(crate) async fn uploads(caller: &Caller, input: ListMultipartUploadsInput) -
     })
 }
 
-fn listed(upload: Upload, encoding: Encoding) -> S3Result<MultipartUpload> {
+fn listed(upload: Upload, encoding: Encoding, classes: &ClassNames) -> S3Result<MultipartUpload> {
     let begun = Begun::of_bytes(&upload.properties)?;
     Ok(MultipartUpload {
         key: Some(encoding.key(&upload.key)),
@@ -137,7 +138,7 @@ fn listed(upload: Upload, encoding: Encoding) -> S3Result<MultipartUpload> {
         initiated: Some(timestamp(upload.initiated)),
         initiator: Some(initiator(upload.uid)),
         owner: Some(owner(upload.uid)),
-        storage_class: Some(StorageClass::from_static(STANDARD)),
+        storage_class: Some(classes.of(begun.storage_class)),
         checksum_algorithm: begun.algorithm.map(|algorithm| ChecksumAlgorithm::from_static(algorithm.name())),
         checksum_type: begun.kind.map(|kind| ChecksumType::from_static(kind.name())),
     })

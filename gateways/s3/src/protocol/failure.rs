@@ -16,6 +16,7 @@ pub(crate) fn of(error: Error) -> S3Error {
     let code = match error.code() {
         _ if error.is_safe_mode() => S3ErrorCode::ServiceUnavailable,
         _ if error.is_read_only() => return read_only(),
+        _ if error.is_unknown_class() => S3ErrorCode::InvalidStorageClass,
         Code::NotFound => S3ErrorCode::NoSuchKey,
         Code::NoSuchBucket => S3ErrorCode::NoSuchBucket,
         Code::NoSuchUpload => S3ErrorCode::NoSuchUpload,

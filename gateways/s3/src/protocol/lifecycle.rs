@@ -10,8 +10,8 @@ use s3s::dto::{
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::protocol::dto::{stored_time, timestamp};
-use crate::protocol::failure::{invalid, malformed, not_implemented};
-use crate::protocol::tagging;
+use crate::protocol::failure::{invalid, malformed};
+use crate::protocol::{tagging, transitions};
 
 /// Parses and validates the rules of a bucket. A rule without an id gets one.
 pub(crate) fn parse(documents: &[dto::LifecycleRule]) -> S3Result<Vec<LifecycleRule>> {
@@ -27,11 +27,6 @@ pub(crate) fn parse(documents: &[dto::LifecycleRule]) -> S3Result<Vec<LifecycleR
 }
 
 fn parse_rule(document: &dto::LifecycleRule) -> S3Result<LifecycleRule> {
-    if document.transitions.iter().flatten().count() + document.noncurrent_version_transitions.iter().flatten().count()
-        > 0
-    {
-        return Err(not_implemented("a transition to another storage class"));
-    }
     let mut rule = LifecycleRule::default();
     rule.id = document.id.clone().filter(|id| !id.is_empty()).map_or_else(random_id, Ok)?;
     rule.is_enabled = match document.status.as_str() {
@@ -54,7 +49,8 @@ fn parse_rule(document: &dto::LifecycleRule) -> S3Result<LifecycleRule> {
         let days = abort.days_after_initiation.ok_or_else(|| malformed("DaysAfterInitiation is missing"))?;
         rule.abort_uploads_after = Some(count(days)?);
     }
-    if rule.expiration.is_none() && rule.noncurrent.is_none() && rule.abort_uploads_after.is_none() {
+    rule.transitions = transitions::parse(document)?;
+    if !rule.has_action() {
         return Err(invalid_request("At least one action needs to be specified in a rule"));
     }
     let removes_markers = matches!(rule.expiration, Some(Expiration::DeleteMarkers(_)));
@@ -120,6 +116,7 @@ fn count(number: i32) -> S3Result<u32> {
 pub(crate) fn document(rule: &LifecycleRule) -> dto::LifecycleRule {
     let number = |number: u32| i32::try_from(number).unwrap_or(i32::MAX);
     let status = if rule.is_enabled { ExpirationStatus::ENABLED } else { ExpirationStatus::DISABLED };
+    let (current, noncurrent) = transitions::documents(&rule.transitions);
     dto::LifecycleRule {
         id: Some(rule.id.clone()),
         status: ExpirationStatus::from_static(status),
@@ -139,8 +136,8 @@ pub(crate) fn document(rule: &LifecycleRule) -> dto::LifecycleRule {
         abort_incomplete_multipart_upload: rule
             .abort_uploads_after
             .map(|days| AbortIncompleteMultipartUpload { days_after_initiation: Some(number(days)) }),
-        transitions: None,
-        noncurrent_version_transitions: None,
+        transitions: (!current.is_empty()).then_some(current),
+        noncurrent_version_transitions: (!noncurrent.is_empty()).then_some(noncurrent),
     }
 }
 

@@ -29,6 +29,9 @@ pub(crate) struct Begun {
     /// The retention and legal hold that the object is to get.
     #[n(5)]
     pub(crate) lock: Option<ObjectLock>,
+    /// The storage class that the request has named, in upper case.
+    #[n(6)]
+    pub(crate) storage_class: Option<String>,
 }
 
 /// What the checksum of an object in parts is made of.
@@ -163,6 +166,7 @@ mod tests {
             algorithm: Some(Algorithm::Crc32c),
             kind: Some(ChecksumKind::FullObject),
             acl: None,
+            storage_class: None,
         };
         assert_eq!(hex::encode(begun.to_bytes()), "0184876174f6f6f6f6f6a063613d620101");
         assert_eq!(Begun::of_bytes(&begun.to_bytes()).expect("legal"), begun);

@@ -8,12 +8,13 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use client::health::Assessment;
-use client::{Attributes, CheckedBlock, Entry, Kind, User};
+use client::{Attributes, CheckedStripe, Entry, Kind, User};
 use serde::Serialize;
 use types::ByteSize;
 
 use super::Site;
 use super::failure::Failure;
+use super::file::FileBlock;
 use super::page::shown;
 use super::path::encode;
 use super::session::Session;
@@ -130,6 +131,8 @@ struct Block {
     unreachable: u32,
     replicas: Vec<Place>,
     damaged: Vec<Place>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stripe: Option<CheckedStripe>,
 }
 
 #[derive(Serialize)]
@@ -139,8 +142,8 @@ struct Place {
     address: String,
 }
 
-impl From<CheckedBlock> for Block {
-    fn from(block: CheckedBlock) -> Self {
+impl From<FileBlock> for Block {
+    fn from((block, stripe): FileBlock) -> Self {
         let place =
             |place: client::ReplicaPlace| Place { node: place.node.get(), host: place.host, address: place.address };
         Self {
@@ -154,6 +157,7 @@ impl From<CheckedBlock> for Block {
             unreachable: block.unreachable,
             replicas: block.replicas.into_iter().map(place).collect(),
             damaged: block.bad.into_iter().map(place).collect(),
+            stripe,
         }
     }
 }

@@ -6,6 +6,7 @@ use askama::Template;
 use axum::extract::State;
 use axum::response::Response;
 use client::{DatanodeReport, Liveness, Service, StorageReport, VolumeDetails};
+use types::storage_class::Medium;
 use types::{count, thousands};
 
 use super::Site;
@@ -41,6 +42,8 @@ struct Volume {
     storage: String,
     /// Its directory, or the beginning of its id.
     name: String,
+    /// Its medium, unless all volumes of the cluster have the default one.
+    medium: Option<Medium>,
     failed: bool,
     failure: Option<String>,
     used: String,
@@ -55,6 +58,7 @@ struct Volume {
 
 impl Datanode {
     fn new(report: &DatanodeReport, details: &[VolumeDetails]) -> Self {
+        let shows_media = details.iter().any(|details| details.medium != Medium::default());
         let details: Vec<_> = details.iter().filter(|details| details.node == report.node).collect();
         let unavailable = details.iter().filter(|details| details.storage.is_none());
         let (state, tone) = match report.liveness {
@@ -88,7 +92,8 @@ impl Datanode {
                 .storages
                 .iter()
                 .map(|storage| {
-                    Volume::new(storage, details.iter().copied().find(|found| found.storage == Some(storage.storage)))
+                    let found = details.iter().copied().find(|found| found.storage == Some(storage.storage));
+                    Volume::new(storage, found, shows_media)
                 })
                 .collect(),
             unavailable: unavailable
@@ -99,7 +104,7 @@ impl Datanode {
 }
 
 impl Volume {
-    fn new(report: &StorageReport, details: Option<&VolumeDetails>) -> Self {
+    fn new(report: &StorageReport, details: Option<&VolumeDetails>, shows_medium: bool) -> Self {
         let [capacity, used, free] = [report.capacity, report.used, report.free].map(|size| size.get());
         let used_percent = percent(used, capacity);
         Self {
@@ -107,6 +112,7 @@ impl Volume {
                 || report.storage.to_string().chars().take(8).collect(),
                 |details| details.path.display().to_string(),
             ),
+            medium: details.map(|details| details.medium).filter(|_| shows_medium),
             failure: details.and_then(|details| details.failure.clone()),
             storage: report.storage.to_string(),
             failed: report.failed,

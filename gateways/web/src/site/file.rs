@@ -4,7 +4,10 @@ use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
 use client::health::Assessment;
-use client::{Attributes, CheckedBlock, Client, DatanodeReport, Found, Kind, Liveness, ReplicaPlace};
+use client::{
+    Attributes, BlockCondition, CheckedBlock, CheckedStripe, Client, DatanodeReport, DetailedFinding, Found, Kind,
+    Liveness, ReplicaPlace,
+};
 use types::{NodeId, Path, count};
 
 use super::Site;
@@ -16,6 +19,9 @@ use crate::site::target::{Here, kind};
 
 /// Blocks of one file on a page.
 const BLOCKS: usize = 1000;
+
+/// A block, with its stripe if it is erasure-coded.
+pub(super) type FileBlock = (CheckedBlock, Option<CheckedStripe>);
 
 #[derive(Template)]
 #[template(path = "file.html")]
@@ -49,13 +55,17 @@ struct Replica {
 }
 
 impl Block {
-    fn of(block: &CheckedBlock, datanodes: &[DatanodeReport]) -> Self {
+    fn of(block: &CheckedBlock, stripe: Option<&CheckedStripe>, datanodes: &[DatanodeReport]) -> Self {
         let CheckedBlock { wanted, live, .. } = *block;
-        let (tone, state) = match (block.writing, live, live < wanted) {
-            (true, ..) => ("warn", "being written".to_owned()),
-            (false, 0, _) => ("bad", "cannot be read".to_owned()),
-            (false, _, true) => ("warn", format!("{live} of {wanted} replicas")),
-            (false, _, false) => ("good", count(u64::from(live), "replica", "replicas")),
+        let (tone, state) = match (block.condition(stripe), stripe) {
+            (BlockCondition::Writing, _) => ("warn", "being written".to_owned()),
+            (BlockCondition::Missing, _) => ("bad", "cannot be read".to_owned()),
+            (BlockCondition::UnderReplicated, _) => ("warn", format!("{live} of {wanted} replicas")),
+            (BlockCondition::Degraded, Some(CheckedStripe { data, parity, .. })) => {
+                ("warn", format!("coded {data}+{parity}, degraded"))
+            }
+            (_, Some(CheckedStripe { data, parity, .. })) => ("good", format!("coded {data}+{parity}")),
+            (_, None) => ("good", count(u64::from(live), "replica", "replicas")),
         };
         let out_of_reach = out_of_reach(block, datanodes);
         let replica = |place: &ReplicaPlace, tone, trouble| Replica {
@@ -97,15 +107,15 @@ fn out_of_reach(block: &CheckedBlock, datanodes: &[DatanodeReport]) -> Vec<NodeI
 
 impl Site {
     /// The blocks of a file that the user may read, and how many more there are; or why they are not known.
-    pub(super) async fn blocks(&self, client: &Client, path: &Path) -> Result<(Vec<CheckedBlock>, u64), Failure> {
+    pub(super) async fn blocks(&self, client: &Client, path: &Path) -> Result<(Vec<FileBlock>, u64), Failure> {
         const READ: u32 = 4;
         client.access(path, READ).await?;
         let mut check = client.admin().fsck(path, true, false).await?;
         let (mut blocks, mut more) = (Vec::new(), 0);
-        while let Some((findings, _)) = check.next().await? {
-            for finding in findings {
+        while let Some((findings, _)) = check.next_detailed().await? {
+            for DetailedFinding { finding, stripe, .. } in findings {
                 match finding.what {
-                    Found::Block(block) if blocks.len() < BLOCKS => blocks.push(block),
+                    Found::Block(block) if blocks.len() < BLOCKS => blocks.push((block, stripe)),
                     Found::Block(_) => more += 1,
                     Found::Broken(_) => {}
                 }
@@ -152,7 +162,7 @@ pub(super) async fn page(
             Ok((blocks, more)) => {
                 let cluster = site.cluster.assess().await;
                 let datanodes = cluster.as_deref().map_or(&[][..], datanodes);
-                (Ok(blocks.iter().map(|block| Block::of(block, datanodes)).collect()), more)
+                (Ok(blocks.iter().map(|(block, stripe)| Block::of(block, stripe.as_ref(), datanodes)).collect()), more)
             }
             Err(failure) => (Err(failure.line), 0),
         },
@@ -201,7 +211,7 @@ mod tests {
         };
         let said = |block: &CheckedBlock, datanodes: &[DatanodeReport]| -> Vec<_> {
             let of = |replica: Replica| (replica.host, replica.tone, replica.trouble);
-            Block::of(block, datanodes).replicas.into_iter().map(of).collect()
+            Block::of(block, None, datanodes).replicas.into_iter().map(of).collect()
         };
         let [one, two, three] = ["dn1", "dn2", "dn3"].map(str::to_owned);
         let wanted = [(one.clone(), "good", ""), (two, "", "unreachable"), (three, "bad", "damaged")];

@@ -10,6 +10,7 @@ use client::health::{DetailedOverview, Occupancy, Severity};
 use types::{count, thousands};
 
 use super::Site;
+use super::coding::{CodingCard, MediaCard};
 use super::failure::Failure;
 use super::page::{Frame, age, moment, ok, percent, size, tone};
 use super::session::Session;
@@ -23,6 +24,7 @@ struct Page {
     reasons: Vec<String>,
     notices: Vec<String>,
     writable: Option<String>,
+    writable_coded: Option<String>,
     cluster: Option<String>,
     leader: Option<String>,
     term: u64,
@@ -34,6 +36,8 @@ struct Page {
     members: Vec<Member>,
     space: Option<Space>,
     blocks: Option<Blocks>,
+    coding: Option<CodingCard>,
+    media: Option<MediaCard>,
 }
 
 struct Member {
@@ -83,7 +87,8 @@ fn removed(occupancy: &Occupancy) -> Vec<String> {
 
 pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Response {
     let Some(cluster) = site.cluster.assess().await else { return Failure::stopping().page(&session) };
-    let DetailedOverview { overview, occupancy, writable, findings, .. } = crate::cluster::public_overview(&cluster);
+    let DetailedOverview { overview, occupancy, writable, writable_coded, erasure_coding, media, findings, .. } =
+        crate::cluster::public_overview(&cluster);
     let members = overview.members.iter().map(|member| Member {
         name: member.node.map_or_else(|| "?".to_owned(), |node| format!("nn{node}")),
         address: member.address.clone(),
@@ -154,9 +159,12 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
             .map(|notice| notice.what)
             .collect(),
         writable: writable.map(size),
+        writable_coded: writable_coded.map(size),
         nodes,
         content,
         space,
         blocks,
+        coding: erasure_coding.as_ref().and_then(CodingCard::new),
+        media: MediaCard::new(&media, erasure_coding.as_ref()),
     })
 }

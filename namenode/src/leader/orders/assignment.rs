@@ -1,5 +1,6 @@
 //! Which node may report the result of an order.
 
+use proto::v1::task::Kind;
 use types::NodeId;
 
 use super::DatanodeOrders;
@@ -31,6 +32,10 @@ impl DatanodeOrders {
             | TaskOutcome::Offered { replica, .. }
             | TaskOutcome::Ended { replica, .. } => {
                 tasks.orders.get(&(replica.block, replica.storage)).is_some_and(|order| order.node == node)
+            }
+            TaskOutcome::Coded { replica, is_check, .. } => {
+                let order = tasks.orders.get(&(replica.block, replica.storage));
+                order.is_some_and(|order| order.node == node && matches!(order.task, Kind::CheckStripe(_)) == *is_check)
             }
             TaskOutcome::Scrubs { .. } => tasks.scrubs.contains_key(&node),
         }

@@ -8,7 +8,9 @@
 //! 3. When another set of volumes takes part than was planned for, the plan is dropped and made anew.
 //! 4. A balance does not end as even while a datanode is awaited that would take part if it were heard of: a new leader has
 //!    heard of none.
+//! 5. A column of a stripe only gets its new home from the balance. Repair copies its blocks.
 
+mod columns;
 mod pace;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -19,12 +21,14 @@ use namespace::command::{AddReplica, Command, MoveReplica};
 use namespace::job::{self, JobPlan, JobRow, JobState};
 use namespace::query;
 use namespace::repair::Urgency;
-use namespace::row::BlockLocation;
+use namespace::row::{BlockLocation, BlockRow};
+use namespace::stripe::{ProtectedData, Stripe};
 use namespace::view::{View, ViewError};
 use proto::v1;
 use tracing::{debug, info, warn};
 use types::{BlockId, ByteSize, JobId, NodeId, StorageId};
 
+use self::columns::ColumnMoves;
 use self::pace::Pace;
 use crate::leader::context::Context;
 use crate::leader::events::MovedReplica;
@@ -58,6 +62,7 @@ struct Running {
     /// The volumes that the plan is for.
     participants: BTreeSet<StorageId>,
     under_way: BTreeMap<BlockId, Move>,
+    columns: ColumnMoves,
     ended: Option<(bool, String)>,
 }
 
@@ -72,6 +77,18 @@ struct MoveCounts {
     failed_of_plan: u64,
     /// Plans one after the other of which no move could be made.
     fruitless: u32,
+}
+
+impl MoveCounts {
+    const fn add(&mut self, step: &Move, is_made: bool) {
+        if is_made {
+            self.done += step.length.get();
+            self.made += 1;
+            self.made_of_plan += 1;
+        } else {
+            self.failed_of_plan += 1;
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -152,18 +169,10 @@ impl Balance {
             let outcome = outcomes.next();
             let Some(running) = &mut self.running else { continue };
             let Some(step) = running.under_way.remove(&made.block) else { continue };
-            match outcome {
-                Some(Ok(_)) => {
-                    running.counts.done += step.length.get();
-                    running.counts.made += 1;
-                    running.counts.made_of_plan += 1;
-                }
-                Some(Err(error)) => {
-                    debug!(block = %made.block, %error, "replica move refused");
-                    running.counts.failed_of_plan += 1;
-                }
-                None => running.counts.failed_of_plan += 1,
+            if let Some(Err(error)) = &outcome {
+                debug!(block = %made.block, %error, "replica move refused");
             }
+            running.counts.add(&step, matches!(outcome, Some(Ok(_))));
         }
         Ok(())
     }
@@ -177,6 +186,9 @@ impl Balance {
             running.counts.failed_of_plan += u64::from(!runs);
             runs
         });
+        for (step, is_made) in running.columns.take_ended(ctx)? {
+            running.counts.add(&step, is_made);
+        }
         if running.paused || running.ended.is_some() || !ctx.may_delete() {
             return Ok(());
         }
@@ -234,6 +246,7 @@ impl Running {
             phase: Phase::begin(),
             participants: BTreeSet::new(),
             under_way: BTreeMap::new(),
+            columns: ColumnMoves::default(),
             ended: None,
         }
     }
@@ -251,7 +264,7 @@ impl Running {
                     0 => String::new(),
                     failed => format!(", {failed} failed"),
                 };
-                let (under_way, wait) = (self.under_way.len(), moves.len());
+                let (under_way, wait) = (self.under_way.len() + self.columns.running().count(), moves.len());
                 let held_back = self.pace.held_back(self.under_way.values().chain(moves));
                 format!(
                     "{} replicas moved, {under_way} in progress, {wait} queued{failed}{held_back}",
@@ -283,7 +296,8 @@ impl Running {
                     format!("{} at {}", ctx.datanodes.describe(volume.location.node), percent(volume.fullness()))
                 })
                 .collect();
-            let mean = percent(plan.mean());
+            let media: BTreeSet<_> = plan.volumes().map(|volume| volume.medium).collect();
+            let mean = if media.len() > 1 { "each medium".to_owned() } else { percent(plan.mean()) };
             self.ended = Some(if outside.is_empty() {
                 (false, format!("every volume is within the threshold around the mean of {mean}; {moved}"))
             } else {
@@ -321,19 +335,22 @@ impl Running {
         let now = Instant::now();
         let most = (ctx.settings.repair.copies_per_node * PER_TARGET) as usize;
         let mut on_the_way: BTreeMap<NodeId, usize> = BTreeMap::new();
-        for step in self.under_way.values() {
+        for step in self.under_way.values().chain(self.columns.running()) {
             *on_the_way.entry(step.target.node).or_default() += 1;
         }
         let held = ctx.store.state();
         let state = held.snapshot();
-        let mut later = VecDeque::new();
+        let (mut later, mut columns) = (VecDeque::new(), Vec::new());
         for _ in 0..LOOKED_AT {
             let Some(step) = moves.pop_front() else { break };
             let of_target = on_the_way.entry(step.target.node).or_default();
             let row = query::block(&state, step.block)?;
-            let row =
-                row.filter(|row| balance::is_sound(&step, row, &facts) && !ctx.status.orders.is_copying(step.block));
-            let Some(row) = row else {
+            let stripe = row.as_ref().map(|row| Stripe::of_block(&state, row)).transpose()?.flatten();
+            let is_sound = |row: &BlockRow| match &stripe {
+                Some(stripe) => balance::is_sound_column(&step, stripe, &facts),
+                None => balance::is_sound(&step, row, &facts) && !ctx.status.orders.is_copying(step.block),
+            };
+            let Some(row) = row.filter(is_sound) else {
                 debug!(block = %step.block, "replica move is obsolete");
                 self.counts.failed_of_plan += 1;
                 continue;
@@ -343,13 +360,20 @@ impl Running {
                 continue;
             }
             *of_target += 1;
+            if let Some(stripe) = &stripe {
+                columns.push((stripe.id, step));
+                continue;
+            }
             let mut sources = row.replicas.clone();
             sources.sort_by_key(|location| *location != step.source);
             begin_move(ctx, self.pace.bandwidth(&step), &step, &sources);
             self.under_way.insert(step.block, step);
         }
+        drop(state);
+        drop(held);
+        self.counts.failed_of_plan += self.columns.begin(ctx, columns);
         later.append(&mut moves);
-        if later.is_empty() && self.under_way.is_empty() {
+        if later.is_empty() && self.under_way.is_empty() && self.columns.running().next().is_none() {
             let in_vain = self.counts.made_of_plan == 0 && self.counts.failed_of_plan > 0;
             self.counts.fruitless = if in_vain { self.counts.fruitless + 1 } else { 0 };
             if self.counts.fruitless >= FRUITLESS {
@@ -383,8 +407,7 @@ fn begin_move(ctx: &Context, bandwidth: ByteSize, step: &Move, sources: &[BlockL
         token: None,
     };
     debug!(block = %step.block, from = %step.source.node, to = %step.target.node, "replica move started");
-    let urgency = Urgency { tidying: true, live: usize::MAX, racks: usize::MAX };
-    ctx.status.orders.copy(step.block, step.target, urgency, 1, task);
+    ctx.status.orders.copy(step.block, step.target, Urgency::LOWEST, 1, task);
 }
 
 /// Adds one more page of blocks. True: that was the last.
@@ -410,14 +433,16 @@ pub(crate) fn plan_page(
     if plan.is_even() {
         return Ok(true);
     }
-    let page = query::blocks(state, *after, PAGE)?;
-    for (block, row) in &page {
-        if let Some(step) = plan.consider(*block, row, facts) {
-            take(step);
-        }
+    let (page, next) = query::protected_data(state, *after, PAGE)?;
+    for data in &page {
+        let step = match data {
+            ProtectedData::Block(block, row) => plan.consider(*block, row, facts),
+            ProtectedData::Stripe(stripe) => plan.consider_stripe(stripe, facts),
+        };
+        step.into_iter().for_each(&mut take);
     }
-    *after = page.last().map(|(block, _)| *block).or(*after);
-    Ok(page.len() < PAGE)
+    *after = next;
+    Ok(next.is_none())
 }
 
 /// `45.1%`, of parts of a million.

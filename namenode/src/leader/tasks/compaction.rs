@@ -12,9 +12,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use namespace::command::{
-    AllocateBlocks, BlockDone, CloseSession, Command, JoinExtents, OpenSession, Origin, ReleaseBlocks, Reply,
-};
+use namespace::command::{BlockDone, Command, JoinExtents, NewBlock};
 use namespace::compaction::{ExtentRun, Planner};
 use namespace::query;
 use namespace::repair::{Facts, Liveness};
@@ -23,12 +21,13 @@ use namespace::view::{View, ViewError};
 use namespace::{Caller, QueryError};
 use proto::v1;
 use tracing::{debug, error, info, warn};
-use types::{BlockId, GenStamp, InodeId, Sequence, SessionId, StorageId};
+use types::{BlockId, GenStamp, InodeId, StorageId};
 
 use super::{BackgroundTask, Next, Task};
 use crate::datanodes::PlacementRequest;
 use crate::leader::context::Context;
 use crate::leader::events::{Events, GatheredReplica};
+use crate::leader::session::LeaderSession;
 
 /// Extents looked at in one go.
 const PAGE: usize = 1000;
@@ -47,7 +46,7 @@ pub(super) struct Compaction {
     due: Instant,
     pass: Option<Pass>,
     waiting: VecDeque<ExtentRun>,
-    session: Option<LeaderSession>,
+    session: LeaderSession,
     running: BTreeMap<BlockId, Gathering>,
 }
 
@@ -55,13 +54,6 @@ struct Pass {
     started: Instant,
     after: Option<(InodeId, u64)>,
     planner: Planner,
-}
-
-/// The leader's own session, and the last operation of it.
-#[derive(Clone, Copy)]
-struct LeaderSession {
-    session: SessionId,
-    sequence: u64,
 }
 
 struct Gathering {
@@ -75,7 +67,13 @@ struct Gathering {
 
 impl Compaction {
     pub(super) fn new(now: Instant, interval: Duration) -> Self {
-        Self { due: now + interval, pass: None, waiting: VecDeque::new(), session: None, running: BTreeMap::new() }
+        Self {
+            due: now + interval,
+            pass: None,
+            waiting: VecDeque::new(),
+            session: LeaderSession::new(CLIENT),
+            running: BTreeMap::new(),
+        }
     }
 
     fn is_idle(&self) -> bool {
@@ -97,8 +95,7 @@ impl Task for Compaction {
             for block in std::mem::take(&mut self.running).into_keys() {
                 ctx.status.orders.withdraw(block);
             }
-            // It expires, and its blocks with it.
-            self.session = None;
+            self.session.abandon();
             return Ok(Next::Wait);
         }
         for GatheredReplica { block, storage, checksum } in std::mem::take(&mut events.gathered) {
@@ -116,13 +113,8 @@ impl Task for Compaction {
         {
             self.begin_join(ctx, run)?;
         }
-        if let Some(own) = self.session {
-            ctx.sessions.touch(own.session);
-            if self.is_idle() {
-                ctx.propose(vec![Command::CloseSession(CloseSession { session: own.session })]);
-                self.session = None;
-            }
-        }
+        let is_idle = self.is_idle();
+        self.session.maintain(ctx, is_idle);
         ctx.status.counters.left(BackgroundTask::Compaction, self.waiting.len() + self.running.len());
         Ok(Next::now_if(self.pass.is_some() && self.waiting.len() < WAITING))
     }
@@ -167,12 +159,16 @@ impl Compaction {
             debug!(inode = %run.inode, "compaction skipped: some bytes are unreadable");
             return Ok(());
         };
+        let committed_at = query::latest_commit(&state, run.pieces.iter().map(|piece| piece.block))?;
+        let age = namespace::class::age(committed_at, crate::clock::wall_clock());
+        let medium = ctx.datanodes.classes().goal_at(file.class, age).stage.medium;
         drop(state);
         drop(held);
         let (replicas, least) = (file.replication, ctx.settings.min_replicas_of(file.replication));
         let seed = run.inode.get() ^ run.pieces[0].offset;
         let (block_size, spread) = (run.bytes(), file.spread);
-        let wish = PlacementRequest { replicas, least, block_size, exclude: &[], writer_host: None, spread, seed };
+        let wish =
+            PlacementRequest { replicas, least, block_size, exclude: &[], writer_host: None, spread, medium, seed };
         let targets = match ctx.datanodes.targets(&wish) {
             Ok(targets) => targets,
             Err(reason) => {
@@ -180,9 +176,8 @@ impl Compaction {
                 return Ok(());
             }
         };
-        let Some((block, generation)) = allocate(ctx, &mut self.session, replicas, &targets) else {
-            return Ok(());
-        };
+        let allocated = self.session.allocate(ctx, replicas, vec![targets.clone()]).and_then(|mut blocks| blocks.pop());
+        let Some(NewBlock { block, generation, .. }) = allocated else { return Ok(()) };
         info!(inode = %run.inode, pieces = run.pieces.len(), bytes = %run.bytes(), %block, "compacting short extents");
         let rate = ctx.settings.compaction.compaction_rate.get();
         for target in &targets {
@@ -228,7 +223,7 @@ impl Compaction {
                 Err(reason) => {
                     debug!(%block, %inode, reason, "compaction failed");
                     ctx.status.counters.failed(BackgroundTask::Compaction);
-                    propose_own(ctx, &mut self.session, Command::ReleaseBlocks(ReleaseBlocks { blocks: vec![block] }));
+                    self.session.release(ctx, vec![block]);
                 }
             }
         }
@@ -269,54 +264,7 @@ fn pieces(
     Ok(Some(pieces))
 }
 
-fn allocate(
-    ctx: &Context,
-    own: &mut Option<LeaderSession>,
-    wanted: u8,
-    targets: &[BlockLocation],
-) -> Option<(BlockId, GenStamp)> {
-    if own.is_none() {
-        let client = CLIENT.to_owned();
-        match ctx.propose(vec![Command::OpenSession(OpenSession { client, owner: None })]).pop() {
-            Some(Ok(Reply::Session { session })) => *own = Some(LeaderSession { session, sequence: 0 }),
-            other => {
-                debug!(?other, "cannot open a session for compaction");
-                return None;
-            }
-        }
-    }
-    match propose_own(ctx, own, Command::AllocateBlocks(AllocateBlocks { wanted, targets: vec![targets.to_vec()] }))? {
-        Ok(Reply::Blocks { blocks }) => blocks.first().map(|new| (new.block, new.generation)),
-        other => {
-            debug!(?other, "cannot allocate a block for compaction");
-            None
-        }
-    }
-}
-
-/// An operation of the leader's own session. One without an answer may have been done: the session is left then, to be
-/// ended with what it holds. A refusal leaves everything as it was.
-fn propose_own(
-    ctx: &Context,
-    own: &mut Option<LeaderSession>,
-    command: Command,
-) -> Option<Result<Reply, namespace::Error>> {
-    let LeaderSession { session, sequence } = own.as_mut()?;
-    *sequence += 1;
-    let origin = Some(Origin { session: *session, sequence: Sequence::new(*sequence) });
-    let answer = ctx.propose_as(origin, vec![command]).pop();
-    if matches!(&answer, None | Some(Err(namespace::Error::SessionExpired { .. }))) {
-        *own = None;
-    }
-    answer
-}
-
-fn finish_join(
-    ctx: &Context,
-    own: &mut Option<LeaderSession>,
-    block: BlockId,
-    gathering: Gathering,
-) -> Result<(), String> {
+fn finish_join(ctx: &Context, own: &mut LeaderSession, block: BlockId, gathering: Gathering) -> Result<(), String> {
     let Gathering { run, generation, least, replicas, .. } = gathering;
     let (made, failed) = sort(replicas);
     for (storage, reason) in &failed {
@@ -342,11 +290,7 @@ fn finish_join(
         grace_nanos: ctx.delete_grace(),
         pieces: run.pieces,
     });
-    match propose_own(ctx, own, join) {
-        Some(Ok(_)) => Ok(()),
-        Some(Err(refused)) => Err(refused.to_string()),
-        None => Err("no reply".to_owned()),
-    }
+    own.propose(ctx, join).map(drop)
 }
 
 /// Replicas that were made, with their checksums, and those that were not, with the reason.

@@ -22,7 +22,7 @@ use tracing::{debug, info, warn};
 use types::inventory::{Digest, ReplicaChange, Stored};
 use types::{BlockId, StorageId};
 
-use super::repair::order_copy;
+use super::repair::{CopyOrder, order_copy};
 use super::{Next, Task};
 use crate::leader::context::Context;
 use crate::leader::events::Events;
@@ -359,5 +359,5 @@ fn adopt(ctx: &Context, block: BlockId, row: &BlockRow, location: BlockLocation,
     let urgency = Urgency { tidying: false, live: health.live, racks: 0 };
     let others: Vec<BlockLocation> =
         row.replicas.iter().filter(|other| facts.members.contains_key(&other.storage)).copied().collect();
-    order_copy(ctx, block, row, &others, location, urgency, facts);
+    order_copy(ctx, &CopyOrder { block, row, sources: &others, target: location, urgency, rate: 0, reads: 1 }, facts);
 }

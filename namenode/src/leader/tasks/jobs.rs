@@ -15,6 +15,7 @@ use tracing::{debug, info};
 use types::{ByteSize, ClusterLevel, JobId, NodeId};
 
 use super::balance::Balance;
+use super::stripe_scrub::StripeScrub;
 use super::{LOOK, Next, Task, Timer};
 use crate::clock::wall_clock;
 use crate::datanodes::ScrubStatus;
@@ -33,6 +34,7 @@ pub(super) struct Jobs {
     look: Timer,
     seen: BTreeMap<JobId, Seen>,
     balance: Balance,
+    stripe_scrub: Option<StripeScrub>,
 }
 
 /// What this leader has seen of a job.
@@ -54,13 +56,14 @@ impl Task for Jobs {
         }
         self.balance.finish_moves(ctx, std::mem::take(&mut events.moved))?;
         self.balance.advance(ctx)?;
-        Ok(Next::now_if(self.balance.is_busy()))
+        let is_scanning = self.stripe_scrub.as_mut().map_or(Ok(false), |scrub| scrub.advance(ctx, events))?;
+        Ok(Next::now_if(self.balance.is_busy() || is_scanning))
     }
 }
 
 impl Jobs {
     pub(super) fn new(now: Instant) -> Self {
-        Self { look: Timer(now), seen: BTreeMap::new(), balance: Balance::default() }
+        Self { look: Timer(now), seen: BTreeMap::new(), balance: Balance::default(), stripe_scrub: None }
     }
 
     /// Looks at every job that is under way, and goes on with it.
@@ -69,6 +72,9 @@ impl Jobs {
         self.seen.retain(|job, _| under_way.iter().any(|(known, _)| known == job));
         ctx.status.jobs.known().retain(|job, _| under_way.iter().any(|(known, _)| known == job));
         self.balance.forget_ended(&under_way);
+        if let Some(ended) = self.stripe_scrub.take_if(|scrub| under_way.iter().all(|(job, _)| *job != scrub.job)) {
+            ended.stop(ctx);
+        }
         end_cancelled_scrubs(ctx, &under_way)?;
         let mut orders = Vec::new();
         for (id, row) in &under_way {
@@ -102,6 +108,7 @@ impl Jobs {
                 ctx.status.orders.scrub(&scrubbed.waiting, pass);
                 scrub(&scrubbed)
             }
+            JobPlan::ScrubStripes => self.stripe_scrub.get_or_insert_with(|| StripeScrub::new(id)).outcome(ctx),
             JobPlan::Balance { .. } => self.balance.look(id, row),
         }
     }
@@ -134,7 +141,10 @@ fn end_cancelled_scrubs(ctx: &Context, under_way: &[Numbered]) -> Result<(), Vie
             JobPlan::Scrub { node: wanted, pass: of_job } => {
                 of_job == pass && wanted.is_none_or(|wanted| wanted == node)
             }
-            JobPlan::Balance { .. } | JobPlan::Decommission { .. } | JobPlan::Maintenance { .. } => false,
+            JobPlan::Balance { .. }
+            | JobPlan::Decommission { .. }
+            | JobPlan::Maintenance { .. }
+            | JobPlan::ScrubStripes => false,
         })
     };
     let passes = ctx.datanodes.scrubbing().into_iter();

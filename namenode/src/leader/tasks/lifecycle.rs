@@ -23,7 +23,7 @@ pub(super) struct Lifecycle {
     walk: LifecycleWalk,
     /// A command that waits for the return of delegations.
     waiting: Option<ExpireObjects>,
-    /// The numbers of objects that the current walk has removed, and could not remove.
+    /// The numbers of objects that the current walk has removed or transitioned, and could not remove.
     removed: u64,
     refused: u64,
 }
@@ -50,7 +50,7 @@ impl Lifecycle {
     fn finish(&mut self, ctx: &Context) {
         let took = self.start.elapsed();
         if self.removed > 0 {
-            info!(count = self.removed, ?took, "expired objects removed");
+            info!(count = self.removed, ?took, "lifecycle rules removed objects or changed their class");
         }
         if self.refused > 0 {
             warn!(count = self.refused, "expired objects cannot be removed with the rights of their bucket's owner");

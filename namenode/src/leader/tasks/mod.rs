@@ -2,6 +2,7 @@
 
 pub(super) mod balance;
 mod calls;
+mod coding;
 pub(super) mod compaction;
 mod delegations;
 mod deletion;
@@ -15,6 +16,7 @@ pub(super) mod repair;
 mod replicas;
 mod sessions;
 mod snapshots;
+mod stripe_scrub;
 mod token_keys;
 mod trash;
 mod ttl;
@@ -93,6 +95,7 @@ pub(super) fn all(now: Instant, settings: &Settings) -> Vec<Box<dyn Task>> {
         Box::new(deletion::Deletion { look }),
         Box::new(recovery::Recovery::new(now)),
         Box::new(compaction::Compaction::new(now, settings.compaction.compaction_interval)),
+        Box::new(coding::Coding::new(now + settings.coding.coding_interval)),
         Box::new(ttl::Ttl::new(now)),
         Box::new(lifecycle::Lifecycle::new(now)),
         Box::new(snapshots::SnapshotSchedules::new(look)),

@@ -1,18 +1,21 @@
-//! Scans all blocks: counts their replicas, orders copies, removes replicas that are damaged or too many, and finds out when a
+//! Scans all blocks and stripes: counts their replicas, orders copies, removes replicas that are damaged or too many, and finds out when a
 //! datanode may leave.
 
+mod copies;
+mod stripes;
 mod verification;
 
 use std::collections::BTreeSet;
 use std::time::Instant;
 
 use namespace::command::{Command, RemoveReplica, SetService};
-use namespace::query;
 use namespace::repair::drain::Counts;
-use namespace::repair::{self, Facts, Liveness, RepairStep, Urgency};
-use namespace::row::{BlockLocation, BlockRow, Service};
-use namespace::view::ViewError;
-use proto::v1;
+use namespace::repair::{self, Liveness, RepairStep};
+use namespace::row::{BlockRow, Service};
+use namespace::stripe::{ProtectedData, Stripe};
+use namespace::stripes::{StripeFacts, StripeWork};
+use namespace::view::{View, ViewError};
+use namespace::{media, query};
 use tracing::{debug, info};
 use types::{BlockId, NodeId, StorageId};
 
@@ -20,13 +23,17 @@ use super::{BackgroundTask, Next, Task};
 use crate::leader::context::Context;
 use crate::leader::events::Events;
 use crate::leader::redundancy::BlockCounts;
+use crate::leader::stripe_status::StripeCounts;
+use copies::MediumMoves;
+pub(super) use copies::{CopyOrder, order_copy};
+use stripes::StripeRepair;
 use verification::Verifications;
 
 /// Blocks looked at in one go.
 const PAGE: usize = 1000;
 /// A scan takes at most this part of the time, however many blocks there are.
 const SHARE: u32 = 10;
-/// Removals in one proposal.
+/// Commands in one proposal.
 const AT_ONCE: usize = 512;
 /// Spreads the targets of copies; any number does.
 const SEED: u64 = 0x5ca4_0b1c;
@@ -39,6 +46,8 @@ pub(super) struct Repair {
     /// Datanodes that were to leave when the last scan began, and that no block needed then.
     clear: BTreeSet<NodeId>,
     verifications: Verifications,
+    stripes: StripeRepair,
+    moves: MediumMoves,
 }
 
 /// A scan under way.
@@ -46,6 +55,7 @@ struct Scan {
     started: Instant,
     after: Option<BlockId>,
     blocks: BlockCounts,
+    stripes: StripeCounts,
     nodes: Counts,
     /// Datanodes that were to leave when it began.
     leaving: BTreeSet<NodeId>,
@@ -55,7 +65,8 @@ struct Scan {
 
 impl Repair {
     pub(super) fn new(now: Instant) -> Self {
-        Self { due: now, scan: None, clear: BTreeSet::new(), verifications: Verifications::new() }
+        let (clear, stripes, moves) = Default::default();
+        Self { due: now, scan: None, clear, verifications: Verifications::new(), stripes, moves }
     }
 }
 
@@ -76,56 +87,139 @@ impl Task for Repair {
             ctx.status.orders.take_back_copies();
         }
         ctx.status.counters.left(BackgroundTask::Repair, ctx.status.orders.copies());
-        let mut short = std::mem::take(&mut events.short);
-        short.extend(self.verifications.advance());
+        let mut blocks = std::mem::take(&mut events.short);
+        blocks.extend(self.verifications.advance());
+        blocks.extend(self.moves.advance(ctx));
+        let mut stripes = self.stripes.advance(ctx, std::mem::take(&mut events.stripes));
         if self.scan.is_none() && Instant::now() >= self.due {
-            self.scan = Some(Scan::begin(ctx));
+            self.scan = Some(self.begin_scan(ctx));
         }
-        if self.scan.is_none() && short.is_empty() {
+        if self.scan.is_none() && blocks.is_empty() && stripes.is_empty() && events.changed.is_empty() {
             return Ok(Next::Wait);
         }
-        let facts = ctx.datanodes.repair_facts();
+        let mut round = Round { ctx, facts: ctx.stripe_facts(), is_held: held, commands: Vec::new() };
         let store = ctx.store.state();
         let state = store.snapshot();
-        let mut removals = Vec::new();
-        let mut plan = |block, row: &BlockRow| {
-            if !held {
-                removals.extend(plan(ctx, &mut self.verifications, block, row, &facts));
-            }
-        };
-        for block in short {
-            if let Some(row) = query::block(&state, block)? {
-                plan(block, &row);
+        for block in blocks.union(&events.changed) {
+            match query::block(&state, *block)? {
+                Some(BlockRow { stripe: Some(stripe), .. }) => drop(stripes.insert(stripe)),
+                Some(row) if blocks.contains(block) => self.plan_block(&mut round, *block, &row),
+                Some(_) | None => {}
             }
         }
-        let mut leaving = Vec::new();
-        if let Some(scan) = &mut self.scan {
-            let page = query::blocks(&state, scan.after, PAGE)?;
-            scan.volumes.retain(|volume| facts.draining_volumes.contains(volume));
-            let counting = ctx.datanodes.health_facts();
-            for (block, row) in &page {
-                scan.blocks.add(row, &counting);
-                scan.nodes.add(*block, row, &facts);
-                plan(*block, row);
-            }
-            scan.after = page.last().map(|(block, _)| *block);
-            if page.len() < PAGE {
-                leaving = self.end_scan(ctx);
+        for id in stripes {
+            match Stripe::load(&state, id)? {
+                Some(stripe) => drop(self.plan_stripe(&mut round, &stripe)),
+                None => self.stripes.forget(ctx, id),
             }
         }
+        let leaving = self.continue_scan(&mut round, &state)?;
         drop(state);
         drop(store);
         release(ctx, leaving);
-        remove(ctx, &removals);
+        propose(ctx, &round.commands);
         Ok(Next::now_if(self.scan.is_some()))
     }
 }
 
+/// The inputs and the commands of one step.
+struct Round<'a> {
+    ctx: &'a Context,
+    facts: StripeFacts,
+    /// Blocks are only counted.
+    is_held: bool,
+    commands: Vec<Command>,
+}
+
 impl Repair {
+    /// Orders the copy or the move that a replicated block needs, or adds a removal to the round.
+    fn plan_block(&mut self, round: &mut Round<'_>, block: BlockId, row: &BlockRow) {
+        let (ctx, facts) = (round.ctx, &round.facts.facts);
+        if round.is_held || ctx.status.orders.is_copying(block) {
+            return;
+        }
+        let Some((urgency, work)) = repair::plan(block, row, facts, SEED) else {
+            if let Some(step) = media::plan(block, row, facts, SEED) {
+                self.moves.order(ctx, &step, row, facts);
+            }
+            return;
+        };
+        match work {
+            RepairStep::Copy { sources, target } => {
+                order_copy(
+                    ctx,
+                    &CopyOrder { block, row, sources: &sources, target, urgency, rate: 0, reads: 1 },
+                    facts,
+                );
+            }
+            RepairStep::RemoveExcess { .. } | RepairStep::DropBad { .. } if !ctx.may_delete() => {}
+            RepairStep::RemoveExcess { replica }
+                if repair::to_verify(row, facts, replica)
+                    .is_some_and(|staying| !self.verifications.confirm(&ctx.status.orders, block, row, &staying)) => {}
+            RepairStep::RemoveExcess { replica } | RepairStep::DropBad { replica } => {
+                info!(%block, storage = %replica.storage, "replica is no longer needed");
+                round
+                    .commands
+                    .push(RemoveReplica { block, generation: row.generation, storage: replica.storage }.into());
+            }
+        }
+    }
+
+    fn plan_stripe(&mut self, round: &mut Round<'_>, stripe: &Stripe) -> StripeWork {
+        let work = namespace::stripes::plan(stripe, &round.facts);
+        if !round.is_held {
+            let commands =
+                self.stripes.carry_out(round.ctx, &mut self.verifications, (stripe, &work), &round.facts.facts);
+            round.commands.extend(commands);
+        }
+        work
+    }
+
+    fn begin_scan(&mut self, ctx: &Context) -> Scan {
+        let leaving = end_maintenance(ctx);
+        let facts = ctx.datanodes.repair_facts();
+        let is_alive = |storage| facts.members.get(&storage).is_some_and(|member| member.liveness != Liveness::Dead);
+        ctx.status.orders.give_up(is_alive);
+        self.stripes.expire(ctx, &facts);
+        let (blocks, stripes, nodes) = Default::default();
+        Scan { started: Instant::now(), after: None, blocks, stripes, nodes, leaving, volumes: facts.draining_volumes }
+    }
+
+    /// Counts and plans one more page. After the last one it returns the datanodes that may leave.
+    fn continue_scan(&mut self, round: &mut Round<'_>, state: &impl View) -> Result<Vec<NodeId>, ViewError> {
+        let Some(mut scan) = self.scan.take() else { return Ok(Vec::new()) };
+        let (page, next) = query::protected_data(state, scan.after, PAGE)?;
+        scan.volumes.retain(|volume| round.facts.facts.draining_volumes.contains(volume));
+        let counting = round.ctx.datanodes.health_facts();
+        for data in &page {
+            match data {
+                ProtectedData::Block(block, row) => {
+                    scan.blocks.add(row, &counting);
+                    scan.stripes.add_block(row, &counting);
+                    scan.nodes.add(*block, row, &round.facts.facts);
+                    self.plan_block(round, *block, row);
+                }
+                ProtectedData::Stripe(stripe) => {
+                    let work = self.plan_stripe(round, stripe);
+                    scan.blocks.add_stripe(stripe, &counting);
+                    scan.stripes.add_stripe(stripe, &work, &counting);
+                    namespace::stripes::count_nodes(&mut scan.nodes, stripe, &work, &round.facts.facts);
+                }
+            }
+        }
+        scan.after = next;
+        if next.is_some() {
+            self.scan = Some(scan);
+            return Ok(Vec::new());
+        }
+        round.ctx.status.stripes.set_counts(std::mem::take(&mut scan.stripes), counting.classes);
+        Ok(self.end_scan(round.ctx, scan))
+    }
+
     /// The datanodes that nothing needs. Two whole scans in a row have found that: a writer who got targets before a node was to
     /// leave may allocate its block where the first one has been already.
-    fn end_scan(&mut self, ctx: &Context) -> Vec<NodeId> {
-        let Some(Scan { started, blocks, nodes, leaving, volumes, .. }) = self.scan.take() else { return Vec::new() };
+    fn end_scan(&mut self, ctx: &Context, scan: Scan) -> Vec<NodeId> {
+        let Scan { started, blocks, nodes, leaving, volumes, .. } = scan;
         let is_clear = |node: &NodeId| nodes.tallies.get(node).is_none_or(|tally| tally.left() == 0);
         let clear: BTreeSet<NodeId> = leaving.iter().copied().filter(is_clear).collect();
         let twice = clear.intersection(&self.clear).copied().collect();
@@ -138,24 +232,12 @@ impl Repair {
     }
 }
 
-impl Scan {
-    fn begin(ctx: &Context) -> Self {
-        let leaving = end_maintenance(ctx);
-        let facts = ctx.datanodes.repair_facts();
-        let is_alive = |storage| facts.members.get(&storage).is_some_and(|member| member.liveness != Liveness::Dead);
-        ctx.status.orders.give_up(is_alive);
-        let (blocks, nodes) = (BlockCounts::default(), Counts::default());
-        Self { started: Instant::now(), after: None, blocks, nodes, leaving, volumes: facts.draining_volumes }
-    }
-}
-
-/// Proposes the removal of replicas that are damaged or too many.
-fn remove(ctx: &Context, removals: &[Command]) {
-    for removals in removals.chunks(AT_ONCE) {
-        for outcome in ctx.propose(removals.to_vec()) {
+fn propose(ctx: &Context, commands: &[Command]) {
+    for commands in commands.chunks(AT_ONCE) {
+        for outcome in ctx.propose(commands.to_vec()) {
             match outcome {
                 Ok(_) => ctx.status.counters.done(BackgroundTask::Repair, 1),
-                Err(error) => debug!(%error, "replica removal refused"),
+                Err(error) => debug!(%error, "command of the repair refused"),
             }
         }
     }
@@ -188,64 +270,4 @@ fn release(ctx: &Context, nodes: Vec<NodeId>) {
             debug!(%error, "cannot mark the datanode as decommissioned");
         }
     }
-}
-
-/// Orders a copy, or returns the removal that a block needs.
-fn plan(
-    ctx: &Context,
-    verifications: &mut Verifications,
-    block: BlockId,
-    row: &BlockRow,
-    facts: &Facts,
-) -> Option<Command> {
-    if ctx.status.orders.is_copying(block) {
-        return None;
-    }
-    let (urgency, work) = repair::plan(block, row, facts, SEED)?;
-    match work {
-        RepairStep::Copy { sources, target } => {
-            order_copy(ctx, block, row, &sources, target, urgency, facts);
-            None
-        }
-        RepairStep::RemoveExcess { .. } | RepairStep::DropBad { .. } if !ctx.may_delete() => None,
-        RepairStep::RemoveExcess { replica }
-            if repair::to_verify(row, facts, replica)
-                .is_some_and(|staying| !verifications.confirm(&ctx.status.orders, block, row, &staying)) =>
-        {
-            None
-        }
-        RepairStep::RemoveExcess { replica } | RepairStep::DropBad { replica } => {
-            info!(%block, storage = %replica.storage, "replica is no longer needed");
-            Some(Command::RemoveReplica(RemoveReplica { block, generation: row.generation, storage: replica.storage }))
-        }
-    }
-}
-
-/// Has a datanode copy a block from the best of its sources, if there is room for another order.
-pub(super) fn order_copy(
-    ctx: &Context,
-    block: BlockId,
-    row: &BlockRow,
-    sources: &[BlockLocation],
-    target: BlockLocation,
-    urgency: Urgency,
-    facts: &Facts,
-) {
-    if !ctx.may_copy() {
-        return;
-    }
-    let task = v1::CopyReplica {
-        storage: target.storage.as_bytes().to_vec(),
-        block: Some(block.into()),
-        generation: row.generation.get(),
-        length: row.length.get(),
-        sources: ctx.datanodes.locations(sources),
-        ..Default::default()
-    };
-    info!(%block, node = %target.node, live = urgency.live, wanted = row.wanted, "replica copy planned");
-    let is_lively = |source: &&BlockLocation| {
-        facts.members.get(&source.storage).is_some_and(|member| member.liveness == Liveness::Alive)
-    };
-    let lively = sources.iter().take_while(is_lively).count();
-    ctx.status.orders.copy(block, target, urgency, lively, task);
 }

@@ -14,7 +14,7 @@ use crate::leader::context::Context;
 use crate::leader::events::Events;
 use crate::leader::events::GatheredReplica;
 use crate::leader::events::MovedReplica;
-use crate::leader::events::{StepOutcome, StepResult};
+use crate::leader::events::{StepOutcome, StepResult, StripeResult};
 use crate::wire::{Replica, TaskOutcome};
 
 pub(super) struct ReplicaReports;
@@ -63,6 +63,7 @@ impl Reported {
         match outcome {
             TaskOutcome::Deleted { replica, due, error: None } => {
                 let Replica { storage, block, generation } = replica;
+                events.changed.insert(block);
                 self.deleted.entry(storage).or_default().push(DeletedReplica { due, block, generation });
             }
             TaskOutcome::Deleted { replica, error: Some(error), .. } => {
@@ -94,6 +95,10 @@ impl Reported {
                 events.doubted.extend(bad);
                 events.gathered.push(GatheredReplica { block, storage, checksum: made });
             }
+            TaskOutcome::Coded { replica, is_check, outcome, bad } => {
+                events.doubted.extend(bad);
+                events.stripes.push(StripeResult { replica, is_check, outcome });
+            }
             TaskOutcome::Copied { replica, error, bad_sources, instead_of } => {
                 let Replica { storage, block, generation } = replica;
                 orders.copied(block);
@@ -109,6 +114,7 @@ impl Reported {
                     }
                     (None, None) => {
                         info!(%node, %block, "replica copied");
+                        events.changed.insert(block);
                         ctx.status.counters.done(BackgroundTask::Repair, 1);
                         self.commands.push(Command::AddReplica(AddReplica { block, generation, location }));
                     }

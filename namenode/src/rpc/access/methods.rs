@@ -26,7 +26,7 @@ pub(super) fn permission(method: &str) -> Option<Permission> {
         "Metadata/Stream" => EachOperation,
 
         "Admin/Status" | "Admin/Report" | "Admin/Policies" | "Admin/Jobs" | "Admin/Describe" | "Admin/Upgrade" => User,
-        "Admin/Writable" | "Admin/ReportLostWrites" => User,
+        "Admin/Writable" | "Admin/ReportLostWrites" | "Admin/Classes" => User,
         // Only of what belongs to the user: the handler checks that.
         "Admin/Fsck" => User,
         "Admin/Audit" | "Admin/Examine" | "Admin/ExamineNetwork" | "Admin/Backup" => Superuser,
@@ -35,9 +35,10 @@ pub(super) fn permission(method: &str) -> Option<Permission> {
         "Admin/SetPolicy" | "Admin/ControlJob" | "Admin/FinalizeUpgrade" | "Admin/Reclaim" => Superuser,
         "Admin/InviteNode" | "Admin/ExpelNode" | "Admin/CheckStop" | "Admin/Acknowledge" => Superuser,
         "Admin/ListSessions" | "Admin/EndSession" | "Admin/DrainVolume" => Superuser,
+        "Admin/DefineClass" | "Admin/SetDefaultClass" | "Admin/ScrubStripes" => Superuser,
 
         "Admin/ReportCertificate" | "Admin/ReportGateway" => Server,
-        "Datanodes/Register" | "Datanodes/Heartbeat" => Datanode,
+        "Datanodes/Register" | "Datanodes/Heartbeat" | "Datanodes/LocateStripe" => Datanode,
         "Datanodes/Join" => Invitation,
         "Raft/Send" | "Raft/ReadSnapshot" => Namenode,
         _ => return None,

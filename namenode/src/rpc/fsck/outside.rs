@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use namespace::fsck::{FindingKind, PathFinding};
 use namespace::query;
 use namespace::repair::{self, Facts};
-use namespace::row::BlockState;
+use namespace::row::{BlockRow, BlockState};
+use namespace::stripe::ProtectedData;
+use namespace::stripes::Erasures;
 use namespace::view::{View, ViewError};
 use types::BlockId;
 
@@ -36,16 +38,30 @@ impl OutsideBlocks {
         rows: usize,
         found: &mut Vec<PathFinding>,
     ) -> Result<bool, ViewError> {
-        let page = query::blocks(state, self.after, rows)?;
-        let is_last = page.len() < rows;
-        for (block, row) in page {
-            self.after = Some(block);
-            let health = repair::health(&row, facts);
-            if row.state == BlockState::Committed && health.missing() && !self.reported.contains(&block) {
+        let (page, next) = query::protected_data(state, self.after, rows)?;
+        self.after = next;
+        for (block, row) in page.into_iter().flat_map(|data| missing(data, facts)) {
+            if !self.reported.contains(&block) {
+                let health = repair::health(&row, facts);
                 let what = FindingKind::Block { offset: 0, length: row.length, block, row, health };
                 found.push(PathFinding { path: PLACE.to_vec(), inode: block.inode(), what });
             }
         }
-        Ok(is_last)
+        Ok(next.is_none())
+    }
+}
+
+fn missing(data: ProtectedData, facts: &Facts) -> Vec<(BlockId, BlockRow)> {
+    match data {
+        ProtectedData::Block(block, row)
+            if row.state == BlockState::Committed && repair::health(&row, facts).missing() =>
+        {
+            vec![(block, row)]
+        }
+        ProtectedData::Block(..) => Vec::new(),
+        ProtectedData::Stripe(stripe) => {
+            let erasures = Erasures::of(&stripe, facts);
+            stripe.live_members().filter(|(block, _)| erasures.is_lost(*block)).cloned().collect()
+        }
     }
 }

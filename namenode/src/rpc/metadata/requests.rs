@@ -1,7 +1,7 @@
 //! From the operations of a batch to proposals, reads and immediate answers.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use namespace::command::{
     AddBlock, AllocateBlocks, Append, CloseSession, Command, Create, Delegate, Holder, NextGeneration, OpenJournal,
@@ -10,10 +10,11 @@ use namespace::command::{
 use namespace::directory_policy::{self, DirectoryPolicy};
 use namespace::lock::{LockKind, LockOwner, LockRequest};
 use namespace::relay::{self, Relay};
-use namespace::{Caller, Error, QueryError, query};
+use namespace::{Caller, Error, QueryError, class, query};
 use proto::v1::op::Kind;
 use proto::{SAFE_MODE, v1};
 use tracing::warn;
+use types::storage_class::ClassId;
 use types::{Code, InodeId, Sequence, SessionId, Timestamp};
 
 use super::{Client, Done, End, PendingRequest};
@@ -55,8 +56,9 @@ impl Client {
         for op in ops {
             let tag = op.tag;
             let mut kind = op.kind;
-            let inherited = match self.inherited(kind.as_ref(), op.principal.as_ref()) {
-                Ok(inherited) => inherited,
+            let found = self.inherited(kind.as_ref(), op.principal.as_ref());
+            let (inherited, class) = match found.and_then(|found| Ok((found, self.requested_class(kind.as_ref())?))) {
+                Ok(found) => found,
                 Err(refusal) => {
                     let applied = self.service.state.progress.applied.get();
                     sorted.answered.push(v1::Reply {
@@ -74,11 +76,15 @@ impl Client {
                 if let (ClientRequest::Command(command, _), Some(policy)) = (&mut request, inherited) {
                     wire::spread(command, policy.spread);
                 }
+                wire::classes::assign(&mut request, class, inherited.and_then(|policy| policy.class));
                 let (operation, principal) = (request.audit(), self.identity.principal.clone());
                 self.work.pending.insert(tag, PendingRequest { operation, since: Instant::now(), principal });
                 let principal = self.speaks_for(op.principal)?;
                 if let Some(pending) = self.work.pending.get_mut(&tag) {
                     pending.principal.clone_from(&principal);
+                }
+                if class.is_some() && self.service.state.progress.level.get() < class::SINCE {
+                    return Err(refused(Code::NotSupported, NOT_FINALIZED));
                 }
                 self.sort(tag, (op.sequence, op.relay), request, principal, &mut sorted)
             });
@@ -105,6 +111,13 @@ impl Client {
         let (command, changes) = wire::commit_deferred(deferred, settings, authorize)?;
         self.work.deferred.insert(tag, changes);
         Ok(ClientRequest::Command(command, None))
+    }
+
+    /// Returns the storage class that an operation names, if it names one.
+    fn requested_class(&self, kind: Option<&Kind>) -> Result<Option<ClassId>, Error> {
+        // The names of the classes are not revealed to a client that is refused anyway.
+        let name = kind.and_then(wire::classes::requested).filter(|_| self.identity.refused.is_none());
+        name.map(|name| wire::classes::resolve(name, &self.service.datanodes.classes())).transpose()
     }
 
     /// What the file has from the directories above it that an operation makes, if it makes one. As this member's state has
@@ -355,10 +368,10 @@ impl Client {
     /// Puts the targets of the blocks to come into a command.
     fn choose(&self, command: &mut Command, wanted: &Targets) -> Result<(), NotEnoughDatanodes> {
         let block_size = self.service.member.settings.now().files.block_size;
-        let mut spread = wanted.spread;
+        let (mut spread, mut class) = (wanted.spread, wanted.class);
         let (replicas, block_size, chains) = match command {
             Command::Create(Create { layout, targets, .. }) => {
-                spread = layout.spread;
+                (spread, class) = (layout.spread, layout.class);
                 (layout.replication, layout.block_size, std::slice::from_mut(targets))
             }
             Command::AllocateBlocks(AllocateBlocks { wanted, targets }) => {
@@ -369,7 +382,7 @@ impl Client {
                 let place = Where { base: *inode, path: Vec::new() };
                 match query::stat(&*self.service.state.store, Caller::SYSTEM, &place) {
                     Ok(row) => {
-                        spread = row.spread;
+                        (spread, class) = (row.spread, row.class);
                         (row.replication, row.block_size, std::slice::from_mut(targets))
                     }
                     // Refused without targets too, and by the one who decides.
@@ -382,6 +395,7 @@ impl Client {
             }
             _ => return Ok(()),
         };
+        let medium = self.service.datanodes.classes().goal_at(class, Duration::ZERO).stage.medium;
         for targets in chains {
             *targets = self.service.datanodes.targets(&PlacementRequest {
                 replicas,
@@ -390,6 +404,7 @@ impl Client {
                 exclude: &wanted.exclude,
                 writer_host: Some(wanted.client_host.as_str()).filter(|host| !host.is_empty()),
                 spread,
+                medium,
                 seed: self.service.datanodes.next_seed(),
             })?;
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use consensus::{AppliedState, Committed, LogStore, Manifest};
 use crossbeam_channel::{Receiver as Nudges, RecvTimeoutError, Sender as Nudge};
 use namespace::Effect;
+use namespace::class::ClassTable;
 use namespace::overlay::Overlay;
 use tracing::{debug, info};
 
@@ -122,6 +123,10 @@ impl Applier {
         });
         let executed = executed.map_err(|error| error.to_string())?;
         let writes = overlay.into_writes();
+        // Before the rows are visible, so that no reader finds a class without a name.
+        if let Some(classes) = ClassTable::written_by(&writes).map_err(|error| error.to_string())? {
+            self.observer.classes_changed(classes);
+        }
         let write = self.disk.state.begin();
         if let Err(error) = self.store.commit(&writes, &self.state) {
             self.failures.abort("apply thread", error);
@@ -180,6 +185,7 @@ impl Applier {
         let keyed = namespace::query::keyed_nodes(&*self.store).map_err(|error| text(&error))?;
         let draining = namespace::query::draining_volumes(&*self.store).map_err(|error| text(&error))?;
         let keys = namespace::query::token_keys(&*self.store).map_err(|error| text(&error))?;
+        self.observer.classes_changed(ClassTable::load(&*self.store).map_err(|error| text(&error))?);
         self.progress.formatted.store(cluster.is_some(), Ordering::Release);
         self.progress.level.raise(self.state.level);
         self.progress.persisted.raise(self.state.index);

@@ -12,6 +12,7 @@ use crate::member::roster::LocalMember;
 struct Nobody;
 
 impl Observer for Nobody {
+    fn classes_changed(&mut self, _: namespace::class::ClassTable) {}
     fn nodes_changed(&mut self, _: Vec<NodeRow>, _: Vec<namespace::query::KeyedNode>, _: BTreeSet<StorageId>) {}
     fn keys_changed(&mut self, _: Vec<namespace::token_key::TokenKey>) {}
     fn garbage_added(&mut self) {}

@@ -108,6 +108,8 @@ impl Error {
             Self::QuotaExceeded { .. } => Code::QuotaExceeded,
             Self::ReplicaInTheWay { .. } | Self::Delegated { .. } => Code::Busy,
             Self::Journal(error) => error.code(),
+            Self::Stripe(error) => error.code(),
+            Self::Class(error) => error.code(),
             Self::NotDelegable { .. } => Code::NotSupported,
             Self::DelegationLost { .. } => Code::LeaseLost,
             Self::OutsideDelegation { .. } => Code::InvalidArgument,

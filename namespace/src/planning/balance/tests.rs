@@ -20,6 +20,7 @@ fn member(id: u8, free: u64) -> Member {
         location: location(id),
         host: format!("dn{id}"),
         rack: format!("/r{}", id % 2),
+        medium: Default::default(),
         capacity: ByteSize::new(CAPACITY),
         free: ByteSize::new(free),
         writers: 0,
@@ -45,6 +46,11 @@ fn row(replicas: &[u8], length: u64) -> BlockRow {
         recovery: None,
         spread: None,
         preserved: None,
+        class: None,
+        committed_at: None,
+        stripe: None,
+        dead_at: None,
+        delete_at: None,
     }
 }
 

@@ -38,6 +38,11 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
         recovery: None,
         spread: None,
         preserved: None,
+        class: None,
+        committed_at: None,
+        stripe: None,
+        dead_at: None,
+        delete_at: None,
     }
 }
 
@@ -48,6 +53,7 @@ fn facts(liveness: [Liveness; 5]) -> Facts {
             location: location(id),
             host: format!("dn{id}"),
             rack: "/r".to_owned(),
+            medium: Default::default(),
             capacity: ByteSize::new(1000),
             free: ByteSize::new(500),
             writers: 0,

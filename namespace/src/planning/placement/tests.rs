@@ -9,6 +9,7 @@ fn candidate(id: u8, rack: &str) -> Candidate {
         location: BlockLocation { node: NodeId::new(100 + u64::from(id)), storage: StorageId::from_bytes([id; 16]) },
         host: format!("dn{id}"),
         rack: rack.to_owned(),
+        medium: Default::default(),
         capacity: ByteSize::new(1000),
         free: ByteSize::new(1000),
         writers: 0,

@@ -95,19 +95,30 @@ impl Counts {
         {
             self.tallies.entry(last).or_default().last += 1;
         }
+        self.add_replicas(block, row, facts, || hold(block, row, facts));
+    }
+
+    /// Counts the replicas of a block. `hold` returns why the block needs those that are to leave.
+    pub(in crate::planning) fn add_replicas(
+        &mut self,
+        block: BlockId,
+        row: &BlockRow,
+        facts: &Facts,
+        hold: impl Fn() -> Option<DrainReason>,
+    ) {
         let mut held = None;
         for location in &row.replicas {
             if facts.draining_volumes.contains(&location.storage) {
                 let tally = self.volumes.entry(location.storage).or_default();
                 tally.replicas += 1;
-                held.get_or_insert_with(|| hold(block, row, facts)).iter().for_each(|reason| tally.count(*reason));
+                held.get_or_insert_with(&hold).iter().for_each(|reason| tally.count(*reason));
             }
             let tally = self.tallies.entry(location.node).or_default();
             tally.replicas += 1;
             if facts.standing(location.node) != Availability::Draining {
                 continue;
             }
-            let Some(hold) = *held.get_or_insert_with(|| hold(block, row, facts)) else { continue };
+            let Some(hold) = *held.get_or_insert_with(&hold) else { continue };
             tally.count(hold);
             let named = self.held.entry(location.node).or_default();
             named.insert(DrainBlocker { hold: Reverse(hold), block });

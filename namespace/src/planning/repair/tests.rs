@@ -18,6 +18,7 @@ fn member(id: u8, host: u8, liveness: Liveness) -> Member {
         location: location(id),
         host: format!("dn{host}"),
         rack: format!("/r{}", host % 2),
+        medium: Default::default(),
         capacity: ByteSize::new(1000),
         free: ByteSize::new(500),
         writers: u32::from(id),
@@ -44,6 +45,11 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
         recovery: None,
         spread: None,
         preserved: None,
+        class: None,
+        committed_at: None,
+        stripe: None,
+        dead_at: None,
+        delete_at: None,
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use types::lifecycle::{self, Expiration, LifecycleRule, ObjectFacts};
 use types::{InodeId, Timestamp, VersionId, object_key};
 
-use crate::model::limits::MAX_EXPIRED;
+use crate::model::limits::{MAX_EXPIRED, MAX_RECLASSIFIED};
 use crate::model::{
     BucketRow, ExpiredObject, LifecycleRow, Outcome, QueryError, Rows, UploadRow, View, ViewError, codec, key,
 };
@@ -17,11 +17,18 @@ use crate::rules::bucket::{self, Key};
 use crate::rules::key_listing::KeyQuery;
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::listing::{self, VersionItem};
+use crate::rules::versions::transition::DueTransition;
 use crate::rules::versions::{KeyVersions, StoredVersion, changes, lock};
 use crate::rules::{upload, xattr};
 
 /// Uploads in one step of a walk. Each can have 10,000 parts, which the command frees.
 const UPLOAD_PAGE: usize = 8;
+
+/// The action that the rules request for a version.
+enum DueAction {
+    Removal(Box<(KeyVersions, StoredVersion)>),
+    Transition(DueTransition),
+}
 
 /// The rules of one bucket.
 pub(crate) struct BucketRules {
@@ -37,14 +44,8 @@ impl BucketRules {
         Ok(bucket.map(|bucket| Self { name: name.to_owned(), bucket, rules: row.rules }))
     }
 
-    /// Returns a version if it has expired.
-    fn expired_version(
-        &self,
-        view: &impl View,
-        key: &Key,
-        id: VersionId,
-        now: Timestamp,
-    ) -> Outcome<Option<(KeyVersions, StoredVersion)>> {
+    /// Returns the action that is due for a version. A removal takes precedence.
+    fn due_action(&self, view: &impl View, key: &Key, id: VersionId, now: Timestamp) -> Outcome<Option<DueAction>> {
         let all = KeyVersions::load(view, Caller::SYSTEM, &self.bucket, key)?;
         let Some(found) = all.find(view, id)? else { return Ok(None) };
         let (mut length, mut tags) = (0, Vec::new());
@@ -68,7 +69,10 @@ impl BucketRules {
             Some(_) if lock::is_locked(found.version.lock, now) => false,
             Some((id, row)) => self.expires_noncurrent(view, &all, &object, (id, row.since), now)?,
         };
-        Ok(is_expired.then_some((all, found)))
+        if is_expired {
+            return Ok(Some(DueAction::Removal(Box::new((all, found)))));
+        }
+        Ok(DueTransition::find(view, &self.rules, (&all, &found), &object, now)?.map(DueAction::Transition))
     }
 
     fn expires_marker(&self, key: &[u8], created: Timestamp, now: Timestamp) -> bool {
@@ -107,7 +111,7 @@ impl BucketRules {
         self.rules.iter().any(|rule| rule.covers(&key) && rule.abort_uploads_after.is_some_and(is_due))
     }
 
-    /// Removes an object if it has expired. Returns whether it had.
+    /// Removes an object or changes its class, if that is still due. Returns whether the action is complete.
     pub(crate) fn expire<V: View>(
         &self,
         txn: &mut Transaction<'_, V>,
@@ -124,13 +128,19 @@ impl BucketRules {
             }
             ExpiredObject::Version { key, version } => {
                 let key = Key::parse(&self.name, key)?;
-                let Some((all, found)) = self.expired_version(&txn.rows, &key, *version, txn.now)? else {
+                let Some(DueAction::Removal(expired)) = self.due_action(&txn.rows, &key, *version, txn.now)? else {
                     return Ok(false);
                 };
+                let (all, found) = *expired;
                 match found.history {
                     None => drop(changes::delete_current(txn, &self.bucket, &key, found.file, keep)?),
                     Some(_) => changes::delete_version(txn, &self.bucket, &key, (all, found), false)?,
                 }
+            }
+            ExpiredObject::Class { key, version, offset } => {
+                let due = self.due_action(&txn.rows, &Key::parse(&self.name, key)?, *version, txn.now)?;
+                let Some(DueAction::Transition(transition)) = due else { return Ok(false) };
+                return Ok(transition.apply(txn, *offset)?);
             }
         }
         Ok(true)
@@ -150,6 +160,8 @@ pub struct LifecycleWalk {
     /// The bucket that is being walked, or was walked last.
     bucket: String,
     position: WalkPosition,
+    /// The key, version and offset of the last step of a transition that needs further steps.
+    unfinished: Option<(Vec<u8>, VersionId, u64)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -167,10 +179,17 @@ impl LifecycleWalk {
         view: &impl View,
         now: Timestamp,
     ) -> Result<Option<(String, Vec<ExpiredObject>)>, ViewError> {
+        if let Some(last) = self.unfinished.take() {
+            return match self.continue_transition(view, last, now) {
+                Ok(step) => Ok(Some((self.bucket.clone(), step.into_iter().collect()))),
+                Err(QueryError::Refused(_)) => Ok(Some((self.bucket.clone(), Vec::new()))),
+                Err(QueryError::View(error)) => Err(error),
+            };
+        }
         if self.position == WalkPosition::NextBucket {
             let next = view.page(&key::lifecycles().after(key::lifecycle(&self.bucket)), 1)?.pop();
             let Some((key, _)) = next else { return Ok(None) };
-            *self = Self { bucket: key::text_of(&key)?, position: WalkPosition::Versions(Vec::new(), None) };
+            (self.bucket, self.position) = (key::text_of(&key)?, WalkPosition::Versions(Vec::new(), None));
         }
         let position = std::mem::take(&mut self.position);
         let expired = match (BucketRules::load(view, &self.bucket)?, position) {
@@ -187,6 +206,24 @@ impl LifecycleWalk {
         }
     }
 
+    /// Returns the next step of a transition, unless the last one had no effect.
+    fn continue_transition(
+        &mut self,
+        view: &impl View,
+        (key, version, last): (Vec<u8>, VersionId, u64),
+        now: Timestamp,
+    ) -> Outcome<Option<ExpiredObject>> {
+        let Some(rules) = BucketRules::load(view, &self.bucket)? else { return Ok(None) };
+        let due = rules.due_action(view, &Key::parse(&rules.name, &key)?, version, now)?;
+        let Some(DueAction::Transition(transition)) = due else { return Ok(None) };
+        let page = transition.next_page(view, last)?;
+        if page.offset == last {
+            return Ok(None);
+        }
+        self.unfinished = (!page.is_last).then(|| (key.clone(), version, page.offset));
+        Ok(Some(ExpiredObject::Class { key, version, offset: page.offset }))
+    }
+
     fn versions(
         &mut self,
         view: &impl View,
@@ -198,13 +235,25 @@ impl LifecycleWalk {
         let query = KeyQuery { prefix: &prefix, delimiter: b"", after, max: MAX_EXPIRED };
         let page = listing::list(view, Caller::SYSTEM, &rules.name, &query, after_version)?;
         self.position = page.resume.map_or(WalkPosition::Uploads(None), |(key, id)| WalkPosition::Versions(key, id));
-        let mut expired = Vec::new();
+        let (mut expired, mut extents) = (Vec::new(), 0);
         for item in page.items {
             let VersionItem::Version { key, version, .. } = item else { continue };
             // A path can be too long for a key.
             let Ok(parsed) = Key::parse(&rules.name, &key) else { continue };
-            if rules.expired_version(view, &parsed, version.id, now)?.is_some() {
-                expired.push(ExpiredObject::Version { key, version: version.id });
+            match rules.due_action(view, &parsed, version.id, now)? {
+                None => {}
+                Some(DueAction::Removal(_)) => expired.push(ExpiredObject::Version { key, version: version.id }),
+                Some(DueAction::Transition(transition)) => {
+                    let (page, version) = (transition.next_page(view, 0)?, version.id);
+                    expired.push(ExpiredObject::Class { key: key.clone(), version, offset: page.offset });
+                    extents += page.extents;
+                    // One command visits a bounded number of extents.
+                    if extents >= MAX_RECLASSIFIED || !page.is_last {
+                        self.unfinished = (!page.is_last).then(|| (key.clone(), version, page.offset));
+                        self.position = WalkPosition::Versions(key, Some(version));
+                        break;
+                    }
+                }
             }
         }
         Ok(expired)

@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 
+use types::storage_class::ClassId;
 use types::versioning::ObjectLock;
 use types::{ByteSize, InodeId, VersionId};
 
@@ -19,7 +20,7 @@ const PAGE: usize = 128;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VersionItem {
-    Version { key: Vec<u8>, version: ObjectVersion, length: ByteSize, etag: String },
+    Version { key: Vec<u8>, version: ObjectVersion, length: ByteSize, etag: String, class: Option<ClassId> },
     Prefix(Vec<u8>),
 }
 
@@ -118,7 +119,8 @@ impl<V: View> VersionMerge<'_, V> {
                 let id = version.unwrap_or(VersionId::NULL);
                 let (lock, modified, uid) = (ObjectLock::default(), attributes.mtime, attributes.uid);
                 let version = ObjectVersion { id, is_marker: false, is_latest: true, lock, modified, uid };
-                self.items.push(VersionItem::Version { key: key.clone(), version, length: attributes.length, etag });
+                let (length, class) = (attributes.length, attributes.class);
+                self.items.push(VersionItem::Version { key: key.clone(), version, length, etag, class });
                 self.add_rows(&key, Some(id))?;
             }
         }
@@ -164,11 +166,14 @@ impl<V: View> VersionMerge<'_, V> {
     }
 
     fn add_version(&mut self, key: &[u8], found: &versions::StoredVersion) -> Result<(), ViewError> {
-        let (length, etag) = match &found.file {
-            Some((_, row)) => (row.attributes(None).length, bucket::etag(row)?),
+        let (length, class, etag) = match &found.file {
+            Some((_, row)) => {
+                let attributes = row.attributes(None);
+                (attributes.length, attributes.class, bucket::etag(row)?)
+            }
             None => Default::default(),
         };
-        self.items.push(VersionItem::Version { key: key.to_vec(), version: found.version, length, etag });
+        self.items.push(VersionItem::Version { key: key.to_vec(), version: found.version, length, etag, class });
         Ok(())
     }
 

@@ -2,12 +2,14 @@
 
 use proptest::prelude::*;
 use types::journal::{MAX_PER_SESSION, PREAMBLE, RecordHeader};
-use types::{BlockOffset, Timestamp};
+use types::storage_class::ClassId;
+use types::{BlockOffset, ClusterLevel, Timestamp};
 
 use super::*;
 use crate::command::{
     AcceptJournalLoss, AllocateBlocks, AllowSnapshots, Append, BeginRecovery, CheckpointJournal, CloseJournal,
-    CloseSession, CreateSnapshot, Link, OpenJournal, ReplayJournal, Request, SetQuota, Truncate, WriteExtents,
+    CloseSession, CreateSnapshot, Link, OpenJournal, ReplayJournal, Request, SetFileClass, SetLevel, SetQuota,
+    Truncate, WriteExtents,
 };
 use crate::delegation::{Delegation, DelegationGuard};
 use crate::journal::{self, JournalRecord};
@@ -125,6 +127,20 @@ impl JournalWriter {
         query(&guard);
         guard.conflicts(session, &[]).expect("readable")
     }
+}
+
+#[test]
+fn replayed_journal_gets_the_present_class_and_a_commit_time() {
+    let mut writer = JournalWriter::new();
+    writer.cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
+    let (other, class) = (writer.cluster.open_session(), Some(ClassId::STANDARD_IA));
+    let change = SetFileClass { place: at("/d/f"), class, offset: 0 };
+    assert!(matches!(writer.cluster.by_user(other, 0, change.clone()), Err(Error::Delegated { .. })));
+    writer.cluster.by_user(writer.session, 0, change).expect("changed");
+    writer.hand_over();
+    writer.replay(START + HEADER + 4, &[(0, 4)]).expect("replayed");
+    let row = query::block(&writer.cluster.state, writer.block).expect("readable").expect("committed");
+    assert_eq!((row.class, row.committed_at), (class, Some(Timestamp::from_nanos(writer.cluster.clock))));
 }
 
 #[test]

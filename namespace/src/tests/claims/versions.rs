@@ -309,7 +309,9 @@ fn lifecycle_checks_tags_and_age_again() {
 fn lifecycle_aborts_old_uploads() {
     let mut cluster = with_bucket(&[]);
     for key in ["tmp/a", "other"] {
-        cluster.run(CreateUpload { bucket: bucket(), key: key.into(), properties: Vec::new() }).expect("begun");
+        cluster
+            .run(CreateUpload { bucket: bucket(), key: key.into(), properties: Vec::new(), class: None })
+            .expect("begun");
     }
     cluster.run(rule(|rule| (rule.prefix, rule.abort_uploads_after) = ("tmp/".to_owned(), Some(2)))).expect("set");
     let counts = [2, 3].map(|day| {

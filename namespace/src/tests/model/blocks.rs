@@ -57,6 +57,11 @@ impl Model {
             recovery: None,
             spread: file.spread,
             preserved: None,
+            class: None,
+            committed_at: None,
+            stripe: None,
+            dead_at: None,
+            delete_at: None,
         };
         file.blocks.insert(block, row);
         NewBlock { block, generation: GenStamp::FIRST, targets: targets.to_vec() }

@@ -193,6 +193,7 @@ impl Model {
             target,
             ttl_nanos: None,
             spread: file.and_then(|file| file.spread),
+            class: None,
             policy: self.policies.get(&inode).copied().filter(|policy| *policy != DirectoryPolicy::default()),
             lists: None,
             holes: None,

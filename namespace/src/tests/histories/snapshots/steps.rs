@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 use proptest::sample::Index;
+use types::storage_class::ClassId;
 use types::versioning::Versioning;
 use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, Timestamp};
 
@@ -40,6 +41,7 @@ pub(super) enum Action {
     EmptyTrash,
     Chmod,
     SetReplication,
+    SetClass,
     SetXattr,
     NoteRead,
     OpenHandle,
@@ -84,6 +86,7 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
         EmptyTrash,
         Chmod,
         SetReplication,
+        SetClass,
         SetXattr,
         NoteRead,
         OpenHandle,
@@ -195,6 +198,10 @@ impl History {
                 });
             }
             Action::ContinueFile => self.continue_file(first, number, slot),
+            Action::SetClass => {
+                let class = (number % 3 > 0).then(|| ClassId::new((number % 2).into()));
+                self.send(SetFileClass { place: file, class, offset: 0 });
+            }
             Action::RestartSession => self.restart_session(),
             Action::DeferredBatch => self.deferred_batch(slot.base),
             Action::PutObject | Action::DeleteObject | Action::DeleteVersion => self.change_object(step),

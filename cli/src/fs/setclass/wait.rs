@@ -1,0 +1,103 @@
+//! Waits until the blocks of files are stored as their class requests, and explains a lack of progress.
+
+use std::time::{Duration, Instant};
+
+use client::health::Assessment;
+use client::{BacklogReason, ClassProgress, Client, Config, Place, StorageClass};
+use futures::{StreamExt as _, stream};
+use types::ByteSize;
+
+use crate::base::exit::{self, Failure};
+use crate::cluster::remote::is_absent;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The reasons are printed after this time without progress.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(20);
+const CONCURRENT_QUERIES: usize = 64;
+
+/// The files that still have waiting blocks, and the sum of the others.
+struct Conversion {
+    waiting: Vec<Place>,
+    finished: ClassProgress,
+}
+
+impl Conversion {
+    /// Queries the waiting files, and returns the progress of all.
+    async fn poll(&mut self, client: &Client) -> Result<ClassProgress, Failure> {
+        let query = async |file: Place| (client.class_progress(&file).await, file);
+        let mut replies = stream::iter(std::mem::take(&mut self.waiting)).map(query).buffered(CONCURRENT_QUERIES);
+        let mut total = ClassProgress::default();
+        while let Some((reply, file)) = replies.next().await {
+            match reply {
+                Ok(progress) if progress.waiting_bytes == 0 => self.finished += progress,
+                Ok(progress) => {
+                    total += progress;
+                    self.waiting.push(file);
+                }
+                Err(error) if is_absent(&error) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        total += self.finished;
+        Ok(total)
+    }
+}
+
+/// Returns when no block waits, or fails after `timeout` without progress.
+pub(super) async fn until_converted(
+    client: &Client,
+    config: &Config,
+    class: &StorageClass,
+    files: Vec<Place>,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let mut conversion = Conversion { waiting: files, finished: ClassProgress::default() };
+    let (mut least, mut progressed, mut is_explained) = (u64::MAX, Instant::now(), false);
+    loop {
+        let polled = Instant::now();
+        let total = conversion.poll(client).await?;
+        if total.waiting_bytes < least {
+            (least, progressed, is_explained) = (total.waiting_bytes, Instant::now(), false);
+            exit::to_stderr(&format!("{}\n", summary(total)));
+        }
+        if total.waiting_bytes == 0 {
+            let next_stage = class.stages.iter().find(|stage| stage.code.is_some() && !stage.age.is_zero());
+            if let Some(stage) = next_stage.filter(|_| total.coded_bytes < total.bytes) {
+                exit::to_stderr(&format!("the other blocks are coded when they reach the stage {stage}\n"));
+            }
+            return Ok(());
+        }
+        let waiting = ByteSize::new(total.waiting_bytes).human();
+        if !is_explained && progressed.elapsed() >= EXPLAIN_AFTER.min(timeout) {
+            let reasons = reasons(config, class).await;
+            exit::complain(&format!("{waiting} not converted yet{reasons}; see `ashlar admin doctor`"));
+            is_explained = true;
+        }
+        if progressed.elapsed() >= timeout {
+            let timeout = humantime::format_duration(timeout);
+            exit::complain(&format!(
+                "no progress for {timeout}; the class is set, and the remaining blocks are converted when that is possible"
+            ));
+            return Err(Failure::Unhealthy);
+        }
+        // Polling a large tree takes at most half of the time.
+        tokio::time::sleep(POLL_INTERVAL.max(polled.elapsed())).await;
+    }
+}
+
+fn summary(total: ClassProgress) -> String {
+    let [bytes, coded, waiting] =
+        [total.bytes, total.coded_bytes, total.waiting_bytes].map(|bytes| ByteSize::new(bytes).human());
+    format!("{bytes} in blocks: {coded} coded, {waiting} waiting")
+}
+
+/// Returns the leader's reasons for the waiting blocks of a class, after a colon. It is empty if the user may not see them.
+async fn reasons(config: &Config, class: &StorageClass) -> String {
+    let Some(stripes) = Assessment::ask(config).await.stripes else { return String::new() };
+    let backlog = stripes.waiting.iter().filter(|backlog| backlog.class == class.name);
+    let mut reasons: Vec<_> = backlog.map(|backlog| backlog.reason).map(BacklogReason::description).collect();
+    if reasons.is_empty() && stripes.misplaced_bytes > 0 {
+        reasons.push("replicas are on another medium");
+    }
+    if reasons.is_empty() { String::new() } else { format!(": {}", reasons.join(", ")) }
+}

@@ -1,0 +1,165 @@
+//! The storage classes of files and directories.
+
+use proto::v1;
+use proto::v1::op::Kind as Op;
+use proto::v1::reply::Result as Reply;
+use types::storage_class::{ClassError, StorageClass};
+use types::{InodeId, Path};
+
+use crate::client::Client;
+use crate::metadata::{Metadata, Scope};
+use crate::model::error::{Error, Fault, broken};
+use crate::model::place::Place;
+use crate::model::storage_class::{ClassProgress, class_name};
+use crate::model::wire;
+
+impl Client {
+    /// Returns a client that shares this connection, and gives a storage class to every file, object, copy and upload that it creates.
+    ///
+    /// The name ignores case. If the cluster has no such class, those operations fail; see [`Error::is_unknown_class`].
+    ///
+    /// # Errors
+    ///
+    /// - `Code::InvalidArgument` if the name is not 1 to 32 letters, digits and underscores.
+    /// - `Code::NotSupported` below cluster level 3.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(client: &client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let cold = client.with_storage_class("STANDARD_IA").await?;
+    /// cold.objects().put("reports", b"2025", "all was well".into(), Default::default()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn with_storage_class(&self, class: &str) -> Result<Self, Error> {
+        let class = self.checked_class(Some(class)).await.map_err(|fault| Error::new("use", "storage class", fault))?;
+        Ok(self.storing_in(Some(class.into())))
+    }
+
+    /// Returns a client whose [`Self::store_block`] prefers the medium of a file's storage class.
+    ///
+    /// It sends no request, and uses the class from the last reply about the file. Do not create files with it.
+    #[must_use]
+    pub fn for_blocks_of(&self, file: InodeId) -> Self {
+        self.storing_in(self.0.metadata.classes().of_file(file))
+    }
+
+    /// Changes the class of a file and of all its blocks, including shared ones. Requires the owner or the superuser.
+    ///
+    /// `None` selects the cluster's default. The blocks are moved and coded in the background; see [`Self::class_progress`].
+    /// A file with many extents takes several steps. If one fails, repeat the call.
+    ///
+    /// # Errors
+    ///
+    /// - `Code::InvalidArgument` if there is no such class.
+    /// - `Code::NotSupported` below cluster level 3.
+    pub async fn set_storage_class(&self, at: impl Into<Place>, class: Option<&str>) -> Result<(), Error> {
+        let at = &at.into();
+        self.change_class(at, class).await.map_err(|fault| Error::new("set the storage class of", at, fault))
+    }
+
+    async fn change_class(&self, at: &Place, class: Option<&str>) -> Result<(), Fault> {
+        let storage_class = self.checked_class(class).await?;
+        let mut op = v1::SetFileClass { place: Some(wire::place(at)), storage_class, offset: 0 };
+        loop {
+            let written = match self.0.metadata.call(Op::SetFileClass(op.clone()), Scope::Update).await?.0 {
+                Reply::Written(written) => written,
+                other => return Err(Metadata::unexpected(&other)),
+            };
+            let Some(next) = advance(op.offset, written.next)? else { return Ok(()) };
+            // The path may name another file by the next step.
+            let file = written.attributes.ok_or_else(|| broken("a changed file has no attributes"))?;
+            (op.place, op.offset) = (Some(v1::Where { base: file.inode, path: Vec::new() }), next);
+        }
+    }
+
+    /// Returns how much of a file is erasure-coded, and how much is not yet stored as its class requests.
+    ///
+    /// # Errors
+    ///
+    /// - `Code::NotSupported` below cluster level 3.
+    /// - `Code::NotPermitted` for a file in a snapshot.
+    pub async fn class_progress(&self, at: impl Into<Place>) -> Result<ClassProgress, Error> {
+        let at = &at.into();
+        self.sum_progress(at).await.map_err(|fault| Error::new("get the class progress of", at, fault))
+    }
+
+    async fn sum_progress(&self, at: &Place) -> Result<ClassProgress, Fault> {
+        self.0.metadata.require_classes().await?;
+        let (mut total, mut next) = (ClassProgress::default(), Some(0));
+        while let Some(offset) = next {
+            let op = Op::FindClassProgress(v1::FindClassProgress { place: Some(wire::place(at)), offset });
+            let page = match self.0.metadata.call(op, Scope::Read).await?.0 {
+                Reply::ClassProgress(page) => page,
+                other => return Err(Metadata::unexpected(&other)),
+            };
+            let v1::ClassProgress { bytes, coded_bytes, waiting_bytes, .. } = page;
+            total += ClassProgress { bytes, coded_bytes, waiting_bytes };
+            next = advance(offset, page.next)?;
+        }
+        Ok(total)
+    }
+
+    /// Sets or clears the class of files that are created below a directory. Requires the superuser.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::set_storage_class`].
+    pub async fn set_directory_class(&self, at: impl Into<Place>, class: Option<&str>) -> Result<(), Error> {
+        let at = &at.into();
+        let changed = async {
+            let setting = Some(v1::set_directory_policy::Setting::StorageClass(self.checked_class(class).await?));
+            self.changed(Op::SetDirectoryPolicy(v1::SetDirectoryPolicy { place: Some(wire::place(at)), setting }), at)
+                .await
+        };
+        changed.await.map(drop).map_err(|fault| Error::new("set the policy of", at, fault))
+    }
+
+    /// Returns the class of new files in a directory, and the directory that sets it; `None` if the cluster's default applies.
+    pub async fn directory_class(&self, at: impl Into<Place>) -> Result<Option<(String, Path)>, Error> {
+        let at = &at.into();
+        let found = self.policy_in_force(at).await.and_then(|found| {
+            let Some(class) = class_name(&found.storage_class) else { return Ok(None) };
+            let from = Path::parse(&found.storage_class_from);
+            Ok(Some((class, from.map_err(|error| broken(format!("invalid path: {error}")))?)))
+        });
+        found.map_err(|fault| Error::new("show the policy of", at, fault))
+    }
+
+    /// Returns the name of a class as a request carries it.
+    async fn checked_class(&self, class: Option<&str>) -> Result<String, Fault> {
+        let name = class.map(normalize).transpose()?.unwrap_or_default();
+        self.0.metadata.require_classes().await.map(|()| name)
+    }
+}
+
+/// Converts the name of a class to upper case, and refuses one that no class can have.
+pub(crate) fn normalize(name: &str) -> Result<String, Fault> {
+    let class = StorageClass { name: name.to_ascii_uppercase(), stages: Vec::new(), ignores_racks: false };
+    match class.validate() {
+        Err(error @ ClassError::Name(_)) => Err(Fault::UnknownClass(error.to_string())),
+        _ => Ok(class.name),
+    }
+}
+
+/// Checks that the next page lies beyond the last one, so that a loop over pages ends.
+fn advance(offset: u64, next: Option<u64>) -> Result<Option<u64>, Fault> {
+    match next {
+        Some(next) if next <= offset => Err(broken("the pages of a file do not advance")),
+        next => Ok(next),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn class_names_ignore_case_and_refuse_rubbish() {
+        assert_eq!(normalize("Standard_ia").expect("valid"), "STANDARD_IA");
+        for name in ["", "a b", "é", "a\0", &"A".repeat(33)] {
+            assert_eq!(normalize(name).expect_err(name).code(), types::Code::InvalidArgument);
+        }
+    }
+}

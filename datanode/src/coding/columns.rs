@@ -1,0 +1,129 @@
+//! Reads ranges of the columns of a stripe, across blocks and padding.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures::future::try_join_all;
+use tracing::debug;
+use transfer::ReadError;
+use transfer::frame::MAX_DATA;
+use types::checksum::CHUNK;
+use types::{Code, StorageId};
+
+use super::error::{ColumnError, StripeTaskError};
+use super::replica_read::{SourceError, read_replica};
+use crate::node::Node;
+use crate::stripe::{ColumnSlice, StripeBlock, StripeLayout};
+use crate::suspects::Suspects;
+
+/// The bytes of each column that a task reads in one step.
+pub(super) const STEP: usize = MAX_DATA;
+
+/// Reads the columns of one stripe for a task or a decoded read. Every read is independent and may be dropped.
+#[derive(Debug)]
+pub(super) struct ColumnReader {
+    pub(super) node: Arc<Node>,
+    pub(super) layout: Arc<StripeLayout>,
+    suspects: Arc<Suspects>,
+    /// Sources that have failed, and are tried last.
+    failed: Mutex<BTreeSet<StorageId>>,
+}
+
+impl ColumnReader {
+    /// Returns a reader that adds missing and damaged replicas to `suspects`.
+    pub(super) fn new(node: &Arc<Node>, layout: Arc<StripeLayout>, suspects: &Arc<Suspects>) -> Self {
+        Self { node: Arc::clone(node), layout, suspects: Arc::clone(suspects), failed: Mutex::default() }
+    }
+
+    /// Reads a range of whole chunks of one column.
+    pub(super) async fn read(&self, column: usize, range: &Range<u64>) -> Result<ColumnSlice, ColumnError> {
+        let length = (range.end - range.start) as usize;
+        let mut slice = ColumnSlice::with_capacity(column, length);
+        for (block, part) in self.layout.blocks_in(column, range) {
+            let at = (block.start + part.start - range.start) as usize;
+            self.read_block(block, &part, at, &mut slice).await?;
+        }
+        slice.resize(length);
+        Ok(slice)
+    }
+
+    /// Passes a range of several columns to `consume` in steps, and reads the next step meanwhile. `rate` is that of a copy.
+    pub(super) async fn scan<C: StepConsumer>(
+        &self,
+        columns: &[usize],
+        range: Range<u64>,
+        rate: u64,
+        consumer: &mut C,
+    ) -> Result<(), StripeTaskError> {
+        let read = |start: u64| self.read_step(columns, start..range.end.min(start + STEP as u64), rate);
+        let mut slices = read(range.start).await?;
+        for start in (range.start..range.end).step_by(STEP) {
+            // Both run to their end: a write that is dropped could overtake the removal of its replica.
+            let (consumed, next) = tokio::join!(consumer.consume(start, slices), read(start + STEP as u64));
+            consumed?;
+            slices = next?;
+        }
+        Ok(())
+    }
+
+    async fn read_step(
+        &self,
+        columns: &[usize],
+        range: Range<u64>,
+        rate: u64,
+    ) -> Result<Vec<ColumnSlice>, ColumnError> {
+        if range.is_empty() {
+            return Ok(Vec::new());
+        }
+        let bytes = columns.iter().map(|&column| self.layout.stored_bytes(column, &range)).sum();
+        self.node.pace.wait(bytes, rate).await;
+        self.node.throttle(bytes).await;
+        try_join_all(columns.iter().map(|&column| self.read(column, &range))).await
+    }
+
+    /// Puts a part of a block at offset `at` of the slice, from the first source that has it.
+    async fn read_block(
+        &self,
+        block: &StripeBlock,
+        part: &Range<u64>,
+        at: usize,
+        slice: &mut ColumnSlice,
+    ) -> Result<(), ColumnError> {
+        let mut sources = block.sources.clone();
+        sources.sort_by_key(|source| {
+            (self.failed().contains(&source.storage), source.silent, !self.node.volumes.contains_key(&source.storage))
+        });
+        let reason = "it has no readable replica".to_owned();
+        let mut failure = ColumnError { block: block.id, range: block.extent(), code: Code::NoSuchBlock, reason };
+        for source in &sources {
+            slice.resize(at);
+            let Err(error) = read_replica(&self.node, block, source, part, slice).await else { return Ok(()) };
+            debug!(block = %block.id, storage = %source.storage, %error, "cannot read a source of a stripe");
+            self.failed().insert(source.storage);
+            if error.is_damage() && !source.storage.is_decoder() {
+                self.suspects.add(source.storage, block.id, block.generation);
+            }
+            if let SourceError::Read(ReadError::Corrupt(mismatch)) = &error {
+                let start = block.start + mismatch.chunk * CHUNK as u64;
+                failure.range = start..start + CHUNK as u64;
+            }
+            (failure.code, failure.reason) = (error.code(), format!("datanode {}: {error}", source.peer.address));
+        }
+        Err(failure)
+    }
+
+    fn failed(&self) -> MutexGuard<'_, BTreeSet<StorageId>> {
+        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The part of a task that processes the steps of [`ColumnReader::scan`].
+pub(super) trait StepConsumer {
+    /// Processes the slices that begin at `offset`, in the order of the requested columns.
+    fn consume(
+        &mut self,
+        offset: u64,
+        slices: Vec<ColumnSlice>,
+    ) -> impl Future<Output = Result<(), StripeTaskError>> + Send;
+}

@@ -1,0 +1,28 @@
+//! A replica that this datanode reads from.
+
+use std::net::SocketAddr;
+
+use proto::{WireError, v1};
+use tls::PublicKey;
+use types::StorageId;
+
+use crate::connection::Peer;
+
+/// A volume or a decoder, and the address of its datanode.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Source {
+    pub(crate) storage: StorageId,
+    pub(crate) peer: Peer,
+    /// Set if the namenode has not received a heartbeat of the datanode recently.
+    pub(crate) silent: bool,
+}
+
+impl Source {
+    pub(crate) fn read(location: &v1::Location) -> Result<Self, WireError> {
+        let key = proto::location_key(location)?.map(PublicKey::from_bytes);
+        let address = location.transfer.parse::<SocketAddr>().ok();
+        let wrong = WireError { field: "Location.transfer", problem: "is not ip:port" };
+        let peer = Peer { address: address.ok_or(wrong)?, key };
+        Ok(Self { storage: proto::location_storage(location)?, peer, silent: location.silent })
+    }
+}

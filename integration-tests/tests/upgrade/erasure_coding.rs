@@ -1,0 +1,83 @@
+//! Released programs do not know stripes, and read coded files through the datanodes that decode them.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use integration_tests::thrasher::{fast_coding, stripes_in};
+use integration_tests::{Cluster, Mounted, Options, Pattern, Release, no_mounts_here, skipped, until, until_some};
+use serde_json::Value;
+
+/// A file of whole blocks, one that ends within a chunk, and several that share columns.
+const LENGTHS: [usize; 8] = [12 << 20, 3_000_001, 200_000, 200_000, 200_000, 200_000, 200_000, 200_000];
+
+fn files() -> impl Iterator<Item = (String, Vec<u8>)> {
+    LENGTHS.into_iter().zip(0..).map(|(length, number)| (number.to_string(), Pattern(number).bytes(0, length).to_vec()))
+}
+
+fn admin(cluster: &Cluster, arguments: &[&str]) -> Result<Value> {
+    let output = cluster.ashlar_raw(&[&["admin"], arguments, &["--json"]].concat());
+    serde_json::from_slice(&output.stdout).with_context(|| format!("admin {arguments:?}: {output:?}"))
+}
+
+fn blocks(cluster: &Cluster) -> Result<Vec<Value>> {
+    Ok(serde_json::from_value(admin(cluster, &["fsck", "--blocks"])?)?)
+}
+
+/// Returns the hosts of two data columns of a stripe whose other replicas have been removed.
+fn two_data_homes(cluster: &Cluster) -> Result<Option<Vec<String>>> {
+    let stripes = stripes_in(&blocks(cluster)?)?;
+    let trimmed = stripes.values().find(|stripe| stripe.members.values().all(|nodes| nodes.len() == 1));
+    let Some(stripe) = trimmed else { return Ok(None) };
+    let homes: BTreeSet<u64> = stripe.members.values().flatten().copied().collect();
+    let report = admin(cluster, &["report"])?;
+    let datanodes = report["datanodes"].as_array().context("an array")?.iter();
+    let homes = datanodes.filter(|datanode| datanode["node"].as_u64().is_some_and(|node| homes.contains(&node)));
+    Ok(Some(homes.filter_map(|datanode| Some(datanode["host"].as_str()?.to_owned())).take(2).collect()))
+}
+
+fn releases_read_all(cluster: &Cluster) -> Result<()> {
+    for release in Release::ALL {
+        let program = release.binary()?;
+        for (name, content) in files() {
+            let output = cluster.command_of(&program).args(["fs", "cat", &format!("/{name}")]).output()?;
+            let error = String::from_utf8_lossy(&output.stderr);
+            ensure!(output.status.success() && output.stdout == content, "{release:?} reading /{name}: {error}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn released_programs_read_coded_files_with_two_hosts_dead() -> Result<()> {
+    let options = Options { namenodes: 1, datanodes: 5, ..Options::default() }.fast_repair();
+    let mut cluster = Cluster::start(fast_coding(options).with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")).await?;
+    let local = cluster.root().join("upload");
+    for (name, content) in files() {
+        fs::write(&local, content)?;
+        cluster.shell(&format!("ashlar fs put {} /{name}", local.display()))?;
+    }
+    cluster.shell("ashlar admin class set CODED any:3+2 && ashlar admin policy set class CODED")?;
+    let victims = until_some("a stripe has one replica of each block", async || two_data_homes(&cluster)).await?;
+    // A rebuild would make decoding unnecessary.
+    cluster.shell("ashlar admin job pause coding && ashlar admin job pause repair")?;
+    releases_read_all(&cluster).context("with all hosts")?;
+
+    victims.iter().try_for_each(|datanode| cluster.kill(datanode))?;
+    releases_read_all(&cluster).context("right after the loss")?;
+    let has_no_margin =
+        |line: &Value| line["block"]["stripe"]["decodable"] == true && line["block"]["stripe"]["margin"] == 0;
+    until("the hosts count as dead", async || Ok(blocks(&cluster)?.iter().any(has_no_margin))).await?;
+    releases_read_all(&cluster).context("with two dead hosts")?;
+
+    if !skipped("released mounts on coded files", &[no_mounts_here()]) {
+        for release in Release::ALL {
+            let mount = Mounted::start_with(&cluster, &release.binary()?, &[])?;
+            for (name, content) in files() {
+                ensure!(fs::read(mount.path().join(&name))? == content, "the mount of {release:?} reading /{name}");
+            }
+            mount.finish().await?;
+        }
+    }
+    cluster.finish(&[]).await
+}

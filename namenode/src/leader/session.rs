@@ -1,0 +1,80 @@
+//! A session of the leader itself, for tasks that allocate blocks. When it ends, the blocks that were not committed are freed.
+
+use namespace::command::{AllocateBlocks, CloseSession, Command, NewBlock, OpenSession, Origin, ReleaseBlocks, Reply};
+use namespace::row::BlockLocation;
+use tracing::debug;
+use types::{BlockId, Sequence};
+
+use super::context::Context;
+
+#[derive(Debug)]
+pub(super) struct LeaderSession {
+    /// The name in listings of sessions.
+    client: &'static str,
+    /// The session and its last operation, while it is open.
+    last: Option<Origin>,
+}
+
+impl LeaderSession {
+    pub(super) const fn new(client: &'static str) -> Self {
+        Self { client, last: None }
+    }
+
+    /// Allocates a block for each list of targets. Opens the session if necessary.
+    pub(super) fn allocate(
+        &mut self,
+        ctx: &Context,
+        wanted: u8,
+        targets: Vec<Vec<BlockLocation>>,
+    ) -> Option<Vec<NewBlock>> {
+        if self.last.is_none() {
+            let open = OpenSession { client: self.client.to_owned(), owner: None };
+            match ctx.propose(vec![open.into()]).pop() {
+                Some(Ok(Reply::Session { session })) => {
+                    self.last = Some(Origin { session, sequence: Sequence::new(0) })
+                }
+                other => debug!(?other, client = self.client, "cannot open a session"),
+            }
+        }
+        match self.propose(ctx, AllocateBlocks { wanted, targets }.into()) {
+            Ok(Reply::Blocks { blocks }) => Some(blocks),
+            other => {
+                debug!(?other, client = self.client, "cannot allocate blocks");
+                None
+            }
+        }
+    }
+
+    /// Frees blocks. If that fails, they are freed with the session.
+    pub(super) fn release(&mut self, ctx: &Context, blocks: Vec<BlockId>) {
+        if let Err(reason) = self.propose(ctx, ReleaseBlocks { blocks }.into()) {
+            debug!(reason, client = self.client, "cannot release blocks");
+        }
+    }
+
+    /// Proposes an operation. One without a reply may have been applied, so the session is then abandoned.
+    pub(super) fn propose(&mut self, ctx: &Context, command: Command) -> Result<Reply, String> {
+        let last = self.last.as_mut().ok_or("the session has ended")?;
+        last.sequence = last.sequence.next();
+        let reply = ctx.propose_as(Some(*last), vec![command]).pop();
+        if matches!(&reply, None | Some(Err(namespace::Error::SessionExpired { .. }))) {
+            self.abandon();
+        }
+        reply.ok_or("no reply")?.map_err(|refusal| refusal.to_string())
+    }
+
+    /// Keeps the session alive while its task has work, and closes it afterwards.
+    pub(super) fn maintain(&mut self, ctx: &Context, is_idle: bool) {
+        let Some(Origin { session, .. }) = self.last else { return };
+        ctx.sessions.touch(session);
+        if is_idle {
+            ctx.propose(vec![CloseSession { session }.into()]);
+            self.abandon();
+        }
+    }
+
+    /// Lets the session expire.
+    pub(super) const fn abandon(&mut self) {
+        self.last = None;
+    }
+}

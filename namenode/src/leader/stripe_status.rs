@@ -1,0 +1,182 @@
+//! The leader's knowledge of erasure coding beyond the state: counts for operators, and the stripes with wrong parity.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard};
+
+use namespace::class::ClassTable;
+use namespace::repair::Facts;
+use namespace::row::{BlockRow, BlockState};
+use namespace::stripe::{Column, Stripe};
+use namespace::stripes::{self, CodingObstacle, StripeWork};
+use proto::v1;
+use proto::v1::coding_backlog::Reason;
+use types::StripeId;
+use types::storage_class::{ClassId, ErasureCode};
+
+/// Stripes with wrong parity that are remembered. They are retired, which makes room for more.
+const MAX_DISTRUSTED: usize = 10_000;
+
+/// A number of blocks and the sum of their lengths.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct BlockTotal {
+    blocks: u64,
+    bytes: u64,
+}
+
+impl BlockTotal {
+    pub(super) const fn add(&mut self, blocks: usize, bytes: u64) {
+        self.blocks += blocks as u64;
+        self.bytes += bytes;
+    }
+
+    /// Removes at most `part`, and returns what was removed.
+    fn take(&mut self, part: Self) -> Self {
+        let taken = Self { blocks: part.blocks.min(self.blocks), bytes: part.bytes.min(self.bytes) };
+        *self = Self { blocks: self.blocks - taken.blocks, bytes: self.bytes - taken.bytes };
+        taken
+    }
+}
+
+/// The blocks that one pass of the coding task has left with their replicas.
+pub(super) type Obstacles = BTreeMap<(ClassId, CodingObstacle), BlockTotal>;
+
+/// The counts of one scan of all blocks.
+#[derive(Debug, Clone, Default)]
+pub(super) struct StripeCounts {
+    margins: BTreeMap<(ErasureCode, i8), u64>,
+    /// Blocks that are due to be coded.
+    due: BTreeMap<ClassId, BlockTotal>,
+    summary: v1::StripeSummary,
+}
+
+impl StripeCounts {
+    pub(super) fn add_block(&mut self, row: &BlockRow, facts: &Facts) {
+        if row.state != BlockState::Committed {
+            return;
+        }
+        let goal = facts.goal(row);
+        if goal.stage.code.is_some() {
+            self.due.entry(goal.class).or_default().add(1, row.length.get());
+        }
+        self.summary.misplaced_bytes += row.length.get() * facts.misplaced(row, goal.stage.medium).count() as u64;
+    }
+
+    pub(super) fn add_stripe(&mut self, stripe: &Stripe, work: &StripeWork, facts: &Facts) {
+        let summary = &mut self.summary;
+        let (live, dead) = stripe.live_and_dead_bytes();
+        summary.live_bytes += live;
+        summary.dead_bytes += dead;
+        summary.parity_bytes += stripe.parity().iter().map(Column::bytes).sum::<u64>();
+        summary.retiring += u64::from(work.retirement.is_some());
+        summary.stuck += u64::from(work.is_stuck());
+        let medium = stripes::goal(stripe, facts).stage.medium;
+        for (_, row) in stripe.blocks() {
+            summary.surplus_bytes += row.length.get() * row.surplus() as u64;
+            summary.misplaced_bytes += row.length.get() * facts.misplaced(row, medium).count() as u64;
+        }
+        // A stripe without live members protects nothing.
+        if live > 0 {
+            let margin = stripes::margin(stripe, facts, |location| facts.live(location).is_some());
+            *self.margins.entry((stripe.code, margin)).or_default() += 1;
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct StripeStatus(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    counts: StripeCounts,
+    classes: ClassTable,
+    obstacles: Obstacles,
+    mismatches: u64,
+    distrusted: BTreeSet<StripeId>,
+    has_queue: bool,
+}
+
+impl StripeStatus {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("no holder of this lock panics")
+    }
+
+    pub(super) fn clear(&self) {
+        *self.state() = State::default();
+    }
+
+    pub(super) fn set_counts(&self, counts: StripeCounts, classes: ClassTable) {
+        let mut state = self.state();
+        (state.counts, state.classes) = (counts, classes);
+    }
+
+    pub(super) fn set_obstacles(&self, obstacles: Obstacles) {
+        self.state().obstacles = obstacles;
+    }
+
+    pub(super) fn set_has_queue(&self, has_queue: bool) {
+        self.state().has_queue = has_queue;
+    }
+
+    /// Returns whether planned stripes wait for their turn to be coded.
+    pub(super) fn has_queue(&self) -> bool {
+        self.state().has_queue
+    }
+
+    /// Counts wrong parity. If it belongs to a committed stripe, repair retires that.
+    pub(super) fn record_mismatch(&self, committed: Option<StripeId>) {
+        let mut state = self.state();
+        state.mismatches += 1;
+        if state.distrusted.len() < MAX_DISTRUSTED {
+            state.distrusted.extend(committed);
+        }
+    }
+
+    pub(super) fn forget(&self, stripe: StripeId) {
+        self.state().distrusted.remove(&stripe);
+    }
+
+    pub(super) fn distrusted(&self) -> BTreeSet<StripeId> {
+        self.state().distrusted.clone()
+    }
+
+    pub(crate) fn summary(&self) -> v1::StripeSummary {
+        let state = self.state();
+        let count = |((code, margin), count): (&(ErasureCode, i8), &u64)| v1::StripeCount {
+            data: code.data() as u32,
+            parity: code.parity() as u32,
+            margin: (*margin).into(),
+            count: *count,
+        };
+        v1::StripeSummary {
+            stripes: state.counts.margins.iter().map(count).collect(),
+            waiting: state.counts.due.iter().flat_map(|(class, due)| state.backlog(*class, *due)).collect(),
+            mismatches: state.mismatches,
+            ..state.counts.summary.clone()
+        }
+    }
+}
+
+impl State {
+    /// Divides the due blocks of a class by the reasons that the last pass has found. The rest is queued.
+    fn backlog(&self, class: ClassId, mut due: BlockTotal) -> impl Iterator<Item = v1::CodingBacklog> {
+        let obstacles = self.obstacles.iter().filter(|((of, _), _)| *of == class);
+        let mut parts: Vec<_> = obstacles.map(|((_, obstacle), total)| (reason(*obstacle), due.take(*total))).collect();
+        parts.push((Reason::Queued, due));
+        let name = self.classes.get(class).map(|class| class.name.clone()).unwrap_or_default();
+        parts.into_iter().filter(|(_, total)| total.blocks > 0).map(move |(reason, BlockTotal { blocks, bytes })| {
+            v1::CodingBacklog { class: name.clone(), reason: reason.into(), blocks, bytes }
+        })
+    }
+}
+
+const fn reason(obstacle: CodingObstacle) -> Reason {
+    match obstacle {
+        CodingObstacle::TooFewHosts => Reason::TooFewHosts,
+        CodingObstacle::TooFewRacks => Reason::TooFewRacks,
+        CodingObstacle::TooFewBlocks => Reason::TooFewBlocks,
+        CodingObstacle::NoSpace => Reason::NoSpace,
+        CodingObstacle::NotInPlace => Reason::NotInPlace,
+        CodingObstacle::TooManyReplicas => Reason::TooManyReplicas,
+        CodingObstacle::TooLong => Reason::TooLong,
+    }
+}

@@ -1,0 +1,98 @@
+//! The handover of retiring stripes between repair, which finds them, and the coding task, which replaces them.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use types::{BlockId, StripeId};
+
+/// Stripes that wait for the coding task. More are found again by the next scan.
+const MAX_OFFERED: usize = 1024;
+
+/// The progress of the replacement of one stripe.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Succession {
+    /// The coding task has not examined the stripe yet.
+    Offered,
+    /// New stripes are being coded for these members. Repair gives the others their replicas.
+    Running(Arc<BTreeSet<BlockId>>),
+    /// The stripe is to be retired by way of replicas.
+    Declined,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Successions(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    known: BTreeMap<StripeId, Succession>,
+    offered: VecDeque<(StripeId, Instant)>,
+}
+
+impl Successions {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("no holder of this lock panics")
+    }
+
+    pub(super) fn clear(&self) {
+        *self.state() = State::default();
+    }
+
+    /// Returns the progress of a replaceable stripe, and offers it to the coding task if it is new.
+    pub(super) fn offer(&self, stripe: StripeId) -> Succession {
+        let mut state = self.state();
+        if !state.known.contains_key(&stripe) && state.known.len() < MAX_OFFERED {
+            state.known.insert(stripe, Succession::Offered);
+            state.offered.push_back((stripe, Instant::now()));
+        }
+        state.known.get(&stripe).cloned().unwrap_or(Succession::Offered)
+    }
+
+    /// Takes `count` offers, or fewer if the oldest has waited for `delay`. Several stripes together leave fewer members over.
+    pub(super) fn take(&self, count: usize, delay: Duration) -> Vec<StripeId> {
+        let offered = &mut self.state().offered;
+        let is_due = offered.len() >= count || offered.front().is_some_and(|(_, since)| since.elapsed() >= delay);
+        let taken = if is_due { count.min(offered.len()) } else { 0 };
+        offered.drain(..taken).map(|(stripe, _)| stripe).collect()
+    }
+
+    /// Records the progress of a stripe, unless it was forgotten in the meantime.
+    pub(super) fn set(&self, stripe: StripeId, succession: Succession) {
+        self.state().known.entry(stripe).and_modify(|known| *known = succession);
+    }
+
+    pub(super) fn forget(&self, stripe: StripeId) {
+        let mut state = self.state();
+        if state.known.remove(&stripe) == Some(Succession::Offered) {
+            state.offered.retain(|(offered, _)| *offered != stripe);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(3600);
+
+    #[test]
+    fn offers_are_taken_in_batches_or_after_a_delay() {
+        let successions = Successions::default();
+        for id in [1, 2, 2, 3, 4] {
+            successions.offer(StripeId::new(id));
+        }
+        successions.forget(StripeId::new(3));
+        assert_eq!(successions.take(2, LONG), [1, 2].map(StripeId::new));
+        assert_eq!(successions.take(2, LONG), []);
+        assert_eq!(successions.take(2, Duration::ZERO), [StripeId::new(4)]);
+        successions.set(StripeId::new(4), Succession::Declined);
+        assert_eq!(successions.offer(StripeId::new(4)), Succession::Declined);
+    }
+
+    #[test]
+    fn offers_are_bounded() {
+        let successions = Successions::default();
+        (0..2 * MAX_OFFERED as u64).for_each(|id| drop(successions.offer(StripeId::new(id))));
+        assert_eq!(successions.take(usize::MAX, Duration::ZERO).len(), MAX_OFFERED);
+    }
+}

@@ -1,0 +1,58 @@
+//! The moves of a balance that concern columns of stripes.
+
+use std::time::Instant;
+
+use namespace::balance::Move;
+use namespace::command::MoveColumn;
+use namespace::stripe::Stripe;
+use namespace::view::ViewError;
+use types::StripeId;
+
+use crate::leader::context::Context;
+use crate::leader::tasks::{LOOK, Timer};
+
+/// The columns that have their new homes, and whose blocks are still at the old ones.
+#[derive(Debug, Default)]
+pub(super) struct ColumnMoves {
+    running: Vec<(StripeId, Move, Instant)>,
+    poll: Option<Timer>,
+}
+
+impl ColumnMoves {
+    pub(super) fn running(&self) -> impl Iterator<Item = &Move> {
+        self.running.iter().map(|(_, step, _)| step)
+    }
+
+    /// Gives columns their new homes, and returns the number of those that were refused.
+    pub(super) fn begin(&mut self, ctx: &Context, moves: Vec<(StripeId, Move)>) -> u64 {
+        let command = |(stripe, step): &(StripeId, Move)| {
+            MoveColumn { stripe: *stripe, from: step.source, to: step.target }.into()
+        };
+        let outcomes = ctx.propose(moves.iter().map(command).collect());
+        let (planned, before) = (moves.len(), self.running.len());
+        let begun = moves.into_iter().zip(outcomes).filter(|(_, outcome)| outcome.is_ok());
+        self.running.extend(begun.map(|((stripe, step), _)| (stripe, step, Instant::now())));
+        (planned - (self.running.len() - before)) as u64
+    }
+
+    /// Returns the moves that have ended, and for each whether it was made.
+    pub(super) fn take_ended(&mut self, ctx: &Context) -> Result<Vec<(Move, bool)>, ViewError> {
+        let mut ended = Vec::new();
+        if !self.poll.get_or_insert_with(|| Timer(Instant::now())).is_due(LOOK) {
+            return Ok(ended);
+        }
+        let held = ctx.store.state();
+        let state = held.snapshot();
+        for (id, step, began) in std::mem::take(&mut self.running) {
+            let stripe = Stripe::load(&state, id)?;
+            match stripe.iter().flat_map(|stripe| &stripe.columns).find(|column| column.home == step.target) {
+                Some(column) if column.blocks.iter().all(|(_, row)| row.replicas == [step.target]) => {
+                    ended.push((step, true))
+                }
+                Some(_) if began.elapsed() < ctx.settings.repair.copy_timeout => self.running.push((id, step, began)),
+                Some(_) | None => ended.push((step, false)),
+            }
+        }
+        Ok(ended)
+    }
+}

@@ -1,0 +1,385 @@
+//! Turns replicated blocks into stripes.
+//!
+//! A pass over all blocks plans stripes. For each, the leader allocates the parity blocks, one datanode computes them, and another one
+//! checks them. Only then is the stripe committed, and its surplus replicas are removed.
+//!
+//! 1. Work in progress is known to this leader only. Its session ends with it, and frees the parity that was not committed.
+//! 2. Wrong parity pauses the task, because the cause is a fault of a machine or of the program.
+//! 3. Stripes that replace retiring ones are committed together, in one command with the retirement.
+//! 4. The pass waits for the stripes that it has planned, so memory is bounded.
+
+mod pass;
+mod replacement;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use namespace::command::{CommitStripes, PauseTask, TrimStripe};
+use namespace::query;
+use namespace::repair::Facts;
+use namespace::row::{BlockLocation, BlockRow, BlockState};
+use namespace::stripe::{CAUCHY_MATRIX, Column, Stripe, parity_length};
+use namespace::stripes::{self, StripePlan, StripeStep};
+use namespace::view::{View, ViewError};
+use tracing::{debug, error, info, warn};
+use types::StripeId;
+
+use super::{BackgroundTask, LOOK, Next, Task, Timer};
+use crate::clock::wall_clock;
+use crate::leader::context::Context;
+use crate::leader::events::{Events, StripeResult};
+use crate::leader::session::LeaderSession;
+use crate::wire::{self, StripeFailure};
+use pass::Pass;
+use replacement::{Replacement, ReplacementId, ReplacementState};
+
+/// A pass takes at most this part of the time, however many blocks there are.
+const SHARE: u32 = 20;
+/// Stripes in progress in a small cluster. A larger one has one for every few volumes.
+const MIN_RUNNING: usize = 4;
+const VOLUMES_PER_STRIPE: usize = 4;
+const MAX_RUNNING: usize = 64;
+
+/// The erasure coding of one term.
+pub(super) struct Coding {
+    due: Instant,
+    pass: Option<Pass>,
+    planned: VecDeque<(StripePlan, Option<ReplacementId>)>,
+    session: LeaderSession,
+    running: BTreeMap<StripeId, Conversion>,
+    replacements: BTreeMap<ReplacementId, Replacement>,
+    next_replacement: ReplacementId,
+    poll: Timer,
+}
+
+/// A stripe that is not committed yet. It is being encoded while it has no checksums, and checked afterwards.
+struct Conversion {
+    /// Each block lists only the replica at its home.
+    stripe: Stripe,
+    replacement: Option<ReplacementId>,
+    /// The volume whose datanode has the current order.
+    worker: BlockLocation,
+    deadline: Instant,
+}
+
+impl Task for Coding {
+    fn kind(&self) -> Option<BackgroundTask> {
+        Some(BackgroundTask::Coding)
+    }
+
+    fn runs_while_held(&self) -> bool {
+        true
+    }
+
+    fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
+        if ctx.is_held(self.kind()) {
+            self.stop(ctx);
+            return Ok(Next::Wait);
+        }
+        if self.pass.is_none() && Instant::now() >= self.due {
+            self.pass = Some(Pass::new());
+        }
+        let offered = if self.has_room() { replacement::take_offers(ctx) } else { Vec::new() };
+        if self.pass.is_none() && self.is_idle() && offered.is_empty() {
+            return Ok(Next::Wait);
+        }
+        let facts = ctx.datanodes.health_facts();
+        if let Some((replacement, plans)) = Replacement::plan(ctx, offered, &facts, events)? {
+            self.next_replacement += 1;
+            self.replacements.insert(self.next_replacement, replacement);
+            self.planned.extend(plans.into_iter().map(|plan| (plan, Some(self.next_replacement))));
+        }
+        let is_own = |result: &mut StripeResult| self.running.contains_key(&result.stripe());
+        for result in events.stripes.extract_if(.., is_own).collect::<Vec<_>>() {
+            self.advance(ctx, result, &facts)?;
+        }
+        self.expire(ctx, &facts);
+        let is_scanning = self.scan(ctx, &facts)?;
+        while self.running.len() < most_running(&facts)
+            && let Some((plan, replacement)) = self.planned.pop_front()
+        {
+            if !self.begin(ctx, &plan, replacement, &facts)? {
+                self.abandon(replacement);
+            }
+        }
+        self.end_replacements(ctx, &facts, events)?;
+        self.session.maintain(ctx, self.is_idle());
+        // Replacements may follow each other without a gap.
+        let is_converting = self.planned.iter().any(|(_, of)| of.is_none())
+            || self.running.values().any(|running| running.replacement.is_none());
+        if let Some(pass) = self.pass.take_if(|pass| !is_converting && pass.is_complete()) {
+            self.due = Instant::now() + ctx.settings.coding.coding_interval.max(pass.work_time().saturating_mul(SHARE));
+            ctx.status.stripes.set_obstacles(pass.into_obstacles());
+        }
+        self.report(ctx);
+        Ok(Next::now_if(is_scanning))
+    }
+}
+
+impl Coding {
+    pub(super) fn new(due: Instant) -> Self {
+        let session = LeaderSession::new("erasure coding of the leading namenode");
+        let (planned, running, replacements) = Default::default();
+        Self {
+            due,
+            pass: None,
+            planned,
+            session,
+            running,
+            replacements,
+            next_replacement: 0,
+            poll: Timer(Instant::now()),
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        self.planned.is_empty() && self.running.is_empty() && self.replacements.is_empty()
+    }
+
+    /// Returns whether another replacement may begin. One at a time also does while a pass keeps the queue full.
+    fn has_room(&self) -> bool {
+        self.replacements.is_empty() || (self.planned.is_empty() && self.replacements.len() < replacement::MAX_RUNNING)
+    }
+
+    fn report(&self, ctx: &Context) {
+        ctx.status.stripes.set_has_queue(self.planned.iter().any(|(_, replacement)| replacement.is_none()));
+        ctx.status.counters.left(BackgroundTask::Coding, self.planned.len() + self.running.len());
+    }
+
+    fn stop(&mut self, ctx: &Context) {
+        self.running.keys().for_each(|stripe| ctx.status.orders.withdraw(stripe.parity_block(0)));
+        ctx.status.successions.clear();
+        // Otherwise the session expires, since safe mode refuses all commands.
+        if !ctx.safe_mode {
+            self.session.maintain(ctx, true);
+        }
+        *self = Self::new(self.due);
+        self.report(ctx);
+    }
+
+    /// Continues the pass by one page unless enough stripes are planned. Returns whether it did.
+    fn scan(&mut self, ctx: &Context, facts: &Facts) -> Result<bool, ViewError> {
+        let Some(pass) = self.pass.as_mut().filter(|pass| !pass.is_complete() && self.planned.len() < MAX_RUNNING)
+        else {
+            return Ok(false);
+        };
+        self.planned.extend(pass.advance(&ctx.store.state().snapshot(), facts)?.into_iter().map(|plan| (plan, None)));
+        Ok(true)
+    }
+
+    /// Allocates the parity of a stripe and orders its encoding. Returns whether that was possible.
+    fn begin(
+        &mut self,
+        ctx: &Context,
+        plan: &StripePlan,
+        replacement: Option<ReplacementId>,
+        facts: &Facts,
+    ) -> Result<bool, ViewError> {
+        let retiring = replacement.and_then(|id| self.replacements.get(&id)).map_or(&[][..], Replacement::retiring);
+        let Some(mut columns) = data_columns(&ctx.store.state().snapshot(), plan, retiring, facts)? else {
+            return Ok(false);
+        };
+        let homes = match stripes::parity_homes(plan, facts, wall_clock().nanos()) {
+            Ok(homes) => homes,
+            Err(obstacle) => {
+                self.pass.iter_mut().filter(|_| replacement.is_none()).for_each(|pass| pass.postpone(plan, obstacle));
+                return Ok(false);
+            }
+        };
+        let Some(blocks) = self.session.allocate(ctx, 1, homes.iter().map(|home| vec![*home]).collect()) else {
+            return Ok(false);
+        };
+        let StripePlan { code, column_length, .. } = *plan;
+        columns.extend(homes.iter().zip(&blocks).map(|(home, new)| {
+            let row = BlockRow::new(new.generation, BlockState::Pending, 1, vec![*home]);
+            Column {
+                home: *home,
+                blocks: vec![(new.block, BlockRow { length: parity_length(code, column_length), ..row })],
+            }
+        }));
+        let id = StripeId::new(blocks[0].block.inode().get());
+        let stripe = Stripe { id, matrix: CAUCHY_MATRIX, code, column_length, columns, checksums: Vec::new() };
+        let (worker, rate) = (homes[0], ctx.settings.coding.coding_rate.get());
+        let targets: Vec<(usize, BlockLocation)> = homes.into_iter().enumerate().collect();
+        let order = wire::encode_order(&stripe, &targets, rate, (facts, &ctx.datanodes));
+        ctx.status.orders.order(id.parity_block(0), worker, order);
+        debug!(%id, %code, bytes = plan.bytes, "encoding a stripe");
+        let deadline = deadline(ctx, &stripe);
+        self.running.insert(id, Conversion { stripe, replacement, worker, deadline });
+        Ok(true)
+    }
+
+    /// Orders the check after the encoding, and commits the stripe after the check.
+    fn advance(&mut self, ctx: &Context, result: StripeResult, facts: &Facts) -> Result<(), ViewError> {
+        let id = result.stripe();
+        let Some(conversion) =
+            self.running.get_mut(&id).filter(|running| running.worker.storage == result.replica.storage)
+        else {
+            return Ok(());
+        };
+        let Conversion { stripe, worker, .. } = conversion;
+        ctx.status.orders.withdraw(id.parity_block(0));
+        match result.outcome {
+            Ok(_) if result.is_check => self.accept(ctx, id)?,
+            Ok(checksums) if checksums.len() == stripe.code.parity() => {
+                (stripe.checksums, *worker) = (checksums, checker(stripe));
+                let order =
+                    wire::check_order(stripe, *worker, ctx.settings.coding.coding_rate.get(), (facts, &ctx.datanodes));
+                ctx.status.orders.order(id.parity_block(0), *worker, order);
+                conversion.deadline = deadline(ctx, &conversion.stripe);
+            }
+            Ok(_) => self.fail(ctx, id, "the encoder returned a wrong number of checksums"),
+            Err(StripeFailure { reason, is_mismatch: false }) => self.fail(ctx, id, &reason),
+            Err(StripeFailure { reason, is_mismatch: true }) => {
+                let [encoder, checker] = [stripe.parity()[0].home, *worker].map(|at| ctx.datanodes.describe(at.node));
+                error!(%id, encoder, checker, reason, "the parity of a new stripe is wrong; pausing erasure coding");
+                self.fail(ctx, id, &reason);
+                pause_for_wrong_parity(ctx, None);
+            }
+        }
+        Ok(())
+    }
+
+    /// Commits a checked stripe, or keeps it for its replacement.
+    fn accept(&mut self, ctx: &Context, id: StripeId) -> Result<(), ViewError> {
+        let Some(Conversion { stripe, replacement, .. }) = self.running.remove(&id) else { return Ok(()) };
+        match replacement.and_then(|id| self.replacements.get_mut(&id)) {
+            Some(replacement) => replacement.add_checked(ctx, stripe),
+            None => drop(self.commit(ctx, &[stripe], &[])?),
+        }
+        Ok(())
+    }
+
+    /// Returns whether the command was accepted. Otherwise it frees the parity.
+    fn commit(&mut self, ctx: &Context, stripes: &[Stripe], retire: &[StripeId]) -> Result<bool, ViewError> {
+        let add = stripes.iter().map(|stripe| (stripe.id, stripe.row())).collect();
+        if let Err(reason) = self.session.propose(ctx, CommitStripes { add, retire: retire.to_vec() }.into()) {
+            stripes.iter().for_each(|stripe| self.discard(ctx, stripe, &reason));
+            return Ok(false);
+        }
+        ctx.status.counters.done(BackgroundTask::Coding, stripes.len());
+        for stripe in stripes {
+            info!(id = %stripe.id, code = %stripe.code, members = stripe.members().count(), replaces = retire.len(), "stripe committed");
+            trim(ctx, stripe.id)?;
+        }
+        Ok(true)
+    }
+
+    /// Commits the replacements that are complete, and gives up those that have failed.
+    fn end_replacements(&mut self, ctx: &Context, facts: &Facts, events: &mut Events) -> Result<(), ViewError> {
+        if !self.poll.is_due(LOOK) {
+            return Ok(());
+        }
+        for (id, replacement) in std::mem::take(&mut self.replacements) {
+            let state = replacement.state(&ctx.store.state().snapshot(), facts)?;
+            let is_committed = match state {
+                ReplacementState::Waiting => {
+                    self.replacements.insert(id, replacement);
+                    continue;
+                }
+                ReplacementState::Ready => self.commit(ctx, replacement.checked(), replacement.retiring())?,
+                ReplacementState::Failed => {
+                    let running = self.running.extract_if(.., |_, running| running.replacement == Some(id));
+                    let running: Vec<Stripe> = running.map(|(_, running)| running.stripe).collect();
+                    for stripe in running.iter().chain(replacement.checked()) {
+                        self.discard(ctx, stripe, "its replacement could not be completed");
+                    }
+                    false
+                }
+            };
+            replacement.end(ctx, is_committed, events);
+        }
+        Ok(())
+    }
+
+    fn expire(&mut self, ctx: &Context, facts: &Facts) {
+        let now = Instant::now();
+        let is_over = |conversion: &Conversion| now >= conversion.deadline || facts.live(&conversion.worker).is_none();
+        let over: Vec<StripeId> =
+            self.running.iter().filter(|(_, running)| is_over(running)).map(|(id, _)| *id).collect();
+        for id in over {
+            self.fail(ctx, id, "its datanode did not reply in time");
+        }
+    }
+
+    fn fail(&mut self, ctx: &Context, id: StripeId, reason: &str) {
+        let Some(Conversion { stripe, replacement, .. }) = self.running.remove(&id) else { return };
+        self.discard(ctx, &stripe, reason);
+        self.abandon(replacement);
+    }
+
+    /// Marks the replacement of a stripe as failed, if it has one. The blocks of other stripes are found by the next pass.
+    fn abandon(&mut self, id: Option<ReplacementId>) {
+        if let Some(replacement) = id.and_then(|id| self.replacements.get_mut(&id)) {
+            replacement.fail();
+            self.planned.retain(|(_, of)| *of != id);
+        }
+    }
+
+    fn discard(&mut self, ctx: &Context, Stripe { id, code, .. }: &Stripe, reason: &str) {
+        warn!(%id, reason, "coding of a stripe failed; its blocks keep their protection");
+        ctx.status.orders.withdraw(id.parity_block(0));
+        ctx.metrics.task_failed("encode");
+        ctx.status.counters.failed(BackgroundTask::Coding);
+        self.session.release(ctx, (0..code.parity()).map(|index| id.parity_block(index)).collect());
+    }
+}
+
+/// Removes the surplus replicas of a new stripe. Repair would read the homes once more, although they have just been read.
+fn trim(ctx: &Context, id: StripeId) -> Result<(), ViewError> {
+    let Some(stripe) = Stripe::load(&ctx.store.state().snapshot(), id)? else { return Ok(()) };
+    if ctx.may_delete()
+        && let [StripeStep::Trim { blocks }] = &stripes::plan(&stripe, &ctx.stripe_facts()).repair[..]
+    {
+        ctx.propose(vec![TrimStripe { stripe: id, homes: stripe.homes(), blocks: blocks.clone() }.into()]);
+    }
+    Ok(())
+}
+
+/// Returns the data columns of a plan, unless a block has changed since the plan was made.
+fn data_columns(
+    state: &impl View,
+    plan: &StripePlan,
+    retiring: &[StripeId],
+    facts: &Facts,
+) -> Result<Option<Vec<Column>>, ViewError> {
+    let mut columns = Vec::new();
+    for (home, members) in plan.homes.iter().zip(&plan.members) {
+        let mut blocks = Vec::new();
+        for block in members {
+            let is_unchanged = |row: &BlockRow| {
+                row.stripe.is_none_or(|stripe| retiring.contains(&stripe))
+                    && row.replicas.contains(home)
+                    && facts.goal(row) == plan.goal
+            };
+            let Some(row) = query::block(state, *block)?.filter(is_unchanged) else { return Ok(None) };
+            blocks.push((*block, BlockRow { replicas: vec![*home], ..row }));
+        }
+        columns.push(Column { home: *home, blocks });
+    }
+    Ok(Some(columns))
+}
+
+/// Returns the number of stripes that are encoded or checked at a time.
+pub(super) fn most_running(facts: &Facts) -> usize {
+    (facts.members.len() / VOLUMES_PER_STRIPE).clamp(MIN_RUNNING, MAX_RUNNING)
+}
+
+/// Returns the volume whose datanode checks a stripe: another one than the encoder's, and one that holds an input.
+pub(super) fn checker(stripe: &Stripe) -> BlockLocation {
+    stripe.parity().get(1).unwrap_or(&stripe.data()[0]).home
+}
+
+/// Counts wrong parity and pauses the task (invariant 2). If the parity belongs to a committed stripe, repair retires that.
+pub(super) fn pause_for_wrong_parity(ctx: &Context, committed: Option<StripeId>) {
+    ctx.status.stripes.record_mismatch(committed);
+    let by = "the leader, because of wrong parity".to_owned();
+    ctx.propose(vec![PauseTask { task: BackgroundTask::Coding, paused: true, by }.into()]);
+}
+
+/// Returns the time at which an order is given up. Its datanode may share the rate among several stripes.
+pub(super) fn deadline(ctx: &Context, stripe: &Stripe) -> Instant {
+    let bytes = MIN_RUNNING as u64 * stripe.code.width() as u64 * stripe.column_length.get();
+    let paced = Duration::from_secs(bytes.checked_div(ctx.settings.coding.coding_rate.get()).unwrap_or(0));
+    Instant::now() + ctx.settings.repair.copy_timeout + paced
+}

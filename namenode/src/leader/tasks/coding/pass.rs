@@ -1,0 +1,106 @@
+//! One pass over all blocks, which plans stripes for those that are due to be coded.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use namespace::class::StorageGoal;
+use namespace::query;
+use namespace::repair::Facts;
+use namespace::row::BlockState;
+use namespace::stripes::{self, CodingCandidate, CodingObstacle, StripePlan};
+use namespace::view::{View, ViewError};
+use types::BlockId;
+use types::storage_class::{ClassId, ErasureCode};
+
+use crate::clock::wall_clock;
+use crate::leader::stripe_status::Obstacles;
+
+/// Blocks that are read at a time.
+const PAGE: usize = 1000;
+/// Blocks with the same goal that are grouped together.
+const WINDOW: usize = 8192;
+/// Blocks that fit into no stripe and are tried again in the next window.
+const CARRIED: usize = WINDOW / 4;
+
+pub(super) struct Pass {
+    after: Option<BlockId>,
+    is_complete: bool,
+    /// By class and the age of the stage.
+    windows: BTreeMap<(ClassId, Duration), Window>,
+    obstacles: Obstacles,
+    work_time: Duration,
+}
+
+struct Window {
+    goal: StorageGoal,
+    code: Result<ErasureCode, CodingObstacle>,
+    candidates: Vec<CodingCandidate>,
+}
+
+impl Pass {
+    pub(super) const fn new() -> Self {
+        Self {
+            after: None,
+            is_complete: false,
+            windows: BTreeMap::new(),
+            obstacles: Obstacles::new(),
+            work_time: Duration::ZERO,
+        }
+    }
+
+    pub(super) const fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Returns the time that reading and grouping have taken.
+    pub(super) const fn work_time(&self) -> Duration {
+        self.work_time
+    }
+
+    pub(super) fn into_obstacles(self) -> Obstacles {
+        self.obstacles
+    }
+
+    /// Counts the blocks of a stripe that could not begin.
+    pub(super) fn postpone(&mut self, plan: &StripePlan, obstacle: CodingObstacle) {
+        let blocks = plan.members.iter().map(Vec::len).sum();
+        self.obstacles.entry((plan.goal.class, obstacle)).or_default().add(blocks, plan.bytes);
+    }
+
+    /// Reads one page, and returns the stripes of the windows that it fills or ends.
+    pub(super) fn advance(&mut self, state: &impl View, facts: &Facts) -> Result<Vec<StripePlan>, ViewError> {
+        let started = Instant::now();
+        let page = query::blocks(state, self.after, PAGE)?;
+        (self.after, self.is_complete) = (page.last().map(|(block, _)| *block), page.len() < PAGE);
+        for (block, row) in page.iter().filter(|(_, row)| row.state == BlockState::Committed && row.stripe.is_none()) {
+            let goal = facts.goal(row);
+            let Some(choice) = goal.stage.code else { continue };
+            let new = || Window { goal, code: stripes::choose_code(choice, &goal, facts), candidates: Vec::new() };
+            let window = self.windows.entry((goal.class, goal.stage.age)).or_insert_with(new);
+            match window.code.and_then(|code| CodingCandidate::new(*block, row, code, facts)) {
+                Ok(candidate) => window.candidates.push(candidate),
+                Err(obstacle) => self.obstacles.entry((goal.class, obstacle)).or_default().add(1, row.length.get()),
+            }
+        }
+        let mut plans = Vec::new();
+        let is_ready =
+            |_: &(ClassId, Duration), window: &mut Window| self.is_complete || window.candidates.len() >= WINDOW;
+        for (key, Window { goal, code, candidates }) in self.windows.extract_if(.., is_ready).collect::<Vec<_>>() {
+            let Ok(code) = code else { continue };
+            let (planned, mut left) = stripes::group(candidates, (goal, code), facts, wall_clock().nanos());
+            plans.extend(planned);
+            let carried = if self.is_complete { 0 } else { left.len().min(CARRIED) };
+            for candidate in left.split_off(carried) {
+                self.obstacles
+                    .entry((goal.class, CodingObstacle::TooFewBlocks))
+                    .or_default()
+                    .add(1, candidate.length.get());
+            }
+            // The code is chosen anew for each window, because a pass can take days.
+            let code = goal.stage.code.map_or(Ok(code), |choice| stripes::choose_code(choice, &goal, facts));
+            self.windows.insert(key, Window { goal, code, candidates: left });
+        }
+        self.work_time += started.elapsed();
+        Ok(plans)
+    }
+}

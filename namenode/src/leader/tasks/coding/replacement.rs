@@ -1,0 +1,128 @@
+//! The replacement of several retiring stripes by new ones. The old stripes protect their members until the new ones are committed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
+
+use namespace::repair::Facts;
+use namespace::stripe::Stripe;
+use namespace::stripes::{self, StripePlan};
+use namespace::view::{View, ViewError};
+use types::{BlockId, StripeId};
+
+use crate::clock::wall_clock;
+use crate::leader::context::Context;
+use crate::leader::events::Events;
+use crate::leader::successions::Succession;
+
+/// The most stripes that one command retires.
+const BATCH: usize = 8;
+/// Replacements in progress at a time.
+pub(super) const MAX_RUNNING: usize = 8;
+
+pub(super) type ReplacementId = u64;
+
+pub(super) struct Replacement {
+    retiring: Vec<StripeId>,
+    /// The members of the new stripes. The other live members get their replicas back.
+    covered: Arc<BTreeSet<BlockId>>,
+    checked: Vec<Stripe>,
+    unchecked: usize,
+    /// The time at which it is given up. Absent while stripes are being coded, which have their own deadlines.
+    deadline: Option<Instant>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ReplacementState {
+    Waiting,
+    Ready,
+    Failed,
+}
+
+/// Returns the next batch of retiring stripes, if one is due.
+pub(super) fn take_offers(ctx: &Context) -> Vec<StripeId> {
+    ctx.status.successions.take(BATCH, ctx.settings.coding.coding_interval)
+}
+
+impl Replacement {
+    /// Plans the successors of offered stripes. Those of which no member gets one are left to repair.
+    pub(super) fn plan(
+        ctx: &Context,
+        offered: Vec<StripeId>,
+        facts: &Facts,
+        events: &mut Events,
+    ) -> Result<Option<(Self, Vec<StripePlan>)>, ViewError> {
+        let mut stripes = Vec::new();
+        for id in offered {
+            match Stripe::load(&ctx.store.state().snapshot(), id)? {
+                Some(stripe) => stripes.push(stripe),
+                None => ctx.status.successions.forget(id),
+            }
+        }
+        let plans = stripes::successors(&stripes, facts, wall_clock().nanos());
+        let covered: Arc<BTreeSet<BlockId>> = Arc::new(plans.iter().flat_map(|plan| plan.members.concat()).collect());
+        let mut retiring = Vec::new();
+        for stripe in &stripes {
+            let has_successor = stripe.members().any(|(block, _)| covered.contains(block));
+            let succession =
+                if has_successor { Succession::Running(Arc::clone(&covered)) } else { Succession::Declined };
+            hand_over(ctx, stripe.id, succession, events);
+            retiring.extend(has_successor.then_some(stripe.id));
+        }
+        let replacement = Self { retiring, covered, checked: Vec::new(), unchecked: plans.len(), deadline: None };
+        Ok((!plans.is_empty()).then_some((replacement, plans)))
+    }
+
+    pub(super) fn retiring(&self) -> &[StripeId] {
+        &self.retiring
+    }
+
+    pub(super) fn checked(&self) -> &[Stripe] {
+        &self.checked
+    }
+
+    pub(super) fn add_checked(&mut self, ctx: &Context, stripe: Stripe) {
+        self.checked.push(stripe);
+        self.unchecked -= 1;
+        if self.unchecked == 0 {
+            self.deadline = Some(Instant::now() + ctx.settings.repair.copy_timeout);
+        }
+    }
+
+    pub(super) fn fail(&mut self) {
+        self.deadline = Some(Instant::now());
+    }
+
+    pub(super) fn state(&self, state: &impl View, facts: &Facts) -> Result<ReplacementState, ViewError> {
+        match self.deadline {
+            None => return Ok(ReplacementState::Waiting),
+            Some(deadline) if Instant::now() >= deadline => return Ok(ReplacementState::Failed),
+            Some(_) => {}
+        }
+        for id in &self.retiring {
+            let Some(stripe) = Stripe::load(state, *id)? else { return Ok(ReplacementState::Failed) };
+            let mut left_over = stripe.live_members().filter(|(block, _)| !self.covered.contains(block));
+            if left_over.any(|(_, row)| stripes::lacking_replicas(row, facts) > 0) {
+                return Ok(ReplacementState::Waiting);
+            }
+        }
+        Ok(ReplacementState::Ready)
+    }
+
+    /// Forgets the retired stripes, or leaves them to repair.
+    pub(super) fn end(self, ctx: &Context, is_committed: bool, events: &mut Events) {
+        for id in self.retiring {
+            if is_committed {
+                ctx.status.successions.forget(id);
+            } else {
+                hand_over(ctx, id, Succession::Declined, events);
+            }
+        }
+    }
+}
+
+/// Records the progress of a stripe, and makes repair plan it again in this round.
+fn hand_over(ctx: &Context, stripe: StripeId, succession: Succession, events: &mut Events) {
+    ctx.status.successions.set(stripe, succession);
+    events.changed.insert(stripe.parity_block(0));
+}

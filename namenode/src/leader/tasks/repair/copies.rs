@@ -1,0 +1,95 @@
+//! Orders copies of blocks: repairs at once, and moves to another medium while few other copies are pending.
+
+use std::collections::BTreeSet;
+
+use namespace::balance::Move;
+use namespace::repair::{Facts, Liveness, Urgency};
+use namespace::row::{BlockLocation, BlockRow};
+use proto::v1;
+use tracing::{debug, info};
+use types::BlockId;
+
+use crate::leader::context::Context;
+
+/// A move begins only while fewer copies than this are pending for each volume of the cluster.
+const COPIES_PER_VOLUME: usize = 8;
+/// Blocks that wait to be moved. More are found again by the next scan.
+const MAX_WAITING: usize = 100_000;
+
+pub(in crate::leader) struct CopyOrder<'a> {
+    pub(in crate::leader) block: BlockId,
+    pub(in crate::leader) row: &'a BlockRow,
+    /// Best first.
+    pub(in crate::leader) sources: &'a [BlockLocation],
+    pub(in crate::leader) target: BlockLocation,
+    pub(in crate::leader) urgency: Urgency,
+    /// In bytes per second; 0: no limit.
+    pub(in crate::leader) rate: u64,
+    /// The bytes that the source reads for each byte of the block.
+    pub(in crate::leader) reads: u64,
+}
+
+impl CopyOrder<'_> {
+    fn task(&self, ctx: &Context) -> v1::CopyReplica {
+        v1::CopyReplica {
+            storage: self.target.storage.as_bytes().to_vec(),
+            block: Some(self.block.into()),
+            generation: self.row.generation.get(),
+            length: self.row.length.get(),
+            sources: ctx.datanodes.locations(self.sources),
+            rate: self.rate,
+            ..Default::default()
+        }
+    }
+}
+
+/// Orders a copy from the best of the sources, if there is room for another order.
+pub(in crate::leader) fn order_copy(ctx: &Context, order: &CopyOrder<'_>, facts: &Facts) {
+    if !ctx.may_copy() {
+        return;
+    }
+    let CopyOrder { block, row, sources, target, urgency, reads, .. } = *order;
+    info!(%block, node = %target.node, live = urgency.live, wanted = row.copies(), "replica copy planned");
+    let is_lively = |source: &&BlockLocation| {
+        source.storage.is_decoder() || facts.live(source).is_some_and(|member| member.liveness == Liveness::Alive)
+    };
+    let lively = sources.iter().take_while(is_lively).count();
+    ctx.status.orders.copy(block, target, urgency, lively, order.task(ctx));
+    ctx.status.orders.weigh_copy(block, reads);
+}
+
+/// The blocks that are to move to the medium of their class.
+#[derive(Default)]
+pub(super) struct MediumMoves {
+    waiting: BTreeSet<BlockId>,
+    /// The pending copies up to which moves begin.
+    limit: usize,
+}
+
+impl MediumMoves {
+    /// Returns the blocks whose turn it is.
+    pub(super) fn advance(&mut self, ctx: &Context) -> Vec<BlockId> {
+        let room = self.limit.saturating_sub(ctx.status.orders.copies());
+        std::iter::from_fn(|| self.waiting.pop_first()).take(room).collect()
+    }
+
+    /// Orders a move, or lets it wait. The task of the balance lists the new replica and gives up the old one.
+    pub(super) fn order(&mut self, ctx: &Context, step: &Move, row: &BlockRow, facts: &Facts) {
+        let Move { block, source, target, .. } = *step;
+        self.limit = COPIES_PER_VOLUME * facts.members.len();
+        if !ctx.may_delete() || !ctx.may_copy() {
+            return;
+        }
+        if ctx.status.orders.copies() >= self.limit {
+            self.waiting.extend((self.waiting.len() < MAX_WAITING).then_some(block));
+            return;
+        }
+        debug!(%block, from = %source.node, to = %target.node, "moving a replica to another medium");
+        let mut sources = row.replicas.clone();
+        sources.sort_by_key(|location| *location != source);
+        let (urgency, rate) = (Urgency::LOWEST, ctx.settings.coding.coding_rate.get());
+        let task = CopyOrder { block, row, sources: &sources, target, urgency, rate, reads: 1 }.task(ctx);
+        let instead_of = source.storage.as_bytes().to_vec();
+        ctx.status.orders.copy(block, target, urgency, 1, v1::CopyReplica { instead_of, ..task });
+    }
+}

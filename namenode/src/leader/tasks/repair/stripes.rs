@@ -1,0 +1,254 @@
+//! Carries out the steps that `namespace::stripes` plans for a stripe.
+//!
+//! Rebuilds begin at once. Retirements and moves between racks or media take turns, a few stripes at a time, because they are not urgent
+//! and a retirement needs space until its blocks are coded again. An intact stripe is first offered to the coding task, which can replace
+//! it without copying its members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use namespace::command::{AddReplica, Command, CommitStripes, MoveColumn, RemoveReplica, TrimStripe};
+use namespace::repair::Facts;
+use namespace::row::{BlockLocation, BlockRow};
+use namespace::stripe::Stripe;
+use namespace::stripes::{StripeStep, StripeWork};
+use tracing::{error, info, warn};
+use types::{BlockId, GenStamp, StorageId, StripeId};
+
+use super::copies::{CopyOrder, order_copy};
+use super::verification::Verifications;
+use crate::leader::context::Context;
+use crate::leader::events::StripeResult;
+use crate::leader::successions::Succession;
+use crate::leader::tasks::BackgroundTask;
+use crate::leader::tasks::coding::pause_for_wrong_parity;
+use crate::wire::{self, StripeFailure};
+
+/// Stripes that have a turn at a time in a small cluster. A larger one has one for every few volumes.
+const MIN_TURNS: usize = 4;
+const VOLUMES_PER_TURN: usize = 8;
+/// Stripes that wait for a turn or for an encoder. More are found again by the next scan.
+const MAX_WAITING: usize = 10_000;
+/// Parity blocks that one datanode rebuilds at a time.
+const ENCODINGS_PER_NODE: usize = 2;
+
+#[derive(Default)]
+pub(super) struct StripeRepair {
+    /// With the time at which each turn began.
+    turns: BTreeMap<StripeId, Instant>,
+    awaiting_turn: BTreeSet<StripeId>,
+    last_turn: StripeId,
+    encodings: BTreeMap<BlockId, ParityRebuild>,
+    awaiting_encoder: BTreeSet<StripeId>,
+}
+
+struct ParityRebuild {
+    target: BlockLocation,
+    generation: GenStamp,
+    /// The checksum in the stripe's row. A result with another one does not count.
+    checksum: u32,
+    started: Instant,
+}
+
+impl StripeRepair {
+    /// Takes in rebuilt parity, and returns the stripes to plan again.
+    pub(super) fn advance(&mut self, ctx: &Context, results: Vec<StripeResult>) -> BTreeSet<StripeId> {
+        let mut due = BTreeSet::new();
+        for result in results {
+            if self.finish_encoding(ctx, &result) {
+                due.insert(result.stripe());
+            }
+            due.extend(std::iter::from_fn(|| self.awaiting_encoder.pop_first()).take(ENCODINGS_PER_NODE));
+        }
+        if self.turns.len() < MIN_TURNS && !ctx.status.stripes.has_queue() {
+            // In rotation, so that stripes that make no progress do not keep the others waiting.
+            let next = self.awaiting_turn.range(self.last_turn.next()..).chain(&self.awaiting_turn).next().copied();
+            if let Some(next) = next {
+                self.awaiting_turn.remove(&next);
+                self.last_turn = next;
+                due.insert(next);
+            }
+        }
+        due
+    }
+
+    /// Gives up the turns and encodings that take too long, or whose volume is lost.
+    pub(super) fn expire(&mut self, ctx: &Context, facts: &Facts) {
+        let timeout = ctx.settings.repair.copy_timeout;
+        self.turns.retain(|_, began| began.elapsed() < timeout);
+        self.encodings.retain(|block, rebuild| {
+            let stays = rebuild.started.elapsed() < timeout && facts.live(&rebuild.target).is_some();
+            if !stays {
+                ctx.status.orders.withdraw(*block);
+            }
+            stays
+        });
+    }
+
+    /// Ends the turn of a stripe that no longer exists.
+    pub(super) fn forget(&mut self, ctx: &Context, stripe: StripeId) {
+        self.turns.remove(&stripe);
+        ctx.status.stripes.forget(stripe);
+        ctx.status.successions.forget(stripe);
+    }
+
+    /// Orders the copies that a stripe needs, and returns the commands.
+    pub(super) fn carry_out(
+        &mut self,
+        ctx: &Context,
+        verifications: &mut Verifications,
+        (stripe, work): (&Stripe, &StripeWork),
+        facts: &Facts,
+    ) -> Vec<Command> {
+        let steps = self.select(ctx, stripe.id, work, facts);
+        if steps.is_empty() {
+            return Vec::new();
+        }
+        let rows: BTreeMap<BlockId, &BlockRow> = stripe.blocks().map(|(block, row)| (*block, row)).collect();
+        let is_intact = work.urgency.live > stripe.code.parity();
+        let rate = if is_intact && (work.is_replaceable || self.turns.contains_key(&stripe.id)) {
+            ctx.settings.coding.coding_rate.get()
+        } else {
+            0
+        };
+        let copy = |block: BlockId, sources: &[BlockLocation], target, reads| {
+            if !ctx.status.orders.is_copying(block) {
+                let order = CopyOrder { block, row: rows[&block], sources, target, urgency: work.urgency, rate, reads };
+                order_copy(ctx, &order, facts);
+            }
+        };
+        let mut commands = Vec::new();
+        for step in steps {
+            match *step {
+                StripeStep::MoveColumn { from, to } => {
+                    info!(stripe = %stripe.id, from = %from.node, to = %to.node, "moving a column");
+                    commands.push(MoveColumn { stripe: stripe.id, from, to }.into());
+                }
+                StripeStep::Copy { block, ref sources, target } => copy(block, sources, target, 1),
+                StripeStep::Decode { block, ref decoders, target } => {
+                    let decoder = |node: &_| BlockLocation { node: *node, storage: StorageId::decoder(*node) };
+                    copy(block, &decoders.iter().map(decoder).collect::<Vec<_>>(), target, stripe.code.data() as u64);
+                }
+                StripeStep::Encode { index, target } => self.encode(ctx, stripe, (index, target), facts),
+                StripeStep::DropBad { .. } | StripeStep::Trim { .. } | StripeStep::Retire if !ctx.may_delete() => {}
+                StripeStep::DropBad { block, replica: BlockLocation { storage, .. } } => {
+                    commands.push(RemoveReplica { block, generation: rows[&block].generation, storage }.into());
+                }
+                StripeStep::Trim { .. } => commands.extend(trim(ctx, verifications, stripe, facts)),
+                StripeStep::Retire => {
+                    info!(stripe = %stripe.id, reason = ?work.retirement.as_ref().map(|(reason, _)| reason), "retiring a stripe");
+                    self.forget(ctx, stripe.id);
+                    commands.push(CommitStripes { add: Vec::new(), retire: vec![stripe.id] }.into());
+                }
+            }
+        }
+        commands
+    }
+
+    /// Returns the steps that may run now.
+    fn select<'a>(
+        &mut self,
+        ctx: &Context,
+        stripe: StripeId,
+        work: &'a StripeWork,
+        facts: &Facts,
+    ) -> Vec<&'a StripeStep> {
+        let retirement = work.retirement.as_ref().map_or(&[][..], |(_, steps)| steps);
+        if work.retirement.is_none() {
+            ctx.status.successions.forget(stripe);
+        }
+        let awaits_successors = work.is_replaceable && !ctx.is_paused(BackgroundTask::Coding);
+        match awaits_successors.then(|| ctx.status.successions.offer(stripe)) {
+            Some(Succession::Offered) => return work.repair.iter().collect(),
+            Some(Succession::Running(covered)) => {
+                let is_left_over = |step: &&StripeStep| step.member().is_some_and(|block| !covered.contains(&block));
+                return retirement.iter().filter(is_left_over).chain(&work.repair).collect();
+            }
+            Some(Succession::Declined) | None => {}
+        }
+        if !work.has_steps() {
+            self.turns.remove(&stripe);
+            return Vec::new();
+        }
+        match retirement {
+            [StripeStep::Retire] => retirement.iter().collect(),
+            [] if !work.is_optional => work.repair.iter().collect(),
+            _ if self.take_turn(ctx, stripe, work, facts) => retirement.iter().chain(&work.repair).collect(),
+            _ => work.repair.iter().filter(|_| !work.is_optional).collect(),
+        }
+    }
+
+    /// Returns whether a stripe may be retired or moved now. Otherwise it waits.
+    fn take_turn(&mut self, ctx: &Context, stripe: StripeId, work: &StripeWork, facts: &Facts) -> bool {
+        let most = MIN_TURNS.max(facts.members.len() / VOLUMES_PER_TURN);
+        // Replicas would pile up if retirements outran the coding of their blocks. A stripe without a margin does not wait for that.
+        let may_begin = self.turns.len() < most && (work.urgency.live <= 1 || !ctx.status.stripes.has_queue());
+        if may_begin {
+            self.turns.entry(stripe).or_insert_with(Instant::now);
+        }
+        let has_turn = self.turns.contains_key(&stripe);
+        if !has_turn && self.awaiting_turn.len() < MAX_WAITING {
+            self.awaiting_turn.insert(stripe);
+        }
+        has_turn
+    }
+
+    fn encode(&mut self, ctx: &Context, stripe: &Stripe, (index, target): (usize, BlockLocation), facts: &Facts) {
+        let (block, row) = &stripe.parity()[index].blocks[0];
+        if self.encodings.contains_key(block) || !ctx.may_copy() {
+            return;
+        }
+        if self.encodings.values().filter(|rebuild| rebuild.target.node == target.node).count() >= ENCODINGS_PER_NODE {
+            self.awaiting_encoder.extend((self.awaiting_encoder.len() < MAX_WAITING).then_some(stripe.id));
+            return;
+        }
+        info!(%block, node = %target.node, "rebuild of parity planned");
+        ctx.status.orders.order(
+            *block,
+            target,
+            wire::encode_order(stripe, &[(index, target)], 0, (facts, &ctx.datanodes)),
+        );
+        let (generation, checksum) = (row.generation, stripe.checksums[index]);
+        self.encodings.insert(*block, ParityRebuild { target, generation, checksum, started: Instant::now() });
+    }
+
+    /// Returns whether the parity was rebuilt.
+    fn finish_encoding(&mut self, ctx: &Context, result: &StripeResult) -> bool {
+        let block = result.replica.block;
+        if result.is_check {
+            return false;
+        }
+        let Some(ParityRebuild { target, generation, checksum, .. }) = self.encodings.remove(&block) else {
+            return false;
+        };
+        ctx.status.orders.ordered(block, target.storage);
+        match &result.outcome {
+            Ok(checksums) if *checksums == [checksum] => {
+                info!(%block, node = %target.node, "parity rebuilt");
+                ctx.propose(vec![AddReplica { block, generation, location: target }.into()]);
+                return true;
+            }
+            Ok(_) | Err(StripeFailure { is_mismatch: true, .. }) => {
+                error!(%block, node = %target.node, "rebuilt parity differs from the original; retiring its stripe");
+                pause_for_wrong_parity(ctx, Some(result.stripe()));
+            }
+            Err(StripeFailure { reason, .. }) => warn!(%block, reason, "rebuild of parity failed; will retry"),
+        }
+        ctx.metrics.task_failed("encode");
+        false
+    }
+}
+
+/// Returns the removal of surplus replicas. One that can be read goes only when the replica at the home was just found good.
+fn trim(ctx: &Context, verifications: &mut Verifications, stripe: &Stripe, facts: &Facts) -> Option<Command> {
+    let mut blocks = Vec::new();
+    for column in &stripe.columns {
+        for (block, row) in column.blocks.iter().filter(|(_, row)| row.surplus() > 0) {
+            let is_useless = row.replicas.iter().all(|at| *at == column.home || facts.live(at).is_none());
+            if is_useless || verifications.confirm(&ctx.status.orders, *block, row, &[column.home]) {
+                blocks.push(*block);
+            }
+        }
+    }
+    (!blocks.is_empty()).then(|| TrimStripe { stripe: stripe.id, homes: stripe.homes(), blocks }.into())
+}

@@ -1,0 +1,35 @@
+use namespace::audit::AuditedOperation;
+use namespace::command::Where;
+use namespace::view::View;
+use namespace::{QueryError, query};
+use proto::{WireError, v1};
+
+use super::operation::{Answer, Context, Operation};
+use crate::class_usage;
+use crate::wire::fields::place;
+
+/// Reports how many bytes of a file are coded, and how many are not yet stored as their class requests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct FindClassProgress {
+    place: Where,
+    offset: u64,
+}
+
+impl TryFrom<v1::FindClassProgress> for FindClassProgress {
+    type Error = WireError;
+
+    fn try_from(message: v1::FindClassProgress) -> Result<Self, WireError> {
+        Ok(Self { place: place(message.place, "FindClassProgress.place")?, offset: message.offset })
+    }
+}
+
+impl Operation for FindClassProgress {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::read("FindClassProgress").on(&self.place)
+    }
+
+    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+        let page = query::file_blocks(ctx.state, ctx.caller, &self.place, self.offset)?;
+        Ok(Answer::ClassProgress(class_usage::of_file(&page, &ctx.datanodes.repair_facts())))
+    }
+}

@@ -1,0 +1,100 @@
+//! Stripes as datanodes receive them.
+
+use namespace::repair::{Facts, Liveness};
+use namespace::row::{BlockLocation, BlockRow};
+use namespace::stripe::Stripe;
+use proto::v1;
+use types::token::Right;
+use types::{BlockId, GenStamp, NodeId};
+
+use crate::clock::wall_clock;
+use crate::datanodes::Datanodes;
+
+/// Returns the layout without tokens, because an order may wait longer than they last.
+pub(crate) fn stripe_layout(stripe: &Stripe, facts: &Facts, datanodes: &Datanodes) -> v1::StripeLayout {
+    let source = |location: BlockLocation| {
+        let silent = facts.live(&location).is_some_and(|member| member.liveness == Liveness::Suspect);
+        datanodes.locations(&[location]).pop().map(|location| v1::Location { silent, ..location })
+    };
+    let block = |(block, row): &(BlockId, BlockRow)| v1::StripeBlock {
+        block: Some((*block).into()),
+        generation: row.generation.get(),
+        length: row.length.get(),
+        sources: facts.sources(&row.replicas).into_iter().filter_map(source).collect(),
+        token: None,
+    };
+    let data =
+        stripe.data().iter().map(|column| v1::StripeColumn { blocks: column.blocks.iter().map(block).collect() });
+    v1::StripeLayout {
+        stripe: stripe.id.get(),
+        matrix: stripe.matrix.into(),
+        column_length: stripe.column_length.get(),
+        data: data.collect(),
+        parity: stripe.parity().iter().flat_map(|column| &column.blocks).map(block).collect(),
+        parity_checksums: stripe.checksums.clone(),
+    }
+}
+
+/// Returns the order to compute parity blocks, for the datanode of the first target.
+pub(crate) fn encode_order(
+    stripe: &Stripe,
+    targets: &[(usize, BlockLocation)],
+    rate: u64,
+    (facts, datanodes): (&Facts, &Datanodes),
+) -> v1::task::Kind {
+    let locations: Vec<BlockLocation> = targets.iter().map(|(_, location)| *location).collect();
+    let target = |((index, _), location): (&(usize, BlockLocation), v1::Location)| v1::ParityTarget {
+        index: *index as u32,
+        location: Some(location),
+        token: None,
+    };
+    let (index, first) = targets[0];
+    let (block, row) = &stripe.parity()[index].blocks[0];
+    v1::task::Kind::EncodeStripe(v1::EncodeStripe {
+        storage: first.storage.as_bytes().to_vec(),
+        block: Some((*block).into()),
+        generation: row.generation.get(),
+        layout: Some(stripe_layout(stripe, facts, datanodes)),
+        targets: targets.iter().zip(datanodes.for_writer(&locations)).map(target).collect(),
+        rate,
+    })
+}
+
+/// Returns the order to check the parity, for the datanode of `checker`. Its result names the first parity block.
+pub(crate) fn check_order(
+    stripe: &Stripe,
+    checker: BlockLocation,
+    rate: u64,
+    (facts, datanodes): (&Facts, &Datanodes),
+) -> v1::task::Kind {
+    let (block, row) = &stripe.parity()[0].blocks[0];
+    v1::task::Kind::CheckStripe(v1::CheckStripe {
+        storage: checker.storage.as_bytes().to_vec(),
+        block: Some((*block).into()),
+        generation: row.generation.get(),
+        layout: Some(stripe_layout(stripe, facts, datanodes)),
+        rate,
+    })
+}
+
+/// Adds the tokens with which a datanode reads all blocks of a stripe.
+pub(crate) fn sign_layout(layout: &mut v1::StripeLayout, datanodes: &Datanodes) {
+    for block in layout.data.iter_mut().flat_map(|column| &mut column.blocks).chain(&mut layout.parity) {
+        block.token = sign(block, Right::Copy, &block.sources, datanodes);
+    }
+}
+
+/// Adds the tokens with which a datanode reads the data and writes the parity.
+pub(crate) fn sign_encoding(task: &mut v1::EncodeStripe, datanodes: &Datanodes) {
+    let Some(layout) = &mut task.layout else { return };
+    sign_layout(layout, datanodes);
+    for target in &mut task.targets {
+        let block = layout.parity.get(target.index as usize);
+        target.token = block.and_then(|block| sign(block, Right::Write, target.location.as_slice(), datanodes));
+    }
+}
+
+fn sign(block: &v1::StripeBlock, right: Right, at: &[v1::Location], datanodes: &Datanodes) -> Option<v1::Token> {
+    let subject = (proto::block_id(block.block, "StripeBlock.block").ok()?, GenStamp::new(block.generation));
+    datanodes.sign(subject, right, at.iter().map(|location| NodeId::new(location.node)), wall_clock())
+}

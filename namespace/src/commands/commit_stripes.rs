@@ -1,0 +1,128 @@
+use std::collections::BTreeSet;
+
+use minicbor::{Decode, Encode};
+use types::storage_class::ErasureCode;
+use types::{BlockId, StripeId, Timestamp};
+
+use crate::commands::operation::Operation;
+use crate::model::stripe::{CAUCHY_MATRIX, MAX_COLUMN, MAX_MEMBERS, Stripe, StripeRow, padded, parity_length};
+use crate::model::{
+    AuditedOperation, BlockLocation, BlockRow, BlockState, Error, Outcome, Reply, Rows, StripeError, View, key,
+};
+use crate::rules::transaction::Transaction;
+use crate::rules::{classes, extents, pending};
+
+/// Creates, retires or replaces stripes. Issued by the leader.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
+pub struct CommitStripes {
+    /// Stripes of committed blocks, whose parity the session has allocated, written and checked. All replicas stay.
+    #[n(0)]
+    pub add: Vec<(StripeId, StripeRow)>,
+    /// Stripes whose live members are in an added stripe or have all their replicas. Each dead member is deleted when it would have
+    /// been without the stripe, and the parity with the last of them.
+    #[n(1)]
+    pub retire: Vec<StripeId>,
+}
+
+impl Operation for CommitStripes {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::internal("CommitStripes")
+    }
+
+    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+        let mut released = Vec::new();
+        for stripe in &self.retire {
+            released.extend(dissolve(txn, *stripe)?);
+        }
+        for (stripe, row) in &self.add {
+            create(txn, *stripe, row)?;
+        }
+        for block in released {
+            let row: BlockRow = txn.rows.need(&key::block(block))?;
+            match row.delete_at {
+                _ if row.stripe.is_some() => {}
+                Some(due) => extents::drop_block(txn, block, &row, due),
+                None if row.missing() > 0 => return Err(Error::from(StripeError::Unprotected(block)).into()),
+                None => {}
+            }
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// Removes a stripe and its parity, and returns its members.
+fn dissolve<V: View>(txn: &mut Transaction<'_, V>, id: StripeId) -> Outcome<Vec<BlockId>> {
+    let stripe = Stripe::load(&txn.rows, id)?.ok_or(Error::from(StripeError::NotFound(id)))?;
+    let due: Timestamp = stripe.members().filter_map(|(_, row)| row.delete_at).fold(txn.now, Ord::max);
+    let members = stripe.members().map(|(block, _)| *block).collect();
+    for (block, mut row) in stripe.columns.into_iter().flat_map(|column| column.blocks) {
+        row.stripe = None;
+        if id.has_parity(block) {
+            extents::drop_block(txn, block, &row, due);
+        } else {
+            txn.put_block(block, &row);
+        }
+    }
+    txn.remove(key::stripe(id));
+    Ok(members)
+}
+
+fn create<V: View>(txn: &mut Transaction<'_, V>, stripe: StripeId, row: &StripeRow) -> Outcome<()> {
+    let malformed = || Error::from(StripeError::Malformed(stripe));
+    let code = row.code().filter(|_| is_well_formed(row)).ok_or_else(malformed)?;
+    for (members, home) in row.members.iter().zip(&row.homes) {
+        let mut length = 0;
+        for block in members {
+            length += add_member(txn, stripe, code, *block, *home)?;
+        }
+        if length > row.column_length.get() {
+            return Err(malformed().into());
+        }
+    }
+    for (index, home) in row.homes[code.data()..].iter().enumerate() {
+        let block = stripe.parity_block(index);
+        let mut parity = pending::take(txn, block)?;
+        if parity.replicas != [*home] {
+            return Err(Error::from(StripeError::NotAtHome(block)).into());
+        }
+        classes::mark_committed(txn, &mut parity);
+        parity.length = parity_length(code, row.column_length);
+        parity.stripe = Some(stripe);
+        txn.put_block(block, &parity);
+    }
+    txn.put(key::stripe(stripe), row);
+    Ok(())
+}
+
+fn is_well_formed(row: &StripeRow) -> bool {
+    let nodes: BTreeSet<_> = row.homes.iter().map(|home| home.node).collect();
+    row.matrix == CAUCHY_MATRIX
+        && nodes.len() == row.homes.len()
+        && row.column_length <= MAX_COLUMN
+        && padded(row.column_length) == row.column_length.get()
+        && row.members.iter().all(|members| !members.is_empty())
+        && row.members.iter().map(Vec::len).sum::<usize>() <= MAX_MEMBERS
+}
+
+/// Returns the bytes that the block occupies in its column.
+fn add_member<V: View>(
+    txn: &mut Transaction<'_, V>,
+    stripe: StripeId,
+    code: ErasureCode,
+    block: BlockId,
+    home: BlockLocation,
+) -> Outcome<u64> {
+    let mut row = txn.rows.block(block)?.ok_or(Error::NoSuchBlock { block })?;
+    let refusal = match row.state {
+        BlockState::Writing | BlockState::Pending => Error::BlockOpen { block },
+        _ if row.stripe.is_some() => StripeError::InStripe(block).into(),
+        _ if !row.replicas.contains(&home) => StripeError::NotAtHome(block).into(),
+        _ if !row.is_protected_by(code) => StripeError::Unprotected(block).into(),
+        BlockState::Committed => {
+            row.stripe = Some(stripe);
+            txn.put_block(block, &row);
+            return Ok(padded(row.length));
+        }
+    };
+    Err(refusal.into())
+}

@@ -1,0 +1,42 @@
+use minicbor::{Decode, Encode};
+use types::storage_class::ClassId;
+
+use crate::commands::operation::Operation;
+use crate::model::limits::MAX_RECLASSIFIED;
+use crate::model::{AuditedOperation, Body, Error, Outcome, Reply, StorageClassError, View, Where, path};
+use crate::rules::transaction::Transaction;
+use crate::rules::{classes, resolve};
+
+/// Changes the storage class of a file and of its blocks, including shared ones. Requires the owner or the superuser. One command
+/// visits a bounded number of extents, and its reply has the offset for the next one.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct SetFileClass {
+    #[n(0)]
+    pub place: Where,
+    /// Absent: the default class of the cluster.
+    #[n(1)]
+    pub class: Option<ClassId>,
+    /// Zero for the first command.
+    #[n(2)]
+    pub offset: u64,
+}
+
+impl Operation for SetFileClass {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::change("SetFileClass").on(&self.place)
+    }
+
+    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+        let Self { ref place, class, offset } = *self;
+        let (home, mut row) = resolve::find_inode(&txn.rows, txn.caller, place)?;
+        let Body::File(file) = &row.body else { return Err(resolve::not_a_file(place, &row)?.into()) };
+        txn.caller.check_owner(&row, || path::show(place))?;
+        classes::check(&txn.rows, class)?;
+        // The blocks before the offset belong to the other class by now.
+        if offset > 0 && file.class != class {
+            return Err(Error::from(StorageClassError::Superseded { place: path::show(place) }).into());
+        }
+        let next = classes::change_file(txn, (&home, &mut row), class, (offset, MAX_RECLASSIFIED))?;
+        Ok(Reply::Written { attributes: row.attributes(None), offset, next })
+    }
+}

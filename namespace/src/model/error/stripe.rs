@@ -1,0 +1,37 @@
+//! The refusals that concern stripes. Only the leader receives them, when the state has changed since it made a plan.
+
+use minicbor::{Decode, Encode};
+use types::{BlockId, Code, StripeId};
+
+/// The reason why a command on a stripe is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
+pub enum StripeError {
+    #[error("{0} does not exist")]
+    #[n(0)]
+    NotFound(#[n(0)] StripeId),
+    #[error("the columns of {0} are malformed, or two of them share a datanode")]
+    #[n(1)]
+    Malformed(#[n(0)] StripeId),
+    #[error("the homes of {0} have changed")]
+    #[n(2)]
+    HomesChanged(#[n(0)] StripeId),
+    #[error("{0} belongs to a stripe")]
+    #[n(3)]
+    InStripe(#[n(0)] BlockId),
+    #[error("{0} has no good replica at the home of its column")]
+    #[n(4)]
+    NotAtHome(#[n(0)] BlockId),
+    #[error("{0} would tolerate fewer losses than its replication requires")]
+    #[n(5)]
+    Unprotected(#[n(0)] BlockId),
+}
+
+impl StripeError {
+    pub(super) const fn code(&self) -> Code {
+        match self {
+            Self::NotFound(_) => Code::NoSuchBlock,
+            Self::Malformed(_) => Code::InvalidArgument,
+            Self::HomesChanged(_) | Self::InStripe(_) | Self::NotAtHome(_) | Self::Unprotected(_) => Code::Busy,
+        }
+    }
+}

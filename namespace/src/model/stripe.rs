@@ -1,0 +1,160 @@
+//! Stripes: committed blocks in columns, and the parity that protects them (`docs/formats/stripe.md`).
+
+use minicbor::{Decode, Encode};
+use types::checksum::{CHUNK, chunks_in};
+use types::storage_class::ErasureCode;
+use types::{BlockId, ByteSize, StripeId};
+
+use crate::model::block::{BlockLocation, BlockRow};
+use crate::model::key;
+use crate::model::rows::Rows;
+use crate::model::view::{View, ViewError};
+
+/// The number of the Reed-Solomon code with a Cauchy matrix.
+pub const CAUCHY_MATRIX: u8 = 1;
+/// The most blocks in the data columns of a stripe.
+pub const MAX_MEMBERS: usize = 512;
+/// The longest column, and thus the longest block that can be coded.
+pub const MAX_COLUMN: ByteSize = ByteSize::new(2 << 30);
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct StripeRow {
+    #[n(0)]
+    pub matrix: u8,
+    #[n(1)]
+    pub column_length: ByteSize,
+    /// The volume of each data column, and then of each parity column.
+    #[n(2)]
+    pub homes: Vec<BlockLocation>,
+    /// The blocks of each data column.
+    #[n(3)]
+    pub members: Vec<Vec<BlockId>>,
+    /// For each parity block, the CRC-32 of the checksums of its chunks.
+    #[n(4)]
+    pub checksums: Vec<u32>,
+}
+
+impl StripeRow {
+    /// Returns the code, unless the row is malformed.
+    pub fn code(&self) -> Option<ErasureCode> {
+        ErasureCode::new(self.members.len(), self.checksums.len()).filter(|code| code.width() == self.homes.len())
+    }
+}
+
+/// Returns the bytes that a block of this length occupies in a column.
+pub const fn padded(length: ByteSize) -> u64 {
+    chunks_in(length.get()) * CHUNK as u64
+}
+
+/// Returns the length of a parity block: the parity, and the checksums of all data columns.
+pub const fn parity_length(code: ErasureCode, column_length: ByteSize) -> ByteSize {
+    ByteSize::new(column_length.get() + 4 * code.data() as u64 * chunks_in(column_length.get()))
+}
+
+/// A unit of redundancy: a replicated block, or a stripe.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ProtectedData {
+    Block(BlockId, BlockRow),
+    Stripe(Stripe),
+}
+
+/// A stripe with the rows of all its blocks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stripe {
+    pub id: StripeId,
+    pub matrix: u8,
+    pub code: ErasureCode,
+    pub column_length: ByteSize,
+    /// The data columns, and then the parity columns, which have one block each.
+    pub columns: Vec<Column>,
+    pub checksums: Vec<u32>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Column {
+    pub home: BlockLocation,
+    pub blocks: Vec<(BlockId, BlockRow)>,
+}
+
+impl Column {
+    pub fn bytes(&self) -> u64 {
+        self.blocks.iter().map(|(_, row)| row.length.get()).sum()
+    }
+}
+
+impl Stripe {
+    pub fn load(view: &impl View, id: StripeId) -> Result<Option<Self>, ViewError> {
+        let key = key::stripe(id);
+        let Some(row) = view.row::<StripeRow>(&key)? else { return Ok(None) };
+        let malformed = || ViewError::Row { key: key::show(&key), reason: "its columns form no code".to_owned() };
+        let code = row.code().ok_or_else(malformed)?;
+        let StripeRow { matrix, column_length, homes, members, checksums } = row;
+        let parity = (0..code.parity()).map(|index| vec![id.parity_block(index)]);
+        let column = |(home, blocks): (BlockLocation, Vec<BlockId>)| {
+            let blocks = blocks.into_iter().map(|block| Ok((block, view.need(&key::block(block))?)));
+            Ok(Column { home, blocks: blocks.collect::<Result<_, ViewError>>()? })
+        };
+        let columns = homes.into_iter().zip(members.into_iter().chain(parity)).map(column);
+        let columns = columns.collect::<Result<_, ViewError>>()?;
+        Ok(Some(Self { id, matrix, code, column_length, columns, checksums }))
+    }
+
+    pub fn row(&self) -> StripeRow {
+        let members =
+            self.data().iter().map(|column| column.blocks.iter().map(|(block, _)| *block).collect()).collect();
+        let Self { matrix, column_length, .. } = *self;
+        StripeRow { matrix, column_length, homes: self.homes(), members, checksums: self.checksums.clone() }
+    }
+
+    /// Loads the stripe of a block, if it is in one.
+    pub fn of_block(view: &impl View, row: &BlockRow) -> Result<Option<Self>, ViewError> {
+        row.stripe.map_or(Ok(None), |id| Self::load(view, id))
+    }
+
+    pub fn data(&self) -> &[Column] {
+        &self.columns[..self.code.data()]
+    }
+
+    pub fn parity(&self) -> &[Column] {
+        &self.columns[self.code.data()..]
+    }
+
+    /// Returns all members and parity blocks.
+    pub fn blocks(&self) -> impl Iterator<Item = &(BlockId, BlockRow)> {
+        self.columns.iter().flat_map(|column| &column.blocks)
+    }
+
+    pub fn members(&self) -> impl Iterator<Item = &(BlockId, BlockRow)> {
+        self.data().iter().flat_map(|column| &column.blocks)
+    }
+
+    /// Returns the members that a file or a snapshot holds.
+    pub fn live_members(&self) -> impl Iterator<Item = &(BlockId, BlockRow)> {
+        self.members().filter(|(_, row)| row.dead_at.is_none())
+    }
+
+    /// Returns the lengths of the live and of the dead members.
+    pub fn live_and_dead_bytes(&self) -> (u64, u64) {
+        let live: u64 = self.live_members().map(|(_, row)| row.length.get()).sum();
+        (live, self.data().iter().map(Column::bytes).sum::<u64>() - live)
+    }
+
+    pub fn homes(&self) -> Vec<BlockLocation> {
+        self.columns.iter().map(|column| column.home).collect()
+    }
+
+    /// Returns the good replicas of the parity. Their datanodes decode the members.
+    pub fn decoders(&self) -> impl Iterator<Item = &BlockLocation> {
+        self.parity().iter().flat_map(|column| &column.blocks).flat_map(|(_, row)| &row.replicas)
+    }
+}
+
+/// Returns the same as [`Stripe::decoders`] without reading the members.
+pub fn decoders(view: &impl View, stripe: StripeId) -> Result<Vec<BlockLocation>, ViewError> {
+    let mut decoders = Vec::new();
+    for index in 0..ErasureCode::MAX_PARITY {
+        let Some(row) = view.block(stripe.parity_block(index))? else { break };
+        decoders.extend(row.replicas);
+    }
+    Ok(decoders)
+}

@@ -1,0 +1,108 @@
+//! Finds the columns of a stripe that need another home, and chooses it.
+
+use std::cmp::Reverse;
+
+use super::retirement;
+use super::topology::{Occupancy, rack_limit};
+use crate::model::BlockLocation;
+use crate::model::class::StorageGoal;
+use crate::model::stripe::{Column, Stripe};
+use crate::planning::placement::{self, Candidate};
+use crate::planning::repair::{Availability, Facts, Liveness, Member};
+
+/// Returns whether a volume may become a home.
+pub(super) fn is_available(member: &Member, facts: &Facts) -> bool {
+    member.liveness == Liveness::Alive && facts.availability(member.candidate.location) == Availability::InService
+}
+
+pub(super) fn available(facts: &Facts) -> impl Iterator<Item = &Candidate> {
+    facts.members.values().filter(|member| is_available(member, facts)).map(|member| &member.candidate)
+}
+
+/// The result of examining the homes of a stripe.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum HomeVerdict {
+    Keep,
+    Move {
+        from: BlockLocation,
+        to: BlockLocation,
+        is_urgent: bool,
+    },
+    /// A column cannot stay where it is, and no other host can take it.
+    NoHost,
+}
+
+/// Returns the most urgent move. A move for the sake of racks or media waits until all columns are at their homes.
+pub(super) fn examine(stripe: &Stripe, facts: &Facts, seed: u64) -> HomeVerdict {
+    let goal = retirement::goal(stripe, facts);
+    let mut verdict = HomeVerdict::Keep;
+    let is_settled = is_settled(stripe, facts);
+    for column in &stripe.columns {
+        let others = others(stripe, column, &goal, facts);
+        let targets = || available(facts).filter(|volume| can_take(volume, column, &others));
+        let penalty = |volume: &Candidate| (others.is_rack_full(volume), !volume.has_medium(goal.stage.medium));
+        let best = || {
+            targets().min_by_key(|volume| {
+                (penalty(volume), Reverse(bytes_on(column, volume)), placement::draw(volume, seed))
+            })
+        };
+        let home = facts.counted(&column.home).map(|member| &member.candidate);
+        let from = column.home;
+        match home.filter(|home| !others.has_host(home) && has_room(home, column)) {
+            None => match best() {
+                Some(to) => return HomeVerdict::Move { from, to: to.location, is_urgent: true },
+                None => verdict = HomeVerdict::NoHost,
+            },
+            Some(home) if is_settled && verdict == HomeVerdict::Keep && penalty(home) != (false, false) => {
+                if let Some(to) = best().filter(|to| penalty(to) < penalty(home)) {
+                    verdict = HomeVerdict::Move { from, to: to.location, is_urgent: false };
+                }
+            }
+            Some(_) => {}
+        }
+    }
+    verdict
+}
+
+/// Returns whether all homes are in service, and each block has exactly its one good replica there.
+pub fn is_settled(stripe: &Stripe, facts: &Facts) -> bool {
+    stripe.columns.iter().all(|column| {
+        facts.members.get(&column.home.storage).is_some_and(|member| is_available(member, facts))
+            && column.blocks.iter().all(|(_, row)| row.replicas == [column.home] && row.bad.is_empty())
+    })
+}
+
+/// Returns whether a balance may move a column to a volume (invariant 1).
+pub fn may_move(stripe: &Stripe, column: &Column, to: BlockLocation, facts: &Facts) -> bool {
+    let Some(member) = facts.members.get(&to.storage).filter(|member| is_available(member, facts)) else {
+        return false;
+    };
+    let others = others(stripe, column, &retirement::goal(stripe, facts), facts);
+    can_take(&member.candidate, column, &others)
+        && !others.is_rack_full(&member.candidate)
+        && column.blocks.iter().all(|(_, row)| !row.is_listed_on(to.storage))
+}
+
+/// Returns the homes of the other columns. A failed volume is not among the facts, but its datanode remains occupied.
+fn others<'a>(stripe: &Stripe, column: &Column, goal: &StorageGoal, facts: &'a Facts) -> Occupancy<'a> {
+    let volume = |home: BlockLocation| {
+        let of_node = || facts.members.values().find(|member| member.candidate.location.node == home.node);
+        facts.members.get(&home.storage).or_else(of_node).map(|member| &member.candidate)
+    };
+    let homes = stripe.columns.iter().map(|other| other.home).filter(|home| *home != column.home);
+    Occupancy::new(homes.filter_map(volume), rack_limit(facts, goal, stripe.code.parity()))
+}
+
+fn can_take(volume: &Candidate, column: &Column, others: &Occupancy<'_>) -> bool {
+    volume.location != column.home && !others.has_host(volume) && has_room(volume, column)
+}
+
+fn has_room(volume: &Candidate, column: &Column) -> bool {
+    // A volume that has not reported yet has no capacity.
+    volume.capacity.get() == 0 || volume.free.get() >= column.bytes() - bytes_on(column, volume)
+}
+
+fn bytes_on(column: &Column, volume: &Candidate) -> u64 {
+    let there = column.blocks.iter().filter(|(_, row)| row.replicas.contains(&volume.location));
+    there.map(|(_, row)| row.length.get()).sum()
+}

@@ -1,0 +1,31 @@
+//! Plans the stripes that replace retiring ones directly. Their members stay at their homes, and only parity is written.
+
+use std::collections::BTreeMap;
+
+use super::grouping::{CodingCandidate, StripePlan, group};
+use super::topology::choose_code;
+use crate::model::BlockRow;
+use crate::model::stripe::Stripe;
+use crate::planning::repair::{self, Facts};
+
+/// Returns new stripes for the live members of these. A member that is in none of them needs its replicas back.
+pub fn successors(stripes: &[Stripe], facts: &Facts, seed: u64) -> Vec<StripePlan> {
+    let mut by_stage = BTreeMap::new();
+    for (block, row) in stripes.iter().flat_map(Stripe::live_members) {
+        let goal = facts.goal(row);
+        let Some(choice) = goal.stage.code else { continue };
+        let new = || (goal, choose_code(choice, &goal, facts), Vec::new());
+        let (_, code, candidates) = by_stage.entry((goal.class, goal.stage.age)).or_insert_with(new);
+        candidates.extend(code.and_then(|code| CodingCandidate::new(*block, row, code, facts)));
+    }
+    let plans = by_stage
+        .into_values()
+        .filter_map(|(goal, code, candidates)| Some(group(candidates, (goal, code.ok()?), facts, seed).0));
+    plans.flatten().collect()
+}
+
+/// Returns the number of replicas that a member needs in addition before it can do without a stripe.
+pub fn lacking_replicas(row: &BlockRow, facts: &Facts) -> usize {
+    let health = repair::health(&BlockRow { stripe: None, ..row.clone() }, facts);
+    health.wanted.saturating_sub(health.counted.min(health.live))
+}

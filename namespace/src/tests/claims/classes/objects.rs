@@ -1,0 +1,136 @@
+//! The storage classes of copies, uploads and versions.
+
+use types::versioning::{ObjectLock, Versioning};
+
+use super::*;
+use crate::rules::key_listing::KeyQuery;
+use crate::version::{self, VersionItem};
+
+fn bucket() -> String {
+    "bucket".to_owned()
+}
+
+/// Returns a cluster with a bucket at `/b`, whose object `source` has one block without a class.
+fn with_source() -> (Cluster, SessionId) {
+    let (mut cluster, session) = with_classes();
+    let ownership = Ownership { mode: 0o755, ..OWNER };
+    cluster.run(CreateBucket { bucket: bucket(), place: at("/b"), ownership }).expect("created");
+    put_file(&mut cluster, session, "/b/source", None, 1);
+    (cluster, session)
+}
+
+fn source(cluster: &Cluster, key: &str) -> Source {
+    let object =
+        query::open_key(&cluster.state, Caller::SYSTEM, &bucket(), key.as_bytes(), 0, 1, false).expect("found");
+    let (inode, etag) = (object.opened.attributes.inode, object.etag);
+    Source { bucket: bucket(), key: key.into(), inode, etag, snapshot: None }
+}
+
+fn copy(cluster: &Cluster, key: &str, inherited: Option<ClassId>, class: Option<ClassId>) -> Publish {
+    let (layout, source) = (Layout { class: inherited, ..LAYOUT }, source(cluster, "source"));
+    let content = Content::Copied { ownership: OWNER, layout, source, class };
+    let (etag, properties, attributes) = (Some("tag".to_owned()), Vec::new(), Vec::new());
+    let (bucket, key) = (bucket(), key.into());
+    Publish {
+        publication: Publication { bucket, key, content, etag, properties, attributes, condition: None, lock: None },
+    }
+}
+
+/// Begins the upload of `/b/k`, and returns its completion from one written and one shared part.
+fn upload(cluster: &mut Cluster, session: SessionId, class: Option<ClassId>) -> Completion {
+    let begun = cluster.run(CreateUpload { bucket: bucket(), key: "k".into(), properties: Vec::new(), class });
+    let Ok(Reply::Upload { id, .. }) = begun else { panic!("{begun:?}") };
+    let upload = UploadName { bucket: bucket(), key: "k".into(), id };
+    let (inode, new) = cluster.create(session, None);
+    let contents = [
+        PartContent::Written { inode, last: Some(done(new.block, 5, &[1, 2, 3])), min_replicas: 1 },
+        PartContent::Shared { source: source(cluster, "source"), offset: 0, length: 2, replication: 3, spread: None },
+    ];
+    let put = |(number, content)| {
+        let part = NewPart { content, etag: String::new(), properties: Vec::new() };
+        let reply = cluster.by(session, PutPart { upload: upload.clone(), number, part });
+        let Ok(Reply::Part { inode, .. }) = reply else { panic!("{reply:?}") };
+        PartName { number, inode }
+    };
+    let parts = (1..).zip(contents).map(put).collect();
+    let (etag, properties, attributes, part_list) = Default::default();
+    let (ownership, layout) = (OWNER, LAYOUT);
+    Completion {
+        upload,
+        parts,
+        ownership,
+        layout,
+        etag,
+        properties,
+        attributes,
+        condition: None,
+        part_list,
+        lock: None,
+        class: None,
+    }
+}
+
+#[test]
+fn copy_changes_shared_blocks_only_if_it_names_a_class() {
+    let (mut cluster, _) = with_source();
+    assert_eq!(Command::from(copy(&cluster, "k", None, None)).since().get(), 1);
+    for (key, inherited, named, file, block) in [
+        ("inherited", WARM, None, WARM, None),
+        ("named", WARM, INFREQUENT, INFREQUENT, INFREQUENT),
+        ("source", None, WARM, WARM, WARM),
+    ] {
+        let (command, path) = (Command::from(copy(&cluster, key, inherited, named)), format!("/b/{key}"));
+        assert_eq!(command.since().get(), 3);
+        cluster.run(command).expect("copied");
+        assert_eq!((cluster.stat(&path).class, block_classes(&cluster, &path)), (file, vec![block]), "{key}");
+    }
+}
+
+#[test]
+fn upload_changes_shared_blocks_only_if_it_names_a_class() {
+    for (begun, completed, inherited, blocks) in [
+        (None, None, None, [None, None]),
+        (None, None, WARM, [WARM, None]),
+        (INFREQUENT, None, WARM, [INFREQUENT; 2]),
+        (INFREQUENT, WARM, None, [WARM; 2]),
+    ] {
+        let (mut cluster, session) = with_source();
+        let completion = upload(&mut cluster, session, begun);
+        let found = query::parts(&cluster.state, Caller::SYSTEM, &completion.upload, 0, 1).expect("found");
+        assert_eq!((found.upload.class, block_classes(&cluster, "/b/source")), (begun, vec![None]));
+        let completion = Completion { layout: Layout { class: inherited, ..LAYOUT }, class: completed, ..completion };
+        let command = Command::from(CompleteUpload { completion });
+        assert_eq!(command.since().get(), if completed.or(inherited).is_some() { 3 } else { 1 });
+        cluster.run(command).expect("completed");
+        assert_eq!((cluster.stat("/b/k").class, block_classes(&cluster, "/b/k")), (blocks[0], blocks.to_vec()));
+    }
+}
+
+#[test]
+fn upload_needs_a_defined_class_and_level_3() {
+    let (mut cluster, _) = with_source();
+    let begin = CreateUpload { bucket: bucket(), key: "k".into(), properties: Vec::new(), class: UNDEFINED };
+    assert_eq!(Command::from(begin.clone()).since().get(), 3);
+    assert!(matches!(cluster.run(begin), Err(Error::Class(StorageClassError::Unknown { .. }))));
+}
+
+#[test]
+fn locked_version_changes_its_class_and_nothing_else() {
+    let (mut cluster, _) = with_source();
+    let versioning = Versioning::Locking { default: None };
+    cluster.run(SetVersioning { bucket: bucket(), versioning }).expect("enabled");
+    cluster.run(copy(&cluster, "k", INFREQUENT, None)).expect("copied");
+    let mut locked = copy(&cluster, "k", None, None);
+    locked.publication.lock = Some(ObjectLock { retention: None, legal_hold: Some(true) });
+    cluster.run(locked).expect("copied");
+    let before = cluster.stat("/b/k");
+    assert!(cluster.run(Truncate { place: at("/b/k"), length: 0, terms: TERMS }).is_err());
+
+    cluster.run_as_uid(OWNER.uid, set_class("/b/k", WARM, 0)).expect("changed");
+    assert_eq!(block_classes(&cluster, "/b/k"), [WARM]);
+    assert_eq!((cluster.stat("/b/k").mtime, source(&cluster, "k").etag.as_str()), (before.mtime, "tag"));
+    let query = KeyQuery { prefix: b"k", delimiter: b"", after: b"", max: 10 };
+    let page = version::list(&cluster.state, Caller::SYSTEM, &bucket(), &query, None).expect("listed");
+    let class = |item: &VersionItem| if let VersionItem::Version { class, .. } = item { *class } else { None };
+    assert_eq!(page.items.iter().map(class).collect::<Vec<_>>(), [WARM, INFREQUENT]);
+}

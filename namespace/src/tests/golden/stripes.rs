@@ -1,0 +1,51 @@
+//! The bytes of stripes.
+
+use types::{BlockId, ByteSize, GenStamp, InodeId, StripeId, Timestamp};
+
+use super::hex;
+use crate::command::{Command, CommitStripes, Job, MoveColumn, TrimStripe};
+use crate::model::stripe::{CAUCHY_MATRIX, StripeRow};
+use crate::model::{BlockRow, BlockState, Error, JobOrder, JobPlan, StripeError, codec, key};
+use crate::tests::{location, locations};
+
+#[test]
+fn stripes_keep_their_bytes() {
+    let (stripe, block) = (StripeId::new(9), BlockId::new(InodeId::new(5), 1));
+    let (homes, column_length) = (locations(&[1, 2]), ByteSize::new(4096));
+    let row = StripeRow { matrix: CAUCHY_MATRIX, column_length, homes, members: vec![vec![block]], checksums: vec![7] };
+    let commands: [Command; 4] = [
+        CommitStripes { add: vec![(stripe, row.clone())], retire: vec![StripeId::new(8)] }.into(),
+        MoveColumn { stripe, from: location(1), to: location(3) }.into(),
+        TrimStripe { stripe, homes: locations(&[1]), blocks: vec![block] }.into(),
+        Job {
+            order: JobOrder::Start {
+                plan: JobPlan::ScrubStripes,
+                owner: String::new(),
+                reason: String::new(),
+                token: 1,
+            },
+        }
+        .into(),
+    ];
+    let [dead_at, delete_at] = [3, 4].map(|nanos| Some(Timestamp::from_nanos(nanos)));
+    let member = BlockRow::new(GenStamp::FIRST, BlockState::Committed, 3, Vec::new());
+    let rows = [
+        codec::encode(&row),
+        codec::encode(&BlockRow { stripe: Some(stripe), dead_at, delete_at, ..member }),
+        codec::encode(&Error::from(StripeError::NotAtHome(block))),
+        key::stripe(stripe),
+    ];
+    let found: Vec<String> = commands.iter().map(codec::encode).chain(rows).map(|bytes| hex(&bytes)).collect();
+    assert_eq!(found, GOLDEN);
+}
+
+const GOLDEN: [&str; 8] = [
+    "018219014a8281820985011910008282186550010101010101010101010101010101018218665002020202020202020202020202020202818182050181078108",
+    "018219014b830982186550010101010101010101010101010101018218675003030303030303030303030303030303",
+    "018219014c830981821865500101010101010101010101010101010181820501",
+    "018219014d8109",
+    "018501191000828218655001010101010101010101010101010101821866500202020202020202020202020202020281818205018107",
+    "01900100010380808000f6f6f6f6f6090304",
+    "018219014a81820481820501",
+    "310000000000000009",
+];
