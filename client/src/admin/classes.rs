@@ -7,9 +7,8 @@ use types::Code;
 use types::storage_class::StorageClass;
 
 use crate::admin::Admin;
-use crate::files::storage_class::normalize;
 use crate::model::error::{Error, Fault, broken};
-use crate::model::storage_class::ClassCatalog;
+use crate::model::storage_class::{ClassCatalog, normalize};
 
 /// The blocks of one class.
 #[derive(Debug, Clone, PartialEq, Eq)]

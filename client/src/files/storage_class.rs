@@ -3,14 +3,13 @@
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
-use types::storage_class::{ClassError, StorageClass};
 use types::{InodeId, Path};
 
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::{Error, Fault, broken};
 use crate::model::place::Place;
-use crate::model::storage_class::{ClassProgress, class_name};
+use crate::model::storage_class::{ClassProgress, class_name, normalize};
 use crate::model::wire;
 
 impl Client {
@@ -131,15 +130,6 @@ impl Client {
     async fn checked_class(&self, class: Option<&str>) -> Result<String, Fault> {
         let name = class.map(normalize).transpose()?.unwrap_or_default();
         self.0.metadata.require_classes().await.map(|()| name)
-    }
-}
-
-/// Converts the name of a class to upper case, and refuses one that no class can have.
-pub(crate) fn normalize(name: &str) -> Result<String, Fault> {
-    let class = StorageClass { name: name.to_ascii_uppercase(), stages: Vec::new(), ignores_racks: false };
-    match class.validate() {
-        Err(error @ ClassError::Name(_)) => Err(Fault::UnknownClass(error.to_string())),
-        _ => Ok(class.name),
     }
 }
 

@@ -3,7 +3,9 @@
 use std::ops::AddAssign;
 
 use serde::Serialize;
-use types::storage_class::StorageClass;
+use types::storage_class::{ClassError, StorageClass};
+
+use crate::model::error::Fault;
 
 /// The storage classes of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,4 +60,13 @@ impl AddAssign for ClassProgress {
 /// Reads the name of a class from a reply, in which an empty name means none.
 pub(crate) fn class_name(wire: &str) -> Option<String> {
     (!wire.is_empty()).then(|| wire.to_owned())
+}
+
+/// Converts the name of a class to upper case, and refuses one that no class can have.
+pub(crate) fn normalize(name: &str) -> Result<String, Fault> {
+    let class = StorageClass { name: name.to_ascii_uppercase(), stages: Vec::new(), ignores_racks: false };
+    match class.validate() {
+        Err(error @ ClassError::Name(_)) => Err(Fault::UnknownClass(error.to_string())),
+        _ => Ok(class.name),
+    }
 }

@@ -13,6 +13,7 @@ pub(crate) fn options(datanodes: usize) -> Options {
         .fast_repair()
         .with("ASHLAR_NAMENODE__CODING_INTERVAL", "300ms")
         .with("ASHLAR_NAMENODE__REBUILD_DELAY", "0s")
+        .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
 }
 
 fn path(file: u64) -> Path {

@@ -24,7 +24,8 @@ impl S3Session {
         let options = options().with("ASHLAR_NAMENODE__TTL_INTERVAL", "1s").set("s3", format!("s3.listen={gateway}"));
         let mut cluster = Cluster::start(options).await?;
         run(&cluster, "admin class set WARM hdd")?;
-        let create = format!("admin key create --user 0 --json -c {}", cluster.config("s3").display());
+        let secrets = cluster.root().join("secrets.key");
+        let create = format!("admin key create --user 0 --json --secrets-key {}", secrets.display());
         let session = Self { gateway: gateway.parse()?, key: serde_json::from_str(&run(&cluster, &create)?)? };
         cluster.spawn("s3")?;
         session.succeed("PUT /lake", &[], b"").await?;

@@ -17,7 +17,7 @@ use super::client::{Client, code, superuser};
 use super::cluster::eventually;
 use super::identities::ClusterWithKeys;
 
-const OF_USERS: &str = "Describe Fsck Jobs Policies Report ReportLostWrites Status Upgrade Writable Stream";
+const OF_USERS: &str = "Classes Describe Fsck Jobs Policies Report ReportLostWrites Status Upgrade Writable Stream";
 
 /// Every method of every service, as a request names it.
 pub(crate) fn methods() -> BTreeSet<String> {
@@ -120,7 +120,7 @@ async fn invitations_and_datanodes_call_their_own_methods_alone() {
     assert_stream_is_useless(invited).await;
 
     let datanode = keyed.channel(&own).await;
-    assert_eq!(admitted(&datanode).await, "ReportCertificate ReportGateway Heartbeat Register Stream");
+    assert_eq!(admitted(&datanode).await, "ReportCertificate ReportGateway Heartbeat LocateStripe Register Stream");
     assert_stream_is_useless(datanode.clone()).await;
     keyed.admin().await.expel_node(v1::ExpelNodeRequest { name, ..Default::default() }).await.expect("expelled");
     assert_eq!(admitted(&datanode).await, "");

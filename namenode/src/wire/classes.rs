@@ -48,7 +48,7 @@ pub(crate) fn requested(kind: &Kind) -> Option<&str> {
 pub(crate) fn resolve(name: &str, classes: &ClassTable) -> Result<ClassId, Error> {
     // An overlong name is unknown as well. Only its beginning is repeated in the message.
     let name = &name[..name.floor_char_boundary(2 * StorageClass::MAX_NAME)];
-    classes.find(name).map_err(|error| Error::from(error))
+    classes.find(name).map_err(Error::from)
 }
 
 /// Gives a request the class that it has named, or else the one that its file inherits.

@@ -48,6 +48,7 @@ fn each_kind_of_caller_may_call_its_methods_and_no_others() {
     let nobody = Requester::Unidentified("it is gone".into());
     let stream = named(&["Metadata/Stream"]);
     let user_methods = named(&[
+        "Admin/Classes",
         "Admin/Describe",
         "Admin/Fsck",
         "Admin/Jobs",
@@ -58,7 +59,7 @@ fn each_kind_of_caller_may_call_its_methods_and_no_others() {
         "Admin/Upgrade",
         "Admin/Writable",
     ]);
-    let datanode_methods = named(&["Datanodes/Heartbeat", "Datanodes/Register"]);
+    let datanode_methods = named(&["Datanodes/Heartbeat", "Datanodes/LocateStripe", "Datanodes/Register"]);
     let report = named(&["Admin/ReportCertificate", "Admin/ReportGateway"]);
     let join = named(&["Datanodes/Join"]);
     let node_methods = &(&datanode_methods | &join) | &named(&["Raft/ReadSnapshot", "Raft/Send"]);

@@ -117,8 +117,9 @@ fn upload_needs_a_defined_class_and_level_3() {
 #[test]
 fn locked_version_changes_its_class_and_nothing_else() {
     let (mut cluster, _) = with_source();
-    let versioning = Versioning::Locking { default: None };
-    cluster.run(SetVersioning { bucket: bucket(), versioning }).expect("enabled");
+    for versioning in [Versioning::Enabled, Versioning::Locking { default: None }] {
+        cluster.run(SetVersioning { bucket: bucket(), versioning }).expect("enabled");
+    }
     cluster.run(copy(&cluster, "k", INFREQUENT, None)).expect("copied");
     let mut locked = copy(&cluster, "k", None, None);
     locked.publication.lock = Some(ObjectLock { retention: None, legal_hold: Some(true) });
