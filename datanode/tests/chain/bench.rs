@@ -58,7 +58,7 @@ pub(crate) fn sign(id: u32, subject: &Subject, right: Right, expires: Timestamp,
 /// A token that is good for an hour on every datanode of a test.
 pub(crate) fn token(block: BlockId, generation: GenStamp, right: Right) -> Token {
     let subject = Subject { cluster: CLUSTER, block, generation };
-    let nodes: Vec<NodeId> = (1..13).chain(FIRST_KEYED..FIRST_KEYED + 8).map(NodeId::new).collect();
+    let nodes: Vec<NodeId> = (1..33).chain(FIRST_KEYED..FIRST_KEYED + 8).map(NodeId::new).collect();
     sign(1, &subject, right, NOW.saturating_add(Duration::from_secs(3600)), &nodes)
 }
 

@@ -31,7 +31,7 @@ async fn fsck_tells_each_block_that_lacks_copies_until_it_has_them() -> Result<(
     let (code, findings, summary) = fsck(&cluster, &[])?;
     let well = json!({
         "healthy": true, "files": 2, "directories": 3, "blocks": BLOCKS, "bytes": (BLOCKS << 20) + 10,
-        "broken": 0, "missing": 0, "under_replicated": 0, "corrupt_replicas": 0, "unverified_replicas": 0,
+        "broken": 0, "degraded": 0, "missing": 0, "under_replicated": 0, "corrupt_replicas": 0, "unverified_replicas": 0,
     });
     assert_eq!((code, findings, &summary), (Some(0), vec![], &well));
     let (_, blocks, summary) = fsck(&cluster, &["--blocks", "/a/b"])?;
