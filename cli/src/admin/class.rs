@@ -29,7 +29,7 @@ enum Command {
     Set {
         /// Up to 32 letters, digits and underscores
         name: String,
-        /// One to three stages [AGE=]MEDIUM[:CODE], by increasing age. MEDIUM is ssd, hdd, archive or any. CODE is auto, or K+M
+        /// One to three stages `[AGE=]MEDIUM[:CODE]`, by increasing age. MEDIUM is ssd, hdd, archive or any. CODE is auto, or K+M
         /// for K data and M parity columns; without it, blocks keep their replicas
         #[arg(required = true, value_name = "STAGE")]
         stages: Vec<ClassStage>,

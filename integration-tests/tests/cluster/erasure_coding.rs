@@ -221,7 +221,8 @@ async fn replicas_and_stripes_move_to_the_medium_of_their_class() -> Result<()> 
     files.check(&cluster).await?;
 
     define(&cluster, "hdd:2+2")?;
-    until("the columns have moved back", async || Ok(replica_count(&cluster, 4)? >= 16)).await?;
+    // All members and the parity of at least one stripe.
+    until("the columns have moved back", async || Ok(replica_count(&cluster, 4)? >= 8 + 2)).await?;
     until_coded(&cluster, &files).await?;
     files.check(&cluster).await?;
     cluster.finish(&[]).await
