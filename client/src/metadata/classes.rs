@@ -1,6 +1,7 @@
 //! Tracks whether the cluster supports storage classes, and the classes of recently used files.
 
 use std::collections::HashMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -20,7 +21,8 @@ const MAX_FILES: usize = 16_384;
 pub(crate) struct ClassState {
     /// The highest level that a leader has reported.
     level: AtomicU32,
-    level_refreshed: tokio::sync::Mutex<Option<Instant>>,
+    /// A panic cannot leave a time inconsistent, and the released `Client` is unwind safe.
+    level_refreshed: AssertUnwindSafe<tokio::sync::Mutex<Option<Instant>>>,
     /// Selects the medium of blocks that are written before they join a file. After a miss, the leader moves them.
     files: Mutex<HashMap<InodeId, Arc<str>>>,
 }
