@@ -239,18 +239,18 @@ async fn balance_moves_columns_to_an_empty_host() -> Result<()> {
     define(&cluster, "any:2+2")?;
     let mut files = Files { numbers: 0..0, length: BLOCK };
     let client = cluster.client().await?;
-    // In small batches, so that the columns are short enough to even the hosts out.
+    // Each column is one block. A source keeps less than that above its share, so the new host ends within 7% of the mean.
     while files.numbers.end < 24 {
-        for file in files.numbers.end..files.numbers.end + 4 {
+        for file in files.numbers.end..files.numbers.end + 2 {
             client.put(&path(file), Pattern(file).bytes(0, BLOCK), CreateOptions::default()).await?;
         }
-        files.numbers.end += 4;
+        files.numbers.end += 2;
         until_metrics(&cluster, "the batch is coded", |metrics| metrics.bytes("live") == files.bytes()).await?;
     }
     until_coded(&cluster, &files).await?;
     cluster.spawn("dn5")?;
     cluster.until_healthy().await?;
-    cluster.ashlar(&["admin", "balance"])?;
+    cluster.ashlar(&["admin", "balance", "--threshold", "8%"])?;
     ensure!(!cluster.replicas("dn5")?.is_empty());
     until_coded(&cluster, &files).await?;
     cluster.kill("dn1")?;
