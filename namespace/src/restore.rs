@@ -7,12 +7,14 @@
 use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Timestamp};
 
 use crate::model::incident::{Incident, IncidentKind, IncidentsRow};
-use crate::model::{JournalRow, Policy, PolicyRow, PolicyValue, Rows, View, ViewError, Write, codec, key};
+use crate::model::{BlockRow, JournalRow, Policy, PolicyRow, PolicyValue, Rows, View, ViewError, Write, codec, key};
 
 /// More of anything than a cluster uses between a backup and its loss.
 pub const SKIPPED: u64 = 1_000_000_000_000;
 /// Datanodes are few, and their ids are read by people.
 const SKIPPED_NODES: u64 = 1000;
+/// Rows that are read at a time.
+const PAGE: usize = 10_000;
 /// Who began the safe mode, for people.
 const BY: &str = "ashlar restore";
 
@@ -62,6 +64,7 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
         write(key::POLICY, codec::encode(&policies)),
         write(key::INCIDENTS, codec::encode(&incidents)),
     ];
+    writes.extend(cancel_removals(view)?);
     for range in key::of_delegations() {
         writes.extend(view.page(&range, usize::MAX)?.into_iter().map(|(key, _)| Write { key, value: None }));
     }
@@ -71,4 +74,28 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
         writes.extend(rows.map(|key| Write { key, value: None }));
     }
     Ok(writes)
+}
+
+/// Cancels the removals of replicas whose blocks exist. After the backup, the same volume may have received the block again, and may now
+/// hold its only replica.
+fn cancel_removals(view: &impl View) -> Result<Vec<Write>, ViewError> {
+    let (mut writes, mut range) = (Vec::new(), key::all_removals());
+    loop {
+        let page = view.page(&range, PAGE)?;
+        let Some((last, _)) = page.last() else { return Ok(writes) };
+        range = range.after(last.clone());
+        for (key, _) in page {
+            let block = key::removal_of(&key)?.block;
+            if let Some(row) = view.block(block)? {
+                let row = BlockRow { leaving: Vec::new(), ..row };
+                writes.push(Write { key, value: None });
+                writes.push(Write { key: key::block(block), value: Some(codec::encode(&row)) });
+            }
+        }
+    }
+}
+
+/// Returns whether a block was written before the last restore. The replicas that its row lists may then no longer exist.
+pub fn is_restored(view: &impl View, row: &BlockRow) -> Result<bool, ViewError> {
+    Ok(view.system()?.and_then(|system| system.first_generation).is_some_and(|first| row.generation < first))
 }

@@ -88,17 +88,21 @@ async fn full_disks_postpone_the_conversion() -> Result<()> {
 async fn backup_from_before_a_move_and_a_retirement_restores_all_files() -> Result<()> {
     let mut cluster = Cluster::start(options(5).with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "1s")).await?;
     let files = Files::write(&cluster, 6, 2 * BLOCK).await?;
+    // The backup then orders the deletion of replicas on volumes that become homes afterwards.
+    cluster.ashlar(&["admin", "job", "pause", "deletion"])?;
     define(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
     let backup = cluster.root().join("metadata.backup");
     let backup = backup.to_str().context("a plain name")?;
     cluster.ashlar(&["admin", "backup", backup])?;
+    cluster.ashlar(&["admin", "job", "resume", "deletion"])?;
 
     // All parity of the backup is deleted, and most of the replicas that it lists.
     define(&cluster, "any")?;
     until_metrics(&cluster, "no stripe is left", |metrics| metrics.bytes("parity") == 0).await?;
     define(&cluster, "any:3+2")?;
     until_coded(&cluster, &files).await?;
+    cluster.ashlar(&["admin", "reclaim", "--yes"])?;
 
     cluster.kill("nn1")?;
     fs::remove_dir_all(cluster.root().join("nn1"))?;
@@ -106,6 +110,7 @@ async fn backup_from_before_a_move_and_a_retirement_restores_all_files() -> Resu
     cluster.ashlar(&["restore", "-c", config.to_str().context("a plain name")?, backup])?;
     cluster.spawn("nn1")?;
     until("safe mode ends", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
+    cluster.ashlar(&["admin", "job", "resume", "deletion"])?;
     until("all blocks are good", async || Ok(cluster.ashlar_raw(&["admin", "fsck", "--verify"]).status.success()))
         .await?;
     until_coded(&cluster, &files).await?;

@@ -335,6 +335,10 @@ pub(crate) fn removals(storage: StorageId) -> Range {
     Range::under(tagged(b'r', &[storage.as_bytes()]))
 }
 
+pub(crate) fn all_removals() -> Range {
+    Range::under(vec![b'r'])
+}
+
 pub(crate) fn trash_item(uid: u32, item: TrashId) -> Vec<u8> {
     tagged(b't', &[&uid.to_be_bytes(), &item.get().to_be_bytes()])
 }

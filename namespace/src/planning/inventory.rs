@@ -43,6 +43,8 @@ pub struct Page {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExpectedReplica<'a> {
     Row(&'a BlockRow),
+    /// The row is from a backup. The block may have moved since, so that none of the listed replicas exists.
+    Restored(&'a BlockRow),
     /// Its inode was handed out, and the block is gone.
     Removed,
     /// No inode of that number was ever handed out: whoever wrote the block knows a state that this one does not.
@@ -113,9 +115,18 @@ pub fn compare(expected: &BTreeMap<BlockId, ExpectedState>, page: &Page) -> Vec<
 /// What is known of a block, read after the volume was listed, says about a difference.
 pub fn judge(known: ExpectedReplica<'_>, storage: StorageId, difference: &Difference, facts: &Facts) -> Verdict {
     match (known, difference) {
-        (ExpectedReplica::Row(row), Difference::Missing(_)) => judge_missing(row, storage),
+        (ExpectedReplica::Row(row) | ExpectedReplica::Restored(row), Difference::Missing(_)) => {
+            judge_missing(row, storage)
+        }
         (ExpectedReplica::Row(row), Difference::Unexpected(stored)) => judge_unexpected(row, storage, stored, facts),
-        (ExpectedReplica::Row(row), Difference::Left { generation, .. }) => {
+        (ExpectedReplica::Restored(row), Difference::Unexpected(stored)) => {
+            match judge_unexpected(row, storage, stored, facts) {
+                // Repair reads the listed replicas before it removes one.
+                Verdict::Drop if fits(row, stored) => Verdict::Adopt,
+                verdict => verdict,
+            }
+        }
+        (ExpectedReplica::Row(row) | ExpectedReplica::Restored(row), Difference::Left { generation, .. }) => {
             judge_left(row, storage, *generation, facts)
         }
         (ExpectedReplica::Removed, Difference::Unexpected(_) | Difference::Left { .. }) => Verdict::Drop,
@@ -127,6 +138,10 @@ pub fn judge(known: ExpectedReplica<'_>, storage: StorageId, difference: &Differ
 
 fn is_in(list: &[crate::model::block::BlockLocation], storage: StorageId) -> bool {
     list.iter().any(|location| location.storage == storage)
+}
+
+fn fits(row: &BlockRow, stored: &Stored) -> bool {
+    (stored.generation, stored.length) == (row.generation, row.length)
 }
 
 fn judge_missing(row: &BlockRow, storage: StorageId) -> Verdict {
@@ -145,7 +160,7 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
     if is_in(&row.bad, storage) {
         return Verdict::Leave;
     }
-    let fits = (stored.generation, stored.length) == (row.generation, row.length);
+    let fits = fits(row, stored);
     if is_in(&row.replicas, storage) {
         return if fits { Verdict::Leave } else { judge_missing(row, storage) };
     }
@@ -153,7 +168,7 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
     if repair::health(row, facts).short() || availability::dependable(row, facts).count() < row.copies() {
         return if fits { Verdict::Adopt } else { Verdict::Wait };
     }
-    // After a restore, the one listed replica may no longer exist. Repair reads it before it removes this one.
+    // A coded block has one listed replica, which repair reads before it removes this one.
     if row.stripe.is_some() && fits {
         return Verdict::Adopt;
     }

@@ -16,6 +16,7 @@ use namespace::command::{AddReplica, Command, DropUnlisted, OrphanReplica};
 use namespace::inventory::{self, Difference, ExpectedReplica, Page, Verdict};
 use namespace::query;
 use namespace::repair::{self, Facts, Urgency};
+use namespace::restore;
 use namespace::row::{BlockLocation, BlockRow};
 use namespace::view::ViewError;
 use tracing::{debug, info, warn};
@@ -300,6 +301,7 @@ fn decide(
     let state = held.snapshot();
     let row = query::block(&state, block)?;
     let known = match &row {
+        Some(row) if restore::is_restored(&state, row)? => ExpectedReplica::Restored(row),
         Some(row) => ExpectedReplica::Row(row),
         None if query::was_handed_out(&state, block.inode())? => ExpectedReplica::Removed,
         None => ExpectedReplica::NeverHandedOut,

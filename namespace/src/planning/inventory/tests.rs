@@ -95,6 +95,15 @@ fn a_page_tells_what_is_missing_within_it_and_not_beyond() {
 }
 
 #[test]
+fn unlisted_replica_of_a_restored_block_is_adopted() {
+    let row = row(&[2, 3, 4], &[], &[]);
+    let verdict = |known, stored| judge(known, HERE, &Difference::Unexpected(stored), &facts(ALIVE));
+    assert_eq!(verdict(ExpectedReplica::Row(&row), stored(1, 2, 10)), Verdict::Drop);
+    assert_eq!(verdict(ExpectedReplica::Restored(&row), stored(1, 2, 10)), Verdict::Adopt);
+    assert_eq!(verdict(ExpectedReplica::Restored(&row), stored(1, 1, 7)), Verdict::Drop, "an older generation");
+}
+
+#[test]
 fn a_replica_that_is_listed_and_not_there_is_looked_for_again() {
     let check = Verdict::Check { generation: GenStamp::new(2), length: ByteSize::new(10) };
     let missing = |row: Option<&BlockRow>| judge(known(row), HERE, &Difference::Missing(block(1)), &facts(ALIVE));

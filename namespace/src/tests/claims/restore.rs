@@ -38,3 +38,31 @@ fn what_is_no_state_of_the_cluster_is_refused() {
         Err(RestoreError::Empty)
     ));
 }
+
+#[test]
+fn restore_cancels_only_the_removals_of_existing_blocks() {
+    let mut cluster = Cluster::formatted();
+    let session = cluster.open_session();
+    let (moved, deleted) = (cluster.write(session, "/moved"), cluster.write(session, "/deleted"));
+    let row = |cluster: &Cluster, block| query::block(&cluster.state, block).expect("readable").expect("it exists");
+    let generation = row(&cluster, moved).generation;
+    let step = crate::command::MoveReplica { block: moved, generation, source: storage(1), target: location(4) };
+    cluster.run(step).expect("the replica moves");
+    cluster.by(session, delete("/deleted")).expect("the file exists");
+    cluster.collect();
+    let removals = |cluster: &Cluster| -> Vec<BlockId> {
+        let removals = query::removals(&cluster.state, storage(1), None, 10).expect("readable");
+        removals.into_iter().map(|removal| removal.block).collect()
+    };
+    assert_eq!(removals(&cluster), [moved, deleted]);
+    assert!(!restore::is_restored(&cluster.state, &row(&cluster, moved)).expect("readable"));
+
+    let restored = restore::writes(&cluster.state, CLUSTER, types::Timestamp::EPOCH).expect("the same cluster");
+    cluster.state.store(restored);
+    invariants::check(&cluster.state);
+    assert_eq!(removals(&cluster), [deleted]);
+    let session = cluster.open_session();
+    let new = cluster.create(session, Some(to("/new"))).1.block;
+    let is_restored = |block| restore::is_restored(&cluster.state, &row(&cluster, block)).expect("readable");
+    assert_eq!([moved, new].map(is_restored), [true, false]);
+}
