@@ -9,12 +9,16 @@ use super::load::drive;
 use super::report::{Measurement, Reporter, Sample};
 use super::testbed::{Place, Shape, Testbed};
 use super::write::{bare, write_file};
+use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReadArgs {
     /// Size of the file
     #[arg(long, default_value = "1GiB")]
     size: ByteSize,
+    /// Read this existing file of the cluster instead of a new one
+    #[arg(long, value_name = "PATH", conflicts_with = "size", value_parser = remote::argument())]
+    file: Option<RemotePath>,
     /// Number of runs of each measurement; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
@@ -35,24 +39,28 @@ impl ReadArgs {
     pub(super) const SHAPE: Shape = Shape { namenodes: 1, datanodes: 3 };
 
     pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut Reporter) -> anyhow::Result<()> {
-        anyhow::ensure!(self.random.get() > 0 && self.random <= self.size, "a random read is within the file");
         let (far, near) = (testbed.connect_to_read(false).await?, testbed.connect_to_read(true).await?);
-        let path = testbed.place("read")?;
-        write_file(far.clone(), path.clone(), self.size, Durability::Memory).await?;
+        let path = self.prepare(testbed, &far).await?;
+        let size = far.stat(&path).await?.length;
+        anyhow::ensure!(
+            self.random.get() > 0 && self.random <= size,
+            "--random must be between 1B and the size of the file"
+        );
+        let file = (&path, size);
 
         let [mut sendfile, mut sequential, mut random] = [const { Vec::new() }; 3];
         let [mut pagecache, mut local, mut local_random] = [const { Vec::new() }; 3];
         for _ in 0..self.runs {
             testbed.settle().await?;
-            sendfile.push(bare(&SENDFILE, testbed, self.size).await?);
+            sendfile.push(bare(&SENDFILE, testbed, size).await?);
             testbed.settle().await?;
-            sequential.push(self.sequential(testbed, &far, &path).await?);
-            random.push(self.random(testbed, &far, &path).await?);
+            sequential.push(self.sequential(testbed, &far, file).await?);
+            random.push(self.random(testbed, &far, file).await?);
             testbed.settle().await?;
-            pagecache.push(bare(&PAGECACHE_READ, testbed, self.size).await?);
+            pagecache.push(bare(&PAGECACHE_READ, testbed, size).await?);
             testbed.settle().await?;
-            local.push(self.sequential(testbed, &near, &path).await?);
-            local_random.push(self.random(testbed, &near, &path).await?);
+            local.push(self.sequential(testbed, &near, file).await?);
+            local_random.push(self.random(testbed, &near, file).await?);
         }
         let limit = SENDFILE.measurement(&sendfile);
         reporter.print(&limit)?;
@@ -66,7 +74,22 @@ impl ReadArgs {
         Ok(far.close().await?)
     }
 
-    async fn sequential(&self, testbed: &Testbed, client: &Client, path: &Path) -> anyhow::Result<Sample> {
+    /// Returns the file to read, which it writes unless the user has named one.
+    async fn prepare(&self, testbed: &Testbed, client: &Client) -> anyhow::Result<Path> {
+        if let Some(file) = &self.file {
+            return Ok(file.path.clone());
+        }
+        let path = testbed.place("read")?;
+        write_file(client.clone(), path.clone(), self.size, Durability::Memory).await?;
+        Ok(path)
+    }
+
+    async fn sequential(
+        &self,
+        testbed: &Testbed,
+        client: &Client,
+        (path, size): (&Path, ByteSize),
+    ) -> anyhow::Result<Sample> {
         let (reading, path) = (client.clone(), path.clone());
         let meter = testbed.meter();
         let read = tokio::spawn(async move {
@@ -79,14 +102,19 @@ impl ReadArgs {
         })
         .await??;
         let cost = meter.stop();
-        anyhow::ensure!(read == self.size.get(), "{read} bytes were read of a file of {}", self.size.get());
+        anyhow::ensure!(read == size.get(), "{read} bytes were read of a file of {}", size.get());
         Ok(Sample::of_bytes(read, cost.seconds, cost.cpu))
     }
 
-    async fn random(&self, testbed: &Testbed, client: &Client, path: &Path) -> anyhow::Result<Sample> {
+    async fn random(
+        &self,
+        testbed: &Testbed,
+        client: &Client,
+        (path, size): (&Path, ByteSize),
+    ) -> anyhow::Result<Sample> {
         let reader = std::sync::Arc::new(client.open(path).await?);
         let length = self.random.get();
-        let places = (self.size.get() - length) / length + 1;
+        let places = (size.get() - length) / length + 1;
         let meter = testbed.meter();
         let histogram = drive(std::slice::from_ref(client), self.outstanding, self.count, move |_, number| {
             let reader = std::sync::Arc::clone(&reader);
