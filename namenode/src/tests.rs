@@ -5,6 +5,7 @@ mod bad_input;
 mod classes;
 mod client;
 mod cluster;
+mod coding;
 mod compaction;
 pub(crate) mod credentials;
 mod follower_reads;

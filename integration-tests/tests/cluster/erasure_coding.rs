@@ -197,6 +197,24 @@ async fn deleted_data_is_freed_and_a_class_without_a_code_restores_replicas() ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn reclaim_replaces_a_stripe_directly() -> Result<()> {
+    let mut cluster = Cluster::start(options(4).with("ASHLAR_NAMENODE__STRIPE_DEAD_SHARE", "100")).await?;
+    let files = Files::write(&cluster, 16, BLOCK).await?;
+    define(&cluster, "any:2+2")?;
+    until_coded(&cluster, &files).await?;
+    cluster.ashlar(&["fs", "rm", "--skip-trash", "--yes", "/f0", "/f1", "/f2", "/f3"])?;
+    until_metrics(&cluster, "the members are dead", |metrics| metrics.bytes("dead") == 4 * BLOCK as u64).await?;
+    cluster.ashlar(&["admin", "reclaim", "--yes"])?;
+    let files = Files { numbers: 4..16, ..files };
+    until_coded(&cluster, &files).await?;
+    ensure!(cluster.log_of("nn1").contains("replaces=1"), "the stripe was dissolved into replicas");
+    cluster.kill("dn1")?;
+    cluster.kill("dn2")?;
+    files.check(&cluster).await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replicas_and_stripes_move_to_the_medium_of_their_class() -> Result<()> {
     let mut cluster = Cluster::start(options(4)).await?;
     let files = Files::write(&cluster, 8, BLOCK).await?;

@@ -9,12 +9,12 @@ use types::storage_class::StorageClass;
 use super::client::{Client, NodeClient, code, destination, mkdir, ownership, place, put, stat};
 use super::cluster::{Cluster, eventually};
 
-fn class(name: &str, stages: &[&str]) -> v1::StorageClass {
+pub(super) fn class(name: &str, stages: &[&str]) -> v1::StorageClass {
     let stages = stages.iter().map(|stage| stage.parse().expect("a stage")).collect();
     StorageClass { name: name.to_owned(), stages, ignores_racks: false }.into()
 }
 
-async fn define(cluster: &Cluster, class: Option<v1::StorageClass>) -> Result<(), tonic::Status> {
+pub(super) async fn define(cluster: &Cluster, class: Option<v1::StorageClass>) -> Result<(), tonic::Status> {
     let mut admin = cluster.admin(cluster.leader().await).await;
     admin.define_class(v1::DefineClassRequest { class, by: "a test".to_owned() }).await.map(drop)
 }
@@ -48,13 +48,13 @@ async fn class_of(client: &mut Client, path: &str) -> String {
 }
 
 /// A client that numbers its updates.
-struct Writer {
+pub(super) struct Writer {
     client: Client,
     sequence: u64,
 }
 
 impl Writer {
-    async fn new(cluster: &Cluster) -> Self {
+    pub(super) async fn new(cluster: &Cluster) -> Self {
         let mut client = Client::connect(cluster, 0).await;
         client.open_session().await;
         Self { client, sequence: 0 }
@@ -68,7 +68,7 @@ impl Writer {
     }
 
     /// Writes a file of one block of 100 bytes with one replica. Returns the host of the replica.
-    async fn write(&mut self, path: &str, class: &str) -> String {
+    pub(super) async fn write(&mut self, path: &str, class: &str) -> String {
         let Answer::Created(created) = self.update(create(path, class)).await else { panic!("not created") };
         let (inode, new) = (created.attributes.expect("attributes").inode, created.block.expect("a block"));
         let replicas = vec![new.targets[0].storage.clone()];
