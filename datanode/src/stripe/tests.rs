@@ -30,13 +30,13 @@ fn wire_layout() -> v1::StripeLayout {
 }
 
 /// A stripe in memory, with the data columns first.
-struct Encoded {
+struct EncodedStripe {
     layout: StripeLayout,
     slices: Vec<ColumnSlice>,
     table: Vec<u8>,
 }
 
-impl Encoded {
+impl EncodedStripe {
     /// `fault` changes the verified data columns on their way into the encoder.
     fn new(fault: impl FnOnce(&mut [Vec<u8>])) -> Self {
         let layout = StripeLayout::read(&wire_layout()).expect("valid");
@@ -116,19 +116,19 @@ fn invalid_layouts_are_refused() {
 
 #[test]
 fn correct_parity_passes_the_check() {
-    assert_eq!(Encoded::new(|_| {}).checks(), [Ok(()), Ok(()), Ok(())]);
+    assert_eq!(EncodedStripe::new(|_| {}).checks(), [Ok(()), Ok(()), Ok(())]);
 }
 
 #[test]
 fn check_catches_swapped_columns() {
-    assert!(Encoded::new(|data| data.swap(0, 2)).is_always_caught());
+    assert!(EncodedStripe::new(|data| data.swap(0, 2)).is_always_caught());
 }
 
 #[test]
 fn check_catches_a_stale_buffer() {
     // The padding at the end of the column still holds the preceding chunk.
-    assert!(Encoded::new(|data| data[2].copy_within(CHUNK..2 * CHUNK, 2 * CHUNK)).is_always_caught());
-    assert!(Encoded::new(|data| data[1].copy_within(..CHUNK, CHUNK)).is_always_caught());
+    assert!(EncodedStripe::new(|data| data[2].copy_within(CHUNK..2 * CHUNK, 2 * CHUNK)).is_always_caught());
+    assert!(EncodedStripe::new(|data| data[1].copy_within(..CHUNK, CHUNK)).is_always_caught());
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn check_catches_a_bit_flipped_after_verification() {
     for column in 0..3 {
         // Data, the padding of a last chunk, and whole chunks of padding.
         for at in [0, 4096, 4097, 4999, 5000, 8291, 8292, LENGTH - 1] {
-            assert!(Encoded::new(|data| data[column][at] ^= 1).is_always_caught(), "column {column} at {at}");
+            assert!(EncodedStripe::new(|data| data[column][at] ^= 1).is_always_caught(), "column {column} at {at}");
         }
     }
 }
@@ -144,7 +144,7 @@ fn check_catches_a_bit_flipped_after_verification() {
 #[test]
 fn check_catches_zero_parity() {
     for column in [3, 4] {
-        let mut stripe = Encoded::new(|_| {});
+        let mut stripe = EncodedStripe::new(|_| {});
         stripe.slices[column].data.fill(0);
         assert!(stripe.is_always_caught());
     }
@@ -152,7 +152,7 @@ fn check_catches_zero_parity() {
 
 #[test]
 fn check_catches_every_wrong_table_entry() {
-    let mut stripe = Encoded::new(|_| {});
+    let mut stripe = EncodedStripe::new(|_| {});
     for at in (0..stripe.table.len()).step_by(4) {
         stripe.table[at] ^= 1;
         assert!(stripe.is_always_caught(), "entry at {at}");
@@ -162,7 +162,7 @@ fn check_catches_every_wrong_table_entry() {
 
 #[test]
 fn decoding_returns_only_verified_bytes() {
-    let mut stripe = Encoded::new(|_| {});
+    let mut stripe = EncodedStripe::new(|_| {});
     stripe.slices[3].data[7] ^= 1;
     let member = stripe.layout.member(member_id(0, 0)).expect("a member");
     let decode =

@@ -5,12 +5,12 @@ use s3s::S3Result;
 use crate::protocol::failure::not_implemented;
 
 /// What the request asks for besides storing an object.
-pub(crate) struct Unsupported {
+pub(crate) struct UnsupportedOptions {
     pub(crate) encrypted: bool,
     pub(crate) redirected: bool,
 }
 
-impl Unsupported {
+impl UnsupportedOptions {
     pub(crate) fn refuse(&self) -> S3Result<()> {
         for (asked, what) in [(self.encrypted, "server-side encryption"), (self.redirected, "website redirection")] {
             if asked {
@@ -24,7 +24,7 @@ impl Unsupported {
 /// The inputs have these fields, and no type in common.
 macro_rules! unsupported {
     ($input:expr) => {
-        $crate::operations::unsupported::Unsupported {
+        $crate::operations::unsupported::UnsupportedOptions {
             encrypted: $input.server_side_encryption.is_some()
                 || $input.sse_customer_algorithm.is_some()
                 || $input.sse_customer_key.is_some()
