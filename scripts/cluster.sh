@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # Sourced by scripts that try a cluster with other programs. ASHLAR names the binary. Sets $ashlar, $tools (see tools.sh)
-# and $dir, a temporary directory. What is started ends with the script, the last one first.
+# and $dir, a temporary directory. What is started ends with the script, the last one first. With ASHLAR_TEST_CODED=1, the cluster has four
+# datanodes and codes every block at once with 2+2, and a script that gets no stripe fails.
 
 ashlar=${ASHLAR:?the path of the ashlar binary}
 tools=$HOME/.cache/ashlar/tools
@@ -11,7 +12,11 @@ end_all() {
     for ((at = ${#started[@]} - 1; at >= 0; at--)); do
         { kill "${started[at]}" && wait "${started[at]}"; } 2>/dev/null || true
     done
+    local stripes=
+    [ -z "${ASHLAR_TEST_CODED:-}" ] || stripes=$(grep -rh --include='*.log' 'stripe committed' "$dir/cluster" | wc -l) || true
     rm -rf "$dir"
+    [ -z "$stripes" ] || echo "$stripes stripes were committed"
+    [ "$stripes" != 0 ] || exit 1
 }
 trap end_all EXIT
 
@@ -36,12 +41,19 @@ until_line() {
     exit 1
 }
 
-# start_cluster [ARGUMENTS OF quickstart]
+[ -z "${ASHLAR_TEST_CODED:-}" ] || export ASHLAR_NAMENODE__CODING_INTERVAL=50ms ASHLAR_NAMENODE__STRIPE_DEAD_AGE=1s
+
+# start_cluster [ARGUMENTS OF quickstart]: --datanodes is the last one.
 start_cluster() {
+    if [ -n "${ASHLAR_TEST_CODED:-}" ]; then
+        [ "${*: -2:1}" != --datanodes ] || set -- "${@:1:$#-2}"
+        set -- "$@" --datanodes 4
+    fi
     "$ashlar" quickstart --dir "$dir/cluster" --ports "$((10000 + RANDOM % 9000))" "$@" >"$dir/out" 2>&1 &
     started+=($!)
     until_line 'ashlar is ready' "$dir/out" $!
     export ASHLAR_CONFIG=$dir/cluster/client.toml
+    [ -z "${ASHLAR_TEST_CODED:-}" ] || "$ashlar" admin class set STANDARD any:2+2 >/dev/null
 }
 
 # start_s3_cluster: as start_cluster, with a gateway. Sets the environment of S3 clients.

@@ -41,6 +41,10 @@ done
 for suite in reference comparison mapreduce spark hbase; do
     step "hdfs, $suite" scripts/isolate.sh testing/hdfs/run.sh $suite
 done
+for suite in mount/fsx.sh mount/mount-programs.sh s3/s3-clients.sh s3/s3-matrix.sh "hdfs/run.sh contract"; do
+    read -ra command <<<"testing/$suite"
+    step "coded data, $suite" env ASHLAR_TEST_CODED=1 scripts/isolate.sh "${command[@]}"
+done
 step "cookbook" testing/cookbook/run.sh
 step "fuzzing" env "FUZZ_SECONDS=$seconds" testing/fuzz/run.sh
 finish_steps

@@ -22,17 +22,18 @@ def role_of(name: str) -> str:
 
 
 class Cluster(ExitStack):
-    """`nodes` namenodes and as many datanodes in a new directory. All processes are killed at the end of the `with` block."""
+    """`nodes` namenodes, and by default as many datanodes, in a new directory. All processes are killed at the end of the `with` block."""
 
-    def __init__(self, ashlar: str, root: Path, nodes: int, durability: str = "fsync", keys: bool = False) -> None:
+    def __init__(self, ashlar: str, root: Path, nodes: int, durability: str = "fsync", keys: bool = False, datanodes: int = 0) -> None:
         super().__init__()
         self.ashlar = ashlar
         self.root = root
         self.durability = durability
         self.point = root / "mount"
-        self.servers = [f"{prefix}{number + 1}" for prefix in ("nn", "dn") for number in range(nodes)]
+        self.datanodes = datanodes or nodes
+        self.servers = [f"{prefix}{number + 1}" for prefix, count in (("nn", nodes), ("dn", self.datanodes)) for number in range(count)]
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        options = [f"--namenodes={nodes}", f"--datanodes={nodes}", *(["--keys"] if keys else [])]
+        options = [f"--namenodes={nodes}", f"--datanodes={self.datanodes}", *(["--keys"] if keys else [])]
         subprocess.run([ashlar, "init", root, *options], check=True, stdout=subprocess.DEVNULL)
         # Other users reach the mount through this directory.
         root.chmod(0o755)
@@ -72,7 +73,7 @@ class Cluster(ExitStack):
         def is_healthy() -> bool:
             self.check()
             status = self.status()
-            return status.get("health") == "healthy" and status["datanodes"]["alive"] == len(self.servers) // 2
+            return status.get("health") == "healthy" and status["datanodes"]["alive"] == self.datanodes
 
         self.start_servers()
         wait_until("the cluster is healthy", is_healthy, timeout=600)

@@ -16,6 +16,8 @@ from stores import wait_until
 TOOLS = Path.home() / ".cache/ashlar/tools"
 JARS = f"{TOOLS}/hadoop/jars/*"
 NAMESERVICE = "hdfs://ashlar"
+# See scripts/cluster.sh.
+IS_CODED = bool(os.environ.get("ASHLAR_TEST_CODED"))
 LOGGING = """log4j.rootLogger=ERROR,console
 log4j.appender.console=org.apache.log4j.ConsoleAppender
 log4j.appender.console.target=System.err
@@ -91,7 +93,7 @@ class HdfsCluster(Cluster):
     """A cluster with gateways that are peers of each other."""
 
     def __init__(self, ashlar: str, root: Path, nodes: int, gateways: int, settings: str = "", keys: bool = False) -> None:
-        super().__init__(ashlar, root, nodes, keys=keys)
+        super().__init__(ashlar, root, nodes, keys=keys, datanodes=4 if IS_CODED else nodes)
         self.nodes = nodes
         self.ports = {f"hd{number + 1}": free_port() for number in range(gateways)}
         self.address = f"127.0.0.1:{self.ports['hd1']}"
@@ -107,6 +109,8 @@ class HdfsCluster(Cluster):
             self.spawn(name, "hdfs", f"--config={self.root}/node-{name}.toml")
         wait_until("the gateways reach each other", lambda: all("ashlar_hdfs_unavailable_peers 0" in self.metrics(name) for name in self.ports), timeout=120)
         super().start()
+        if IS_CODED:
+            self.run("admin", "class", "set", "STANDARD", "any:2+2")
 
     def metrics(self, name: str) -> str:
         self.check()
