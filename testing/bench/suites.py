@@ -61,6 +61,7 @@ SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
     "large-files": lambda suites: suites.bench("write") + suites.bench("read"),
     "small-files": lambda suites: suites.bench("small"),
     "repair": lambda suites: suites.bench("repair --size=4GiB --files=32"),
+    "erasure-coding": lambda suites: suites.script("erasure_coding.py", suites.ashlar),
     "s3": lambda suites: suites.bench("s3"),
     "s3-without-md5": Suites.s3_without_md5,
     "s3-peers": lambda suites: suites.script("s3_peers.py", suites.ashlar),
