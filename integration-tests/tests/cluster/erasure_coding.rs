@@ -207,7 +207,8 @@ async fn reclaim_replaces_a_stripe_directly() -> Result<()> {
     cluster.ashlar(&["admin", "reclaim", "--yes"])?;
     let files = Files { numbers: 4..16, ..files };
     until_coded(&cluster, &files).await?;
-    ensure!(cluster.log_of("nn1").contains("replaces=1"), "the stripe was dissolved into replicas");
+    let is_replacement = |line: &str| line.contains("stripe committed") && !line.contains("\"replaces\":0");
+    ensure!(cluster.log_of("nn1").lines().any(is_replacement), "the stripe was dissolved into replicas");
     cluster.kill("dn1")?;
     cluster.kill("dn2")?;
     files.check(&cluster).await?;
