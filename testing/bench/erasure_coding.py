@@ -151,7 +151,7 @@ def large(cluster: Cluster) -> None:
     report("network.per_converted_byte", "ratio", [traffic / converted[0]])
 
     put_large_files(cluster, "/replicated", 1)
-    coded = next(path for path, block in blocks(cluster, "/first").items() if block["stripe"])
+    coded = next(path for path, block in blocks(cluster, "/first").items() if "stripe" in block)
     alternate_reads(cluster, "healthy", {"replicated": "/replicated/0", "coded": coded})
 
     put_large_files(cluster, "/second", LARGE_FILES)
@@ -160,7 +160,7 @@ def large(cluster: Cluster) -> None:
     convert(cluster, "/second", lambda: busy.append(read(cluster, "/replicated/0")))
     compare_reads("conversion", {"idle": idle, "converting": busy})
 
-    cluster.run("fs", "rm", "--skip-trash", "--yes", *(path for path, block in blocks(cluster, "/").items() if not block["stripe"]))
+    cluster.run("fs", "rm", "--skip-trash", "--yes", *(path for path, block in blocks(cluster, "/").items() if "stripe" not in block))
     disk_bytes(cluster)
     failures(cluster)
 
