@@ -1,6 +1,6 @@
 //! Plans moves of replicas that even out how full the volumes are: facts and rows in, moves out.
 //!
-//! How full a volume is, is what its replicas take of its capacity. The volumes of one medium that take part have a mean; each
+//! The usage of a volume is the share of its capacity that replicas take. The volumes of one medium that take part have a mean; each
 //! should hold its share of it.
 //!
 //! 1. A block that is moved has all its copies before and after: the new one is made before the old one is given up.

@@ -1,4 +1,4 @@
-//! What a directory says of the files that are made below it: how many copies, over which racks, and which storage class.
+//! The policy of a directory for new files below it: replication, rack spread and storage class.
 //!
 //! 1. The nearest directory above that says something decides, for each field by itself.
 //! 2. It decides when a file is made. The file keeps what it was made with, wherever it is moved and whatever is said later.

@@ -1,4 +1,4 @@
-//! Decides whether a stripe should be dissolved, so that its live members can be replicated or coded anew.
+//! Decides whether a stripe should be dissolved, so that its live members can be replicated or coded again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -96,7 +96,7 @@ impl Pass {
                     .or_default()
                     .add(1, candidate.length.get());
             }
-            // The code is chosen anew for each window, because a pass can take days.
+            // The code is chosen again for each window, because a pass can take days.
             let code = goal.stage.code.map_or(Ok(code), |choice| stripes::choose_code(choice, &goal, facts));
             self.windows.insert(key, Window { goal, code, candidates: left });
         }
