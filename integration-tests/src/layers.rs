@@ -67,7 +67,7 @@ const CLI: Layers = &[
     ("mount", &["base", "cluster"]),
     ("init", &["base", "config"]),
     ("serve", &["base", "config", "init", "mount"]),
-    ("bench", &["base", "config", "init", "serve"]),
+    ("bench", &["base", "config", "cluster", "init", "serve"]),
 ];
 
 /// By the name of the directory.
