@@ -174,7 +174,10 @@ async fn drain_moves_columns_and_then_narrows_stripes() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_data_is_freed_and_a_class_without_a_code_restores_replicas() -> Result<()> {
-    let cluster = Cluster::start(options(4).with("ASHLAR_NAMENODE__TRASH_EXPIRY", "0s")).await?;
+    // Any dead member retires its stripe: the deleted files may be a small part of one.
+    let options =
+        options(4).with("ASHLAR_NAMENODE__TRASH_EXPIRY", "0s").with("ASHLAR_NAMENODE__STRIPE_DEAD_SHARE", "1");
+    let cluster = Cluster::start(options).await?;
     let files = Files::write(&cluster, 16, BLOCK).await?;
     define(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
