@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -16,13 +16,34 @@ const FRESH_RESULT_WAIT: Duration = Duration::from_millis(200);
 /// The most names that are cached. Peers can supply names.
 const MAX_NAMES: usize = 256;
 
-static SYSTEM: LazyLock<Resolver> = LazyLock::new(|| Resolver::new(|name| Ok(name.to_socket_addrs()?.collect())));
+static SYSTEM: OnceLock<Box<ProcessResolver>> = OnceLock::new();
+
+/// The resolver of one process. A forked child needs its own: it inherits the lookups in progress, but not their threads.
+struct ProcessResolver {
+    process: u32,
+    resolver: Resolver,
+    child: OnceLock<Box<Self>>,
+}
+
+/// Returns the resolver of `process`, and appends one to the list at `slot` if there is none.
+fn resolver_of(process: u32, mut slot: &OnceLock<Box<ProcessResolver>>) -> &Resolver {
+    loop {
+        let entry = slot.get_or_init(|| {
+            let resolver = Resolver::new(|name| Ok(name.to_socket_addrs()?.collect()));
+            Box::new(ProcessResolver { process, resolver, child: OnceLock::new() })
+        });
+        if entry.process == process {
+            return &entry.resolver;
+        }
+        slot = &entry.child;
+    }
+}
 
 /// Resolves `HOST:PORT`. The lookup continues if the future is dropped, and later calls use its result.
 pub(crate) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     match address.parse() {
         Ok(address) => Ok(vec![address]),
-        Err(_) => SYSTEM.resolve(address).await,
+        Err(_) => resolver_of(std::process::id(), &SYSTEM).resolve(address).await,
     }
 }
 
@@ -30,7 +51,7 @@ pub(crate) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
 pub fn prefetch(address: &str) {
     if address.parse::<SocketAddr>().is_err() {
         // The connection reports a failure.
-        drop(SYSTEM.start_lookup(address));
+        drop(resolver_of(std::process::id(), &SYSTEM).start_lookup(address));
     }
 }
 
@@ -160,6 +181,14 @@ mod tests {
         answer(&resolver, &server, Ok(addresses(1))).await;
         answer(&resolver, &server, Err(io::Error::other("no name server"))).await;
         assert_eq!(resolver.resolve(NAME).await.expect("known"), addresses(1));
+    }
+
+    #[test]
+    fn forked_child_has_its_own_resolver() {
+        let list = OnceLock::new();
+        let (parent, child) = (resolver_of(1, &list), resolver_of(2, &list));
+        assert!(!std::ptr::eq(parent, child));
+        assert!(std::ptr::eq(child, resolver_of(2, &list)));
     }
 
     #[test]
