@@ -6,6 +6,8 @@ use std::process::ExitCode;
 
 use types::{Code, Printable};
 
+pub(crate) use types::text::io_reason as reason;
+
 /// Why a command did not do all that was asked.
 #[derive(Debug)]
 pub(crate) enum Failure {
@@ -101,17 +103,6 @@ impl From<anyhow::Error> for Failure {
 /// Prints one line of trouble.
 pub(crate) fn complain(line: &str) {
     to_stderr(&format!("ashlar: {line}\n"));
-}
-
-/// The reason of a local error in the words of the operating system, without its number.
-pub(crate) fn reason(error: &io::Error) -> String {
-    let text = error.to_string();
-    let text = text.split(" (os error").next().unwrap_or_default();
-    let mut letters = text.chars();
-    match letters.next() {
-        Some(first) => first.to_lowercase().chain(letters).collect(),
-        None => "input/output error".to_owned(),
-    }
 }
 
 /// Adds the way out to what the library says, for the errors that a flag answers.

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use client::{Client, ReadFrom};
+use client_config::{parse_read_from, select_file, select_namenodes};
 use tls::Credentials;
 use types::shell_word;
 
@@ -19,12 +20,12 @@ pub(crate) struct ClusterArgs {
     /// Namenode addresses; one reachable namenode is enough
     #[arg(long, value_name = "HOST:PORT,...", env = "ASHLAR_CLUSTER", hide_env_values = true, global = true)]
     cluster: Option<String>,
-    /// Client configuration file, such as the client.toml of `ashlar quickstart`
+    /// Client configuration file; by default ~/.config/ashlar/client.toml or /etc/ashlar/client.toml
     #[arg(long, value_name = "FILE", env = "ASHLAR_CONFIG", hide_env_values = true, global = true)]
     config: Option<PathBuf>,
     /// Namenodes that answer queries: the leader, or any; the results are the same
     #[arg(long, value_name = "leader|any", env = "ASHLAR_READ_FROM", hide_env_values = true, global = true)]
-    #[arg(value_parser = read_from)]
+    #[arg(value_parser = parse_read_from)]
     read_from: Option<ReadFrom>,
 }
 
@@ -58,41 +59,38 @@ impl ClusterArgs {
         read_credentials: fn(&config::File, &Path) -> Result<Option<Credentials>, config::ConfigError>,
     ) -> Result<(client::Config, Option<Credentials>), Failure> {
         let mut credentials = None;
-        let (mut settings, addresses) = match &self.config {
-            Some(path) if path.as_os_str() != OsString::new() => {
+        let path = self.file();
+        let (mut settings, listed) = match &path {
+            Some(path) => {
                 let file = config::load(path, &[])?;
                 credentials = read_credentials(&file, path)?;
                 (file.client, file.namenodes)
             }
-            _ => (client::Config::default(), Vec::new()),
+            None => (client::Config::default(), Vec::new()),
         };
         settings.read_from = self.read_from.unwrap_or(settings.read_from);
-        let named = self.cluster.as_deref().filter(|text| !text.is_empty());
         SOURCE.get_or_init(|| self.source());
-        settings.namenodes = match named {
-            Some(text) => addresses_in(text)?,
-            None if !addresses.is_empty() => addresses,
-            None if !settings.namenodes.is_empty() => settings.namenodes,
-            None => return Err(Failure::Usage(self.nothing_named())),
+        settings.namenodes = match select_namenodes(self.cluster.as_deref(), listed, &settings, path.as_deref()) {
+            Err(config::ConfigError::NoCluster) => return Err(Failure::Usage(NO_CLUSTER.to_owned())),
+            selected => selected?,
         };
         Ok((settings, credentials))
     }
 
     fn source(&self) -> Source {
         let cluster = self.cluster.clone().filter(|text| !text.is_empty()).map(OsString::from);
-        let file = self.file();
-        let values =
-            [("--cluster", "ASHLAR_CLUSTER", &cluster), ("--config", "ASHLAR_CONFIG", &file.clone().map(Into::into))];
+        let named_file = self.config.clone().filter(|path| !path.as_os_str().is_empty()).map(OsString::from);
+        let values = [("--cluster", "ASHLAR_CLUSTER", &cluster), ("--config", "ASHLAR_CONFIG", &named_file)];
         let flags = values.into_iter().filter_map(|(flag, variable, value)| {
             let value = value.as_ref().filter(|value| std::env::var_os(variable).as_ref() != Some(value))?;
             Some(format!(" {flag} {}", shell_word(&value.to_string_lossy())))
         });
-        Source { flags: flags.collect(), file: file.filter(|_| cluster.is_none()) }
+        Source { flags: flags.collect(), file: self.file().filter(|_| cluster.is_none()) }
     }
 
-    /// The configuration file, if one is named.
+    /// Returns the configuration file that is named, or else a default one.
     pub(crate) fn file(&self) -> Option<PathBuf> {
-        self.config.clone().filter(|path| !path.as_os_str().is_empty())
+        select_file(self.cluster.as_deref(), self.config.as_deref())
     }
 
     /// As [`Self::client_config`], or nothing when no cluster is named.
@@ -105,42 +103,9 @@ impl ClusterArgs {
         }
     }
 
-    fn nothing_named(&self) -> String {
-        match &self.config {
-            Some(path) if path.as_os_str() != OsString::new() => {
-                format!("{}: names no namenodes; write namenodes = [\"127.0.0.1:8020\"]", path.display())
-            }
-            _ => NO_CLUSTER.to_owned(),
-        }
-    }
-
     pub(crate) async fn connect(&self) -> Result<Client, Failure> {
         session::connect(self.client_config()?).await
     }
-}
-
-fn read_from(text: &str) -> Result<ReadFrom, String> {
-    match text {
-        "leader" => Ok(ReadFrom::Leader),
-        "any" => Ok(ReadFrom::Any),
-        _ => Err("expected \"leader\" or \"any\"".to_owned()),
-    }
-}
-
-/// Reads `host:port,host:port`.
-fn addresses_in(text: &str) -> Result<Vec<String>, Failure> {
-    let addresses: Vec<_> = text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect();
-    if let Some(wrong) = addresses.iter().find(|address| !is_address(address)) {
-        return Err(Failure::Usage(format!("{wrong:?} is not an address; write HOST:PORT, such as 127.0.0.1:8020")));
-    }
-    match addresses.is_empty() {
-        true => Err(Failure::Usage(NO_CLUSTER.to_owned())),
-        false => Ok(addresses),
-    }
-}
-
-fn is_address(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0))
 }
 
 #[cfg(test)]
@@ -153,7 +118,8 @@ mod tests {
 
     #[test]
     fn without_a_cluster_the_three_ways_are_said() {
-        let failure = args(None, None).client_config().expect_err("nothing is named");
+        // An empty list of addresses keeps the default files of this machine out of the test.
+        let failure = args(Some(","), None).client_config().expect_err("nothing is named");
         assert!(matches!(&failure, Failure::Usage(line) if line == NO_CLUSTER), "{failure}");
         for way in ["--cluster", "ASHLAR_CLUSTER", "--config", "ASHLAR_CONFIG"] {
             assert!(NO_CLUSTER.contains(way), "{way}");
@@ -180,7 +146,7 @@ mod tests {
         assert_eq!(of(args(Some("a:1"), None)), ReadFrom::Leader);
         assert_eq!(of(args(None, Some(path.clone()))), ReadFrom::Any);
         assert_eq!(of(ClusterArgs { read_from: Some(ReadFrom::Leader), ..args(None, Some(path)) }), ReadFrom::Leader);
-        assert_eq!((read_from("any"), read_from("Any").is_err()), (Ok(ReadFrom::Any), true));
+        assert_eq!((parse_read_from("any").ok(), parse_read_from("Any").ok()), (Some(ReadFrom::Any), None));
     }
 
     #[test]

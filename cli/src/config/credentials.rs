@@ -1,50 +1,16 @@
 //! The keys of a cluster that requires them: its own, and that of the node or the user whose file this is.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use client::{Credentials, KeyPair};
-use serde::{Deserialize, Serialize};
 use tls::key_file;
 
 use super::{ConfigError, File};
 
-/// The section `[credentials]`: the secret key itself, or the file that holds it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct Section {
-    #[serde(skip_serializing)]
-    pub(super) key: Option<KeyPair>,
-    pub(crate) key_file: Option<PathBuf>,
-    /// The key of the cluster that the one in `key_file` replaces.
-    pub(crate) old_key_file: Option<PathBuf>,
-}
-
 impl File {
     /// Reads the keys that the file at `path` has or names. None: the cluster uses no keys.
     pub(crate) fn credentials(&self, path: &Path) -> Result<Option<Credentials>, ConfigError> {
-        let needed = |key, example| ConfigError::Needed { path: path.to_owned(), key, example };
-        let Section { key, key_file, .. } = &self.credentials;
-        let key_pair = match (key, key_file) {
-            (None, None) if self.cluster_key.is_none() => return Ok(None),
-            (None, None) => {
-                return Err(needed("credentials.key_file", "the file of the secret key: key_file = \"node.key\""));
-            }
-            (Some(_), Some(_)) => return Err(ConfigError::TwoKeys { path: path.to_owned() }),
-            (Some(key), None) => {
-                let metadata = std::fs::metadata(path);
-                let metadata = metadata.map_err(|reason| ConfigError::Unreadable { path: path.to_owned(), reason })?;
-                key_file::check_private(path, &metadata)?;
-                key.clone()
-            }
-            (None, Some(file)) => key_file::read(file)?,
-        };
-        let cluster_key = self.cluster_key.ok_or_else(|| {
-            needed(
-                "cluster_key",
-                "the public key that other files of the cluster have: cluster_key = \"<52 characters>\"",
-            )
-        })?;
-        Ok(Some(Credentials { cluster_key, key_pair }))
+        self.credentials.read(path, self.cluster_key)
     }
 
     /// The same, and has every connection of this process to namenodes use them.

@@ -5,52 +5,27 @@
 
 mod credentials;
 mod edit;
-mod environment;
 mod explain;
 #[cfg_attr(not(feature = "servers"), path = "servers_absent.rs")]
 mod servers;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use client::{Credentials, KeyPair, PublicKey};
+use client_config::{CredentialsSection, environment, read_text};
 use config_tree::Value;
 use serde::{Deserialize, Serialize};
 use types::ClusterId;
-use types::text::{self, TextError};
 
 use crate::base::exit::Failure;
 use crate::base::logging::LogFormat;
 
+pub(crate) use client_config::ConfigError;
 pub(crate) use config_tree::{Node, Origin, Problem};
 pub(crate) use edit::{ConfigEditor, write_key_like};
 pub(crate) use explain::{Explained, explain};
 #[cfg(feature = "servers")]
 pub(crate) use servers::addresses;
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ConfigError {
-    #[error("{}: no such file; `ashlar init` and `ashlar quickstart` write one", .0.display())]
-    Missing(PathBuf),
-    #[error("{}: cannot be read: {}", .path.display(), crate::base::exit::reason(.reason))]
-    Unreadable { path: PathBuf, reason: std::io::Error },
-    #[error("{}: {reason}", .path.display())]
-    NotText { path: PathBuf, reason: TextError },
-    #[error(transparent)]
-    Wrong(#[from] Problem),
-    #[error("{}: has no [{section}] section: it is not the file of a {section}{}", .path.display(), .is.map(|is| format!(" but of a {is}")).unwrap_or_default())]
-    OtherRole { path: PathBuf, section: &'static str, is: Option<&'static str> },
-    #[error("{}: namenodes: {text:?} is not an address; write HOST:PORT, such as 127.0.0.1:8020", .path.display())]
-    Address { path: PathBuf, text: String },
-    #[error("{}: {key:?} is missing; write {example}", .path.display())]
-    Needed { path: PathBuf, key: &'static str, example: &'static str },
-    #[error("{}: [credentials] has both `key` and `key_file`; remove one of them", .path.display())]
-    TwoKeys { path: PathBuf },
-    #[error(transparent)]
-    Key(#[from] tls::KeyFileError),
-}
-
-/// Sections of servers, which a file has or not.
-const OF_SERVERS: [&str; 5] = ["namenode", "datanode", "s3", "hdfs", "http"];
 
 /// Everything that a file may say. Sections of roles stay unread until a role asks for its own.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -60,7 +35,7 @@ pub(crate) struct File {
     pub(crate) namenodes: Vec<String>,
     /// Of a cluster that requires keys: the public key of its namenodes.
     pub(crate) cluster_key: Option<PublicKey>,
-    pub(crate) credentials: credentials::Section,
+    pub(crate) credentials: CredentialsSection,
     pub(crate) namenode: Option<servers::NamenodeSection>,
     pub(crate) datanode: Option<servers::DatanodeSection>,
     pub(crate) s3: Option<servers::S3Section>,
@@ -141,22 +116,8 @@ fn load_tree(path: &Path, variables: Vec<environment::Variable>, flags: &[Settin
     Ok(tree_of(&read_text(path)?, path, variables, flags)?)
 }
 
-fn read_text(path: &Path) -> Result<String, ConfigError> {
-    let bytes = std::fs::read(path).map_err(|reason| match reason.kind() {
-        std::io::ErrorKind::NotFound => ConfigError::Missing(path.to_owned()),
-        _ => ConfigError::Unreadable { path: path.to_owned(), reason },
-    })?;
-    text::decode(&bytes).map_err(|reason| ConfigError::NotText { path: path.to_owned(), reason })
-}
-
 fn tree_of(text: &str, path: &Path, variables: Vec<environment::Variable>, flags: &[Setting]) -> Result<Node, Problem> {
-    let mut tree = Node::parse(text, path)?;
-    for variable in variables {
-        // The environment is shared by all roles of a machine: a file without the section is none of its business.
-        if !OF_SERVERS.contains(&variable.keys[0].as_str()) || tree.has(&variable.keys[0]) {
-            tree.set(&variable.keys, variable.value, Origin::Environment(variable.name));
-        }
-    }
+    let mut tree = client_config::parse_tree(text, path, variables)?;
     for Setting { keys, value } in flags {
         tree.set(keys, value.clone(), Origin::Flag(format!("--set {}", keys.join("."))));
     }
@@ -171,8 +132,7 @@ fn read(text: &str, path: &Path, variables: Vec<environment::Variable>, flags: &
 fn read_tree(tree: &Node, path: &Path) -> Result<File, Problem> {
     let mut file: File = tree.read()?;
     let base = path.parent().unwrap_or(Path::new(""));
-    file.credentials.key_file = file.credentials.key_file.take().map(|path| base.join(path));
-    file.credentials.old_key_file = file.credentials.old_key_file.take().map(|path| base.join(path));
+    file.credentials.resolve_paths(base);
     file.resolve_server_paths(base);
     Ok(file)
 }

@@ -1,3 +1,5 @@
+use std::path::PathBuf;
+
 use super::*;
 
 fn read_text(text: &str) -> Result<File, String> {

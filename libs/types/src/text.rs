@@ -38,6 +38,17 @@ fn line_at(bytes: &[u8], offset: usize) -> usize {
     1 + bytes[..offset].iter().filter(|byte| **byte == b'\n').count()
 }
 
+/// Returns the text of an IO error as a part of a message: in lower case, and without the error number.
+pub fn io_reason(error: &std::io::Error) -> String {
+    let text = error.to_string();
+    let text = text.split(" (os error").next().unwrap_or_default();
+    let mut letters = text.chars();
+    match letters.next() {
+        Some(first) => first.to_lowercase().chain(letters).collect(),
+        None => "input/output error".to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

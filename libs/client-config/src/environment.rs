@@ -7,16 +7,17 @@ const PREFIX: &str = "ASHLAR_";
 /// These are read by the command line itself.
 const RESERVED: [&str; 3] = ["ASHLAR_CLUSTER", "ASHLAR_CONFIG", "ASHLAR_READ_FROM"];
 
+/// An environment variable that overrides a key of a section.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Variable {
-    pub(super) name: String,
-    pub(super) keys: Vec<String>,
-    pub(super) value: String,
+pub struct Variable {
+    pub name: String,
+    pub keys: Vec<String>,
+    pub value: String,
 }
 
 /// The variables that name a key of a section, in the order of their names. A name needs the double underscore: other
 /// variables of the prefix belong to scripts.
-pub(super) fn variables(all: impl Iterator<Item = (OsString, OsString)>) -> Vec<Variable> {
+pub fn variables(all: impl Iterator<Item = (OsString, OsString)>) -> Vec<Variable> {
     let mut found: Vec<_> = all
         .filter_map(|(name, value)| {
             let (name, value) = (name.into_string().ok()?, value.into_string().ok()?);

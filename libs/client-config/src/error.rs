@@ -1,0 +1,38 @@
+//! Errors of a configuration.
+
+use std::path::PathBuf;
+
+use config_tree::Problem;
+use types::text::{TextError, io_reason};
+
+/// A configuration that cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    #[error("{}: no such file; `ashlar init` and `ashlar quickstart` write one", .0.display())]
+    Missing(PathBuf),
+    #[error("{}: cannot be read: {}", .path.display(), io_reason(.reason))]
+    Unreadable { path: PathBuf, reason: std::io::Error },
+    #[error("{}: {reason}", .path.display())]
+    NotText { path: PathBuf, reason: TextError },
+    #[error(transparent)]
+    Wrong(#[from] Problem),
+    #[error("{}: has no [{section}] section: it is not the file of a {section}{}", .path.display(), .is.map(|is| format!(" but of a {is}")).unwrap_or_default())]
+    OtherRole { path: PathBuf, section: &'static str, is: Option<&'static str> },
+    #[error("{}: namenodes: {text:?} is not an address; write HOST:PORT, such as 127.0.0.1:8020", .path.display())]
+    Address { path: PathBuf, text: String },
+    #[error("{}: {key:?} is missing; write {example}", .path.display())]
+    Needed { path: PathBuf, key: &'static str, example: &'static str },
+    #[error("{}: [credentials] has both `key` and `key_file`; remove one of them", .path.display())]
+    TwoKeys { path: PathBuf },
+    #[error(transparent)]
+    Key(#[from] tls::KeyFileError),
+    #[error("{0:?} is not an address; write HOST:PORT, such as 127.0.0.1:8020")]
+    AddressArgument(String),
+    #[error("{}: names no namenodes; write namenodes = [\"127.0.0.1:8020\"]", .0.display())]
+    NoNamenodes(PathBuf),
+    #[error("expected \"leader\" or \"any\"")]
+    ReadFrom,
+    /// The caller adds the names of its own arguments.
+    #[error("no cluster is named")]
+    NoCluster,
+}

@@ -1,0 +1,15 @@
+//! Finds and reads the configuration of a client, in the same way for the command line and for other languages.
+//!
+//! A file holds `namenodes`, the keys, and a section for each part that reads it. The environment overrides the file, and
+//! arguments override both. An unknown key is an error.
+
+mod credentials;
+pub mod environment;
+mod error;
+mod file;
+mod selection;
+
+pub use credentials::CredentialsSection;
+pub use error::ConfigError;
+pub use file::{parse_tree, read_text};
+pub use selection::{ClientSettings, load, parse_read_from, select_file, select_namenodes};
