@@ -8,7 +8,7 @@ cargo := . scripts/env.sh && cargo
 flags := --locked --ignore-rust-version
 debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
-tiers := test-cli test-cluster test-hdfs test-library test-mount test-s3 test-upgrade test-web
+tiers := test-cli test-cluster test-hdfs test-library test-mount test-nbd test-s3 test-upgrade test-web
 
 .PHONY: help setup run debug build client release deb demo bench bench-docs picture docs quick test check $(tiers) test-cookbook test-long thrash fuzz
 .DEFAULT_GOAL := help
@@ -83,6 +83,7 @@ test-cluster: ## clusters of real processes under faults
 test-hdfs: ## the HDFS gateway, with Hadoop and other clients
 test-library: ## the client library and its API
 test-mount: ## the mount, with fsx, pjdfstest and real programs
+test-nbd: ## block devices, with QEMU, libnbd and ext4
 test-s3: ## the S3 gateway, with real clients
 test-upgrade: ## data, programs and interfaces of all releases
 test-web: ## the web page, in a browser

@@ -6,6 +6,8 @@ cd "$(dirname "$0")/.."
 files() { git ls-files --cached --others --exclude-standard -- "$@"; }
 mapfile -t shell < <(files '*.sh' packaging/debian/postinst packaging/debian/prerm)
 mapfile -t python < <(files '*.py')
+# pytest's files have no types, and the Python package is checked by its own tests, where its dependencies are installed.
+mapfile -t typed < <(files '*.py' ':!*/test_*.py' ':!*/conftest.py' ':!bindings/python')
 mapfile -t javascript < <(files '*.js')
 
 shellcheck "${shell[@]}"
@@ -18,7 +20,7 @@ fi
 "$tools/lint/bin/ruff" check --quiet "${python[@]}"
 # Packages of S3 clients and browsers have no types, or are not installed here. Many a call is made for its effect alone.
 MYPYPATH=integration-tests/tests/mount/probes "$tools/lint/bin/mypy" --cache-dir "$tools/lint/cache" --no-error-summary \
-    --ignore-missing-imports --check-untyped-defs --no-strict-optional --disable-error-code func-returns-value "${python[@]}"
+    --ignore-missing-imports --check-untyped-defs --no-strict-optional --disable-error-code func-returns-value "${typed[@]}"
 
 tsc=$tools/typescript/node_modules/.bin/tsc
 if [ ! -x "$tsc" ]; then

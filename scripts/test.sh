@@ -78,7 +78,7 @@ quick)
     build_and_test quick
     ;;
 all)
-    step "tools" scripts/tools.sh lint deny semver nextest cluster mount s3 hdfs web
+    step "tools" scripts/tools.sh lint deny semver nextest cluster mount s3 hdfs nbd web
     lint
     step "licences, sources, banned crates" check_dependencies
     # Tests enable features of dependencies that a release lacks.
@@ -96,7 +96,7 @@ cluster)
     step "tools" scripts/tools.sh nextest cluster
     build_and_test cluster binary releases
     ;;
-s3 | hdfs | web)
+s3 | hdfs | nbd | web)
     step "tools" scripts/tools.sh nextest cluster "$1"
     build_and_test "$1" binary
     ;;
@@ -115,7 +115,7 @@ upgrade)
     build_and_test upgrade binary releases
     ;;
 *)
-    echo "usage: $0 quick|all|cli|cluster|hdfs|library|mount|s3|upgrade|web" >&2
+    echo "usage: $0 quick|all|cli|cluster|hdfs|library|mount|nbd|s3|upgrade|web" >&2
     exit 2
     ;;
 esac

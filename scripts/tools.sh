@@ -134,6 +134,20 @@ install_s3() {
 
 install_web() { optional scripts/packages.sh chromium chromium-driver fonts-dejavu-core; }
 
+install_nbd() { optional scripts/packages.sh libnbd-bin python3-libnbd python3-pytest qemu-utils; }
+
+install_maturin() {
+    scripts/packages.sh python3-venv
+    once from_pypi maturin maturin==1.17.1
+}
+
+# The tools that use the Python package. The tests install its wheel into an environment of their own.
+install_python() {
+    install_maturin
+    once from_pypi python pytest==9.2.0 fsspec==2026.9.0 pandas==3.1.2 pyarrow==26.0.1 polars==2.1.0 duckdb==1.5.5 \
+        'dask[dataframe]==2026.11.0' mypy==2.5.0
+}
+
 install_bench() {
     scripts/packages.sh curl git iproute2 libfuse3-3 postgresql
     once conda_environment minio minio-server=2025.01.20.14.49.07

@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use crate::{admin, fs, manual, mirror, mount, object};
+use crate::{admin, fs, manual, mirror, mount, nbd, object};
 #[cfg(feature = "servers")]
 use crate::{bench, cluster::args::ClusterArgs, init, serve};
 
@@ -52,6 +52,8 @@ pub(crate) enum Command {
     Hdfs(serve::ServerArgs),
     /// Mount a directory of the cluster on this machine
     Mount(mount::MountArgs),
+    /// Serve files as block devices over NBD
+    Nbd(nbd::NbdArgs),
     /// Manage files and directories
     Fs(fs::FsArgs),
     /// Manage buckets and objects

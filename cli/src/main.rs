@@ -19,6 +19,7 @@ mod init;
 mod manual;
 mod mirror;
 mod mount;
+mod nbd;
 mod object;
 #[cfg(feature = "servers")]
 mod serve;
@@ -70,6 +71,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         #[cfg(feature = "servers")]
         Command::Hdfs(args) => serve::hdfs::run(args).await,
         Command::Mount(args) => mount::run(args).await,
+        Command::Nbd(args) => nbd::run(args).await,
         Command::Completions(args) => manual::completions(&args, Arguments::command()),
         Command::Man(args) => manual::pages(&args, Arguments::command()),
         Command::Fs(args) => {

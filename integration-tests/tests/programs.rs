@@ -87,6 +87,11 @@ fn hdfs_accepts_kerberos_and_tokens() -> Result<()> {
 }
 
 #[test]
+fn nbd_serves_qemu_libnbd_and_ext4() -> Result<()> {
+    run("nbd/run.sh", &[])
+}
+
+#[test]
 fn web_page_works_in_a_browser() -> Result<()> {
     run("web/web-page.sh", &[])
 }

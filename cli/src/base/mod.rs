@@ -9,4 +9,5 @@ pub(crate) mod mode;
 pub(crate) mod new_file;
 pub(crate) mod output;
 pub(crate) mod progress;
+pub(crate) mod readiness;
 pub(crate) mod stop;

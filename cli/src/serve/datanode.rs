@@ -7,9 +7,10 @@ use datanode::{Config, Datanode};
 use futures::TryFutureExt as _;
 use prometheus_client::registry::Registry;
 
-use super::{ServerArgs, http, say_ready};
+use super::{ServerArgs, http};
 use crate::base::exit::Failure;
 use crate::base::output::Output;
+use crate::base::readiness;
 use crate::base::stop::Stop;
 use crate::config::{File, addresses};
 
@@ -67,7 +68,7 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
             return Err(failure);
         }
     };
-    say_ready("datanode", &name, server.address())?;
+    readiness::announce("datanode", &name, server.address())?;
     tokio::select! {
         failure = server.failed() => {
             tracing::error!(%failure, "the datanode failed");

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 
 use hdfs_gateway::{Gateway, Settings};
 
-use super::{ServerArgs, say_ready};
+use super::ServerArgs;
 use crate::base::exit::Failure;
+use crate::base::readiness;
 use crate::base::stop::Stop;
 use crate::config;
 use crate::init::hdfs_files;
@@ -18,7 +19,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     let Some(settings) = file.hdfs else { return Err(file.other_role(&args.config, "hdfs").into()) };
     let mut stop = Stop::listen()?;
     let gateway = stop.or(start(settings, client::Config { namenodes, ..file.client })).await?;
-    say_ready("hdfs", "gateway", gateway.address())?;
+    readiness::announce("hdfs", "gateway", gateway.address())?;
     let reason = stop.wanted().await;
     tracing::info!(reason, "stopping");
     gateway.shutdown().await;

@@ -11,12 +11,10 @@ pub(crate) mod restore;
 pub(crate) mod s3;
 mod superuser;
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use crate::base::exit::Failure;
 use crate::base::logging::{self, LogFormat};
-use crate::base::output::Output;
 use crate::config::{self, File, Setting};
 
 /// Ours, and of the libraries below what a person may have to look at.
@@ -52,15 +50,5 @@ impl ServerArgs {
         logging::to_stderr(filter, self.log.log_format.unwrap_or(file.log.format));
         file.use_credentials(&self.config)?;
         Ok(file)
-    }
-}
-
-/// Says on stdout that a server serves. Scripts wait for this line; nobody may listen to it.
-fn say_ready(role: &str, name: &str, address: SocketAddr) -> Result<(), Failure> {
-    let mut out = Output::stdout();
-    let said = out.line(format!("ashlar {role} {name} is ready on {address}")).and_then(|()| out.flush());
-    match said {
-        Err(Failure::OutputClosed) => Ok(()),
-        said => said,
     }
 }

@@ -4,8 +4,9 @@ use futures::TryFutureExt as _;
 use namenode::{Config, Namenode};
 use prometheus_client::registry::Registry;
 
-use super::{ServerArgs, http, say_ready};
+use super::{ServerArgs, http};
 use crate::base::exit::Failure;
+use crate::base::readiness;
 use crate::base::stop::Stop;
 use crate::config::addresses;
 
@@ -31,7 +32,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
             return Err(failure);
         }
     };
-    say_ready("namenode", &name, server.address())?;
+    readiness::announce("namenode", &name, server.address())?;
     tokio::select! {
         failure = server.failed() => {
             tracing::error!(part = failure.part, reason = failure.reason, "the namenode failed");

@@ -16,8 +16,9 @@ use client::{Client, User};
 use s3_gateway::{Gateway, Settings};
 use types::Code;
 
-use super::{ServerArgs, certificate, say_ready};
+use super::{ServerArgs, certificate};
 use crate::base::exit::Failure;
+use crate::base::readiness;
 use crate::base::stop::Stop;
 use crate::config;
 use crate::init::s3_files::{node_file, secrets_file};
@@ -29,7 +30,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     let config = client::Config { namenodes, ..file.client };
     let mut stop = Stop::listen()?;
     let server = stop.or(start(settings, config)).await?;
-    say_ready("s3", "gateway", server.address())?;
+    readiness::announce("s3", "gateway", server.address())?;
     let reason = stop.wanted().await;
     tracing::info!(reason, "stopping");
     server.shutdown().await;

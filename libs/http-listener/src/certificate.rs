@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::{CertifiedKey, SigningKey};
+use rustls::server::WebPkiClientVerifier;
+use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
+use rustls::{RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
 use x509_cert::Certificate;
 use x509_cert::der::{Decode as _, Encode as _};
@@ -51,6 +53,26 @@ impl TlsSettings {
     /// Checks that the files can be used. Returns what a server accepts, and an operator should change.
     pub fn check_files(&self) -> Result<Vec<String>, TlsError> {
         self.load().map(|identity| self.warnings(&identity))
+    }
+
+    /// Returns the configuration of a server for a protocol other than HTTP.
+    ///
+    /// With `client_authorities`, a file of certificates, clients must present a certificate that one of them has issued.
+    pub fn server_config(&self, client_authorities: Option<&Path>) -> Result<ServerConfig, TlsError> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let verifier = match client_authorities {
+            Some(path) => {
+                let mut roots = RootCertStore::empty();
+                roots.add_parsable_certificates(sections::<CertificateDer<'static>>(path)?);
+                let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
+                verifier.build().map_err(|_| wrong(path, "holds no certificate of an authority"))?
+            }
+            None => WebPkiClientVerifier::no_client_auth(),
+        };
+        let certificate = SingleCertAndKey::from(self.load()?.certified);
+        let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let builder = builder.expect("the provider supports the default versions");
+        Ok(builder.with_client_cert_verifier(verifier).with_cert_resolver(Arc::new(certificate)))
     }
 
     pub(crate) fn warnings(&self, identity: &Identity) -> Vec<String> {

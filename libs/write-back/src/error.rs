@@ -35,7 +35,8 @@ impl From<&client::Error> for Cause {
 }
 
 impl Error {
-    pub(crate) fn cause(&self) -> Cause {
+    /// Returns the reason of the failure.
+    pub fn cause(&self) -> Cause {
         match self {
             Self::Cluster(error) => error.into(),
             Self::Engine(cause) => *cause,

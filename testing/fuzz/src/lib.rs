@@ -40,6 +40,8 @@ pub const TARGETS: &[Target] = &[
     target("key-pair", tls::key_pair),
     target("log-entry", namespace::log_entry),
     target("manifest", consensus::manifest),
+    target("nbd-option", nbd_gateway::fuzzing::option),
+    target("nbd-request", nbd_gateway::fuzzing::request),
     target("node-address", tls::node_address),
     target("object-key", ::client::objects::fuzzing::key),
     target("object-properties", client::object_properties),

@@ -1,0 +1,132 @@
+//! The listening socket: TCP or Unix.
+
+use std::net::SocketAddr;
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::time::Duration;
+use std::{fmt, io};
+
+use rustix::fs::Mode;
+use rustix::net::sockopt;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixSocket, UnixStream};
+
+/// The silence after which a TCP connection is probed. A dead client would otherwise keep its disk locked.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const BACKLOG: u32 = 128;
+
+/// A connection, with or without TLS.
+pub(crate) type Connection = Box<dyn ByteStream>;
+
+/// A stream of bytes in both directions.
+pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for T {}
+
+/// Reads and discards `length` bytes.
+pub(crate) async fn discard(stream: &mut (impl AsyncRead + Unpin), length: u32) -> io::Result<()> {
+    let discarded = tokio::io::copy(&mut stream.take(length.into()), &mut tokio::io::sink()).await?;
+    if discarded == u64::from(length) { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+}
+
+/// The address of a server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ListenAddress {
+    Tcp(SocketAddr),
+    Unix(PathBuf),
+}
+
+/// The text is not a [`ListenAddress`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("write an IP address with a port, such as 127.0.0.1:10809, or the path of a socket, such as ./disk.sock")]
+pub struct ParseAddressError;
+
+impl FromStr for ListenAddress {
+    type Err = ParseAddressError;
+
+    fn from_str(text: &str) -> Result<Self, ParseAddressError> {
+        if text.contains('/') {
+            Ok(Self::Unix(text.into()))
+        } else {
+            text.parse().map(Self::Tcp).map_err(|_| ParseAddressError)
+        }
+    }
+}
+
+impl fmt::Display for ListenAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address) => address.fmt(f),
+            Self::Unix(path) => path.display().fmt(f),
+        }
+    }
+}
+
+/// A listening socket. The file of a Unix socket is removed when it is dropped.
+#[derive(Debug)]
+pub(crate) enum Listener {
+    Tcp(TcpListener),
+    Unix(UnixListener, PathBuf),
+}
+
+/// An accepted connection.
+pub(crate) enum Accepted {
+    Tcp(TcpStream),
+    Unix(UnixStream),
+}
+
+impl Listener {
+    /// Returns the listener and its address, in which a port of 0 is replaced.
+    pub(crate) async fn bind(address: &ListenAddress) -> io::Result<(Self, ListenAddress)> {
+        match address {
+            ListenAddress::Tcp(address) => {
+                let listener = TcpListener::bind(address).await?;
+                let address = ListenAddress::Tcp(listener.local_addr()?);
+                Ok((Self::Tcp(listener), address))
+            }
+            ListenAddress::Unix(path) => {
+                remove_stale_socket(path).await?;
+                let socket = UnixSocket::new_stream()?;
+                // Linux creates the file with this mode, so no other user can connect in between.
+                rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
+                socket.bind(path)?;
+                Ok((Self::Unix(socket.listen(BACKLOG)?, path.clone()), address.clone()))
+            }
+        }
+    }
+
+    pub(crate) async fn accept(&self) -> io::Result<Accepted> {
+        match self {
+            Self::Tcp(listener) => {
+                let (stream, _) = listener.accept().await?;
+                stream.set_nodelay(true)?;
+                sockopt::set_socket_keepalive(&stream, true)?;
+                sockopt::set_tcp_keepidle(&stream, KEEPALIVE_IDLE)?;
+                sockopt::set_tcp_keepintvl(&stream, KEEPALIVE_INTERVAL)?;
+                Ok(Accepted::Tcp(stream))
+            }
+            Self::Unix(listener, _) => Ok(Accepted::Unix(listener.accept().await?.0)),
+        }
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        if let Self::Unix(_, path) = self {
+            // The next server removes a file that is left.
+            drop(std::fs::remove_file(path));
+        }
+    }
+}
+
+/// Removes the socket of a server that was killed.
+async fn remove_stale_socket(path: &Path) -> io::Result<()> {
+    let is_socket = std::fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket());
+    if is_socket && UnixStream::connect(path).await.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+    {
+        std::fs::remove_file(path)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,181 @@
+//! The first phase of a connection, in which the client starts TLS and selects an export.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::Instant;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+use tracing::info;
+
+use crate::error::ExportError;
+use crate::exports::{Attachment, ExportInfo, Exports};
+use crate::listener::{Connection, discard};
+use crate::protocol::option::{self, ClientFlags, ClientOption, OptionError, OptionHeader, OptionReply};
+use crate::protocol::request::Capabilities;
+
+/// The time in which a client must select an export.
+const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The result of a negotiation.
+pub(crate) struct SelectedExport {
+    pub(crate) stream: Connection,
+    pub(crate) attachment: Attachment,
+    pub(crate) capabilities: Capabilities,
+    /// The last reply of the negotiation, which is not sent yet.
+    pub(crate) confirmation: Vec<u8>,
+}
+
+/// The effect of an option.
+enum OptionOutcome {
+    Reply(Vec<OptionReply>),
+    Abort,
+    StartTls(TlsAcceptor),
+    Select(Attachment, Capabilities),
+}
+
+/// The state of a negotiation.
+pub(crate) struct Negotiation<'a> {
+    exports: &'a Exports,
+    stop: &'a CancellationToken,
+    deadline: Instant,
+    /// The reason for which this client may not use the server.
+    refusal: Option<String>,
+    /// Set until the client has started TLS, if the server requires it.
+    pending_tls: Option<TlsAcceptor>,
+    is_structured: bool,
+    /// The export for which the client has selected `base:allocation`.
+    allocation_export: Option<Vec<u8>>,
+}
+
+impl<'a> Negotiation<'a> {
+    pub(crate) fn new(
+        exports: &'a Exports,
+        tls: Option<TlsAcceptor>,
+        refusal: Option<String>,
+        stop: &'a CancellationToken,
+    ) -> Self {
+        let deadline = Instant::now() + NEGOTIATION_TIMEOUT;
+        Self { exports, stop, deadline, refusal, pending_tls: tls, is_structured: false, allocation_export: None }
+    }
+
+    /// Returns `None` if the client leaves without an export. The future must not be dropped.
+    pub(crate) async fn run(mut self, mut stream: Connection) -> io::Result<Option<SelectedExport>> {
+        self.send(&mut stream, option::GREETING).await?;
+        let flags = self.limited(stream.read_u32()).await?;
+        let flags = ClientFlags::parse(flags).ok_or_else(|| io::Error::other("the client has set unknown flags"))?;
+        loop {
+            let (header, option) = self.limited(read_option(&mut stream)).await?;
+            let outcome = match self.apply(option).await {
+                Ok(outcome) => outcome,
+                Err(error) if header.can_be_refused() => OptionOutcome::Reply(vec![OptionReply::Error(error)]),
+                Err(error) => return Err(io::Error::other(error)),
+            };
+            match outcome {
+                OptionOutcome::Reply(replies) => self.send(&mut stream, &header.encode(&replies)).await?,
+                OptionOutcome::Abort => {
+                    // Clients need not wait for the reply.
+                    drop(self.send(&mut stream, &header.encode(&[OptionReply::Done])).await);
+                    return Ok(None);
+                }
+                OptionOutcome::StartTls(acceptor) => {
+                    self.send(&mut stream, &header.encode(&[OptionReply::Done])).await?;
+                    stream = Box::new(self.limited(acceptor.accept(stream)).await?);
+                }
+                OptionOutcome::Select(attachment, capabilities) => {
+                    let confirmation = if header.can_be_refused() {
+                        header.encode(&OptionReply::describe(capabilities))
+                    } else {
+                        flags.export_reply(&capabilities)
+                    };
+                    return Ok(Some(SelectedExport { stream, attachment, capabilities, confirmation }));
+                }
+            }
+        }
+    }
+
+    async fn apply(&mut self, option: Result<ClientOption, OptionError>) -> Result<OptionOutcome, OptionError> {
+        if self.pending_tls.is_some() && !matches!(option, Ok(ClientOption::StartTls | ClientOption::Abort)) {
+            return Err(OptionError::TlsRequired);
+        }
+        let mut replies = Vec::new();
+        match option? {
+            ClientOption::Abort => return Ok(OptionOutcome::Abort),
+            ClientOption::StartTls => {
+                let unavailable = || OptionError::Policy("TLS is not configured, or is already started".to_owned());
+                return self.pending_tls.take().map(OptionOutcome::StartTls).ok_or_else(unavailable);
+            }
+            ClientOption::StructuredReplies => self.is_structured = true,
+            ClientOption::MetaContext { is_selection: true, .. } if !self.is_structured => {
+                return Err(OptionError::Invalid("metadata contexts need structured replies"));
+            }
+            ClientOption::MetaContext { export, is_selection, matches_allocation } => {
+                if is_selection {
+                    self.allocation_export = matches_allocation.then_some(export);
+                }
+                replies.extend(matches_allocation.then_some(OptionReply::AllocationContext));
+            }
+            ClientOption::List => {
+                let names = self.exports()?.names().await.map_err(unavailable)?;
+                replies.extend(names.iter().map(|name| OptionReply::ExportName(name.as_bytes().to_vec())));
+            }
+            ClientOption::Info(name) => {
+                let export = self.exports()?.describe(&name).await.map_err(unavailable)?;
+                return Ok(OptionOutcome::Reply(OptionReply::describe(self.capabilities(&name, export))));
+            }
+            ClientOption::Go(name) | ClientOption::ExportName(name) => {
+                let attachment = self.exports()?.attach(&name).await.map_err(unavailable)?;
+                let capabilities = self.capabilities(&name, attachment.export);
+                return Ok(OptionOutcome::Select(attachment, capabilities));
+            }
+        }
+        replies.push(OptionReply::Done);
+        Ok(OptionOutcome::Reply(replies))
+    }
+
+    /// Returns the exports, unless the client is refused.
+    fn exports(&self) -> Result<&'a Exports, OptionError> {
+        self.refusal.clone().map_or(Ok(self.exports), |reason| Err(OptionError::Policy(reason)))
+    }
+
+    fn capabilities(&self, name: &[u8], ExportInfo { size, is_read_only }: ExportInfo) -> Capabilities {
+        let reports_allocation = self.allocation_export.as_deref() == Some(name);
+        Capabilities { size, is_read_only, is_structured: self.is_structured, reports_allocation }
+    }
+
+    async fn send(&self, stream: &mut Connection, bytes: &[u8]) -> io::Result<()> {
+        self.limited(stream.write_all(bytes)).await?;
+        self.limited(stream.flush()).await
+    }
+
+    /// Runs IO until the deadline, or until the server stops.
+    async fn limited<T>(&self, io: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        tokio::select! {
+            biased;
+            () = self.stop.cancelled() => Err(io::Error::other("the server is stopping")),
+            () = tokio::time::sleep_until(self.deadline) => Err(io::ErrorKind::TimedOut.into()),
+            result = io => result,
+        }
+    }
+}
+
+/// Reads without a buffer: bytes that were sent before the TLS handshake must not be taken for encrypted ones.
+async fn read_option(stream: &mut Connection) -> io::Result<(OptionHeader, Result<ClientOption, OptionError>)> {
+    let mut header = [0; option::HEADER_LENGTH];
+    stream.read_exact(&mut header).await?;
+    let header = OptionHeader::parse(&header).ok_or_else(|| io::Error::other("an option has a wrong magic number"))?;
+    if header.length > option::MAX_DATA {
+        discard(stream, header.length).await?;
+        return Ok((header, Err(OptionError::TooLarge)));
+    }
+    let mut data = vec![0; header.length as usize];
+    stream.read_exact(&mut data).await?;
+    Ok((header, ClientOption::parse(header.code, &data)))
+}
+
+/// Logs the error too, because some clients do not show the message.
+fn unavailable(error: ExportError) -> OptionError {
+    info!(%error, "export refused");
+    OptionError::Unavailable(error.to_string())
+}

@@ -1,0 +1,105 @@
+//! Replies to requests.
+
+use std::fmt::Display;
+
+use bytes::BufMut as _;
+
+use super::allocation::{self, AllocationExtent};
+use super::request::RequestHeader;
+use super::{length_of, limited};
+
+const SIMPLE_MAGIC: u32 = 0x6744_6698;
+const STRUCTURED_MAGIC: u32 = 0x668e_33ef;
+const FLAG_LAST_CHUNK: u16 = 1;
+
+const CHUNK_NONE: u16 = 0;
+const CHUNK_DATA: u16 = 1;
+const CHUNK_BLOCK_STATUS: u16 = 5;
+const CHUNK_ERROR: u16 = 1 << 15 | 1;
+
+/// An error number of the protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ErrorCode {
+    NotPermitted = 1,
+    Io = 5,
+    Invalid = 22,
+    NoSpace = 28,
+    NotSupported = 95,
+}
+
+/// The failure of a request.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct RequestError {
+    pub(crate) code: ErrorCode,
+    message: String,
+}
+
+impl RequestError {
+    pub(crate) fn new(code: ErrorCode, message: impl Display) -> Self {
+        Self { code, message: message.to_string() }
+    }
+}
+
+/// The result of a successful request.
+#[derive(Debug)]
+pub(crate) enum Response {
+    Done,
+    Data(Vec<u8>),
+    Extents(Vec<AllocationExtent>),
+}
+
+/// An encoded reply. The data of a read is kept apart, so that it is not copied.
+#[derive(Debug)]
+pub(crate) struct Reply {
+    pub(crate) head: Vec<u8>,
+    pub(crate) data: Vec<u8>,
+}
+
+impl Reply {
+    pub(crate) fn new(request: &RequestHeader, result: Result<Response, RequestError>, is_structured: bool) -> Self {
+        if is_structured { Self::structured(request, result) } else { Self::simple(request, result) }
+    }
+
+    fn simple(request: &RequestHeader, result: Result<Response, RequestError>) -> Self {
+        let mut head = Vec::with_capacity(16);
+        head.put_u32(SIMPLE_MAGIC);
+        head.put_u32(result.as_ref().map_or_else(|error| error.code as u32, |_| 0));
+        head.put_u64(request.cookie);
+        Self { head, data: if let Ok(Response::Data(data)) = result { data } else { Vec::new() } }
+    }
+
+    fn structured(request: &RequestHeader, result: Result<Response, RequestError>) -> Self {
+        let mut fields = Vec::new();
+        let (kind, data) = match result {
+            Ok(Response::Data(data)) if !data.is_empty() => {
+                fields.put_u64(request.offset);
+                (CHUNK_DATA, data)
+            }
+            Ok(Response::Done | Response::Data(_)) => (CHUNK_NONE, Vec::new()),
+            Ok(Response::Extents(extents)) => {
+                fields.put_u32(allocation::CONTEXT_ID);
+                for extent in extents {
+                    fields.put_u32(extent.length);
+                    fields.put_u32(extent.flags());
+                }
+                (CHUNK_BLOCK_STATUS, Vec::new())
+            }
+            Err(error) => {
+                let message = limited(&error.message);
+                fields.put_u32(error.code as u32);
+                fields.put_u16(u16::try_from(message.len()).expect("messages are limited"));
+                fields.put_slice(message);
+                (CHUNK_ERROR, Vec::new())
+            }
+        };
+        let mut head = Vec::with_capacity(20 + fields.len());
+        head.put_u32(STRUCTURED_MAGIC);
+        head.put_u16(FLAG_LAST_CHUNK);
+        head.put_u16(kind);
+        head.put_u64(request.cookie);
+        head.put_u32(length_of(&fields) + length_of(&data));
+        head.put_slice(&fields);
+        Self { head, data }
+    }
+}

@@ -1,0 +1,160 @@
+//! The server: admits connections, and stops when it is asked to or has lost its lease.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::Client;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::{debug, info, warn};
+use types::Path;
+
+use crate::disk::DiskContext;
+use crate::error::ServerError;
+use crate::exports::Exports;
+use crate::listener::{Accepted, Connection, ListenAddress, Listener};
+use crate::negotiation::{Negotiation, SelectedExport};
+use crate::transmission;
+
+const MAX_CONNECTIONS: usize = 64;
+/// The pause after a failed `accept`, which fails again at once if file descriptors have run out.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// The longest wait to send the end of a TLS stream.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The settings of a [`Server`].
+#[derive(Debug)]
+pub struct ServerSettings {
+    /// The file to serve, or the directory whose files are served.
+    pub path: Path,
+    pub listen: ListenAddress,
+    pub read_only: bool,
+    /// Wait for the lock of a single file, instead of failing.
+    pub wait: bool,
+    /// The time without progress after which a request fails.
+    pub timeout: Duration,
+    /// If set, clients must use TLS.
+    pub tls: Option<ServerConfig>,
+    /// `tls` requires a certificate from each client. Otherwise, only local users can connect.
+    pub authenticates_clients: bool,
+}
+
+/// An NBD server that is listening.
+#[derive(Debug)]
+pub struct Server {
+    listener: Listener,
+    address: ListenAddress,
+    exports: Arc<Exports>,
+    tls: Option<Arc<ServerConfig>>,
+    authenticates_clients: bool,
+    fenced: CancellationToken,
+}
+
+impl Server {
+    /// Opens the exports and listens. Closing `client` releases whatever a failed start has locked.
+    pub async fn start(client: &Client, settings: ServerSettings) -> Result<Self, ServerError> {
+        let ServerSettings { path, listen, read_only, wait, timeout, tls, authenticates_clients } = settings;
+        let authenticates_clients = authenticates_clients && tls.is_some();
+        if let ListenAddress::Tcp(address) = listen
+            && !address.ip().is_loopback()
+            && !authenticates_clients
+        {
+            return Err(ServerError::Unauthenticated(address));
+        }
+        let fenced = CancellationToken::new();
+        let context =
+            DiskContext { client: client.with_op_timeout(timeout), read_only, timeout, fenced: fenced.clone() };
+        let exports = Arc::new(Exports::open(context, path, wait).await?);
+        let (listener, address) =
+            Listener::bind(&listen).await.map_err(|source| ServerError::Listen { address: listen, source })?;
+        Ok(Self { listener, address, exports, tls: tls.map(Arc::new), authenticates_clients, fenced })
+    }
+
+    /// Returns the address on which the server listens.
+    pub fn address(&self) -> &ListenAddress {
+        &self.address
+    }
+
+    /// Serves until `shutdown` resolves or the server is fenced. Then it stores the buffered writes and releases its locks.
+    pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), ServerError> {
+        let (stop, connections) = (self.fenced.child_token(), TaskTracker::new());
+        tokio::select! {
+            () = shutdown => stop.cancel(),
+            () = stop.cancelled() => {}
+            () = self.accept(&connections, &stop) => {}
+        }
+        drop(self.listener);
+        connections.close();
+        connections.wait().await;
+        let is_complete = self.exports.close().await;
+        match (self.fenced.is_cancelled(), is_complete) {
+            (true, _) => Err(ServerError::Fenced),
+            (false, false) => Err(ServerError::WritesLost),
+            (false, true) => Ok(()),
+        }
+    }
+
+    async fn accept(&self, connections: &TaskTracker, stop: &CancellationToken) {
+        loop {
+            let (stream, refusal): (Connection, _) = match self.listener.accept().await {
+                Ok(_) if connections.len() >= MAX_CONNECTIONS => {
+                    warn!("connection refused: the limit of {MAX_CONNECTIONS} connections is reached");
+                    continue;
+                }
+                Ok(Accepted::Tcp(stream)) => {
+                    let refusal = if self.authenticates_clients { None } else { check_owner(&stream).err() };
+                    (Box::new(stream), refusal)
+                }
+                Ok(Accepted::Unix(stream)) => (Box::new(stream), None),
+                Err(error) => {
+                    warn!(%error, "cannot accept a connection");
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+                    continue;
+                }
+            };
+            let (exports, tls, stop) = (self.exports.clone(), self.tls.clone().map(TlsAcceptor::from), stop.clone());
+            connections.spawn(async move {
+                let negotiation = Negotiation::new(&exports, tls, refusal, &stop);
+                match serve(negotiation, stream, &exports, &stop).await {
+                    Ok(()) => {}
+                    Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                        debug!("the client closed the connection")
+                    }
+                    Err(error) => info!(%error, "connection ended"),
+                }
+            });
+        }
+    }
+}
+
+async fn serve(
+    negotiation: Negotiation<'_>,
+    stream: Connection,
+    exports: &Exports,
+    stop: &CancellationToken,
+) -> io::Result<()> {
+    let Some(selected) = negotiation.run(stream).await? else { return Ok(()) };
+    let SelectedExport { mut stream, attachment, capabilities, confirmation } = selected;
+    let served = transmission::serve(&mut stream, &confirmation, &attachment.disk, capabilities, stop).await;
+    // A client that waits for the end of the connection then finds its writes stored.
+    exports.detach(attachment, stop).await;
+    drop(tokio::time::timeout(SHUTDOWN_TIMEOUT, stream.shutdown()).await);
+    served
+}
+
+/// Admits only root and the user of this process, because any local user can reach a loopback port.
+fn check_owner(stream: &TcpStream) -> Result<(), String> {
+    let own = rustix::process::geteuid().as_raw();
+    match socket_owner::find(stream) {
+        Ok(uid) if uid == 0 || uid == own => Ok(()),
+        Ok(uid) => {
+            Err(format!("user {uid} may not use the server of user {own}; use a Unix socket or client certificates"))
+        }
+        Err(error) => Err(format!("cannot identify the user: {error}; use a Unix socket or client certificates")),
+    }
+}

@@ -1,0 +1,154 @@
+//! The second phase of a connection: requests run concurrently, and are answered as they complete.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, BufWriter};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use crate::disk::Disk;
+use crate::listener::{Connection, discard};
+use crate::protocol::reply::{Reply, RequestError, Response};
+use crate::protocol::request::{self, Capabilities, Command, RequestHeader};
+
+/// The most bytes that the requests and unsent replies of one connection hold.
+const MEMORY_BUDGET: u32 = 64 << 20;
+/// The least share of the budget that a request takes. It limits the number of requests.
+const MIN_REQUEST_COST: u32 = 256 << 10;
+const SOCKET_BUFFER: usize = 64 << 10;
+/// The time for which a stopping server still sends replies.
+const STOP_GRACE: Duration = Duration::from_secs(5);
+
+/// A reply that holds its share of the budget until it is sent, which bounds the queue.
+type QueuedReply = (Reply, OwnedSemaphorePermit);
+
+/// Serves requests until the client disconnects or `stop` is cancelled. No request is running when it returns.
+pub(crate) async fn serve(
+    stream: &mut Connection,
+    confirmation: &[u8],
+    disk: &Arc<Disk>,
+    capabilities: Capabilities,
+    stop: &CancellationToken,
+) -> io::Result<()> {
+    let (reader, writer) = tokio::io::split(stream);
+    let (replies, queue) = mpsc::unbounded_channel();
+    let budget = Arc::new(Semaphore::new(MEMORY_BUDGET as usize));
+    let closing = stop.child_token();
+    let receiving = async {
+        let requests = RequestReader { disk, capabilities, budget: &budget, replies };
+        closing
+            .run_until_cancelled(requests.run(BufReader::with_capacity(SOCKET_BUFFER, reader)))
+            .await
+            .unwrap_or(Ok(()))
+    };
+    let sending = async {
+        let _stop_receiving = closing.drop_guard_ref();
+        tokio::select! {
+            sent = send_replies(BufWriter::with_capacity(SOCKET_BUFFER, writer), confirmation, queue) => sent,
+            () = async { stop.cancelled().await; tokio::time::sleep(STOP_GRACE).await } => Ok(()),
+        }
+    };
+    let (received, sent) = tokio::join!(receiving, sending);
+    drop(budget.acquire_many(MEMORY_BUDGET).await);
+    received.and(sent)
+}
+
+/// Reads requests and starts them.
+struct RequestReader<'a> {
+    disk: &'a Arc<Disk>,
+    capabilities: Capabilities,
+    budget: &'a Arc<Semaphore>,
+    replies: mpsc::UnboundedSender<QueuedReply>,
+}
+
+impl RequestReader<'_> {
+    async fn run(self, mut reader: impl AsyncRead + Unpin) -> io::Result<()> {
+        loop {
+            let mut header = [0; request::HEADER_LENGTH];
+            reader.read_exact(&mut header).await?;
+            let header =
+                RequestHeader::parse(&header).ok_or_else(|| io::Error::other("a request has a wrong magic number"))?;
+            if header.is_disconnect() {
+                return Ok(());
+            }
+            let command = header.command(&self.capabilities);
+            let cost = if matches!(command, Ok(Command::Read | Command::Write)) { header.length } else { 0 };
+            let permit =
+                self.budget.clone().acquire_many_owned(cost.max(MIN_REQUEST_COST)).await.map_err(io::Error::other)?;
+            let payload = match command {
+                Ok(_) => read_payload(&mut reader, header.payload_length()).await?,
+                Err(_) => discard(&mut reader, header.payload_length()).await.map(|()| Bytes::new())?,
+            };
+            let (disk, replies, is_structured) =
+                (self.disk.clone(), self.replies.clone(), self.capabilities.is_structured);
+            tokio::spawn(async move {
+                let result = match command {
+                    Ok(command) => execute(&disk, &header, command, payload).await.inspect_err(|error| {
+                        warn!(path = %disk.path, ?command, offset = header.offset, %error, "request failed");
+                    }),
+                    Err(error) => Err(error),
+                };
+                // The client may have disconnected.
+                drop(replies.send((Reply::new(&header, result, is_structured), permit)));
+            });
+        }
+    }
+}
+
+async fn read_payload(reader: &mut (impl AsyncRead + Unpin), length: u32) -> io::Result<Bytes> {
+    let mut payload = Vec::with_capacity(length as usize);
+    let mut reader = reader.take(length.into());
+    while reader.limit() > 0 {
+        if reader.read_buf(&mut payload).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(payload.into())
+}
+
+async fn execute(
+    disk: &Disk,
+    header: &RequestHeader,
+    command: Command,
+    payload: Bytes,
+) -> Result<Response, RequestError> {
+    let RequestHeader { offset, length, .. } = *header;
+    let mut response = Response::Done;
+    match command {
+        Command::Read => response = Response::Data(disk.read(offset, length).await?),
+        Command::Write => disk.write(offset, payload).await?,
+        Command::Flush => disk.flush().await?,
+        Command::Punch => disk.punch(offset, length).await?,
+        Command::WriteZeros => disk.write_zeros(offset, length).await?,
+        Command::BlockStatus { max_extents } => {
+            let mut extents = disk.allocation(offset, length).await?;
+            extents.truncate(max_extents);
+            response = Response::Extents(extents);
+        }
+    }
+    if header.needs_flush() {
+        disk.flush().await?;
+    }
+    disk.check_lease().await.map(|()| response)
+}
+
+async fn send_replies(
+    mut writer: impl AsyncWrite + Unpin,
+    confirmation: &[u8],
+    mut queue: mpsc::UnboundedReceiver<QueuedReply>,
+) -> io::Result<()> {
+    writer.write_all(confirmation).await?;
+    writer.flush().await?;
+    while let Some((reply, _permit)) = queue.recv().await {
+        writer.write_all(&reply.head).await?;
+        writer.write_all(&reply.data).await?;
+        if queue.is_empty() {
+            writer.flush().await?;
+        }
+    }
+    Ok(())
+}
