@@ -8,9 +8,9 @@ cargo := . scripts/env.sh && cargo
 flags := --locked --ignore-rust-version
 debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
-tiers := test-cli test-cluster test-hdfs test-library test-mount test-nbd test-s3 test-upgrade test-web
+tiers := test-cli test-cluster test-hdfs test-library test-mount test-nbd test-python test-s3 test-upgrade test-web
 
-.PHONY: help setup run debug build client release deb demo bench bench-docs picture docs quick test check $(tiers) test-cookbook test-long thrash fuzz
+.PHONY: help setup run debug build client release deb wheel demo bench bench-docs picture docs quick test check $(tiers) test-cookbook test-long thrash fuzz
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 
@@ -49,6 +49,11 @@ release: ## build an optimized binary for distribution, with the bundled RocksDB
 deb: release ## build a Debian package in dist/, and one with its debug information
 	@packaging/deb.sh "$(optimized_binary)"
 
+wheel: ## build the Python package in dist/
+	@scripts/setup.sh client
+	@scripts/claim-target.sh
+	@scripts/wheel.sh dist --release
+
 demo: build ## start a cluster, store a real tree, kill a leader and a datanode, compare every byte
 	@ASHLAR="$(optimized_binary)" scripts/demo.sh
 
@@ -84,6 +89,7 @@ test-hdfs: ## the HDFS gateway, with Hadoop and other clients
 test-library: ## the client library and its API
 test-mount: ## the mount, with fsx, pjdfstest and real programs
 test-nbd: ## block devices, with QEMU, libnbd and ext4
+test-python: ## the Python package, with data tools
 test-s3: ## the S3 gateway, with real clients
 test-upgrade: ## data, programs and interfaces of all releases
 test-web: ## the web page, in a browser

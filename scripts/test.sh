@@ -19,9 +19,9 @@ check_dependencies() {
     # Advisories need a database that is not a registry package; run `cargo deny check advisories` where it can be fetched.
     cargo deny --locked --log-level error check bans licenses sources
     local pure
-    pure=$(cargo tree --locked --prefix none -p types -p namespace -p consensus -p transfer -p cli --no-default-features)
+    pure=$(cargo tree --locked --prefix none -p types -p namespace -p consensus -p transfer -p ashlar-python -p cli --no-default-features)
     if grep rocksdb <<<"$pure"; then
-        echo "the pure crates and the client-only binary must build without RocksDB"
+        echo "the pure crates, the Python package and the client-only binary must build without RocksDB"
         return 1
     fi
 }
@@ -43,6 +43,8 @@ build_tests() { cargo test "${workspace[@]}" --tests --no-run --quiet; }
 
 build_binary() { scripts/binary.sh; }
 
+build_wheel() { scripts/wheel.sh "$CARGO_TARGET_DIR/tested/wheel"; }
+
 build_releases() {
     local release
     for release in integration-tests/released/*/; do scripts/released.sh "$(basename "$release")"; done
@@ -60,7 +62,7 @@ run_tests() {
     return "$status"
 }
 
-# build_and_test PROFILE [PROGRAMS...]: builds the tests and the programs that they run (`binary`, `releases`), and runs the tests.
+# build_and_test PROFILE [PROGRAMS...]: builds the tests and the programs that they run (`binary`, `wheel`, `releases`), and runs the tests.
 build_and_test() {
     local name
     for name in tests "${@:2}"; do
@@ -78,14 +80,14 @@ quick)
     build_and_test quick
     ;;
 all)
-    step "tools" scripts/tools.sh lint deny semver nextest cluster mount s3 hdfs nbd web
+    step "tools" scripts/tools.sh lint deny semver nextest cluster mount s3 hdfs nbd python web
     lint
     step "licences, sources, banned crates" check_dependencies
     # Tests enable features of dependencies that a release lacks.
     step "features of a release" cargo check -p cli --locked --ignore-rust-version --quiet
     step "client-only binary" cargo clippy "${workspace[@]}" --no-default-features --bins --examples --quiet -- -D warnings
     step "API of the library" scripts/library-api.sh
-    build_and_test default binary releases
+    build_and_test default binary wheel releases
     step "documentation" check_documentation
     ;;
 cli)
@@ -104,6 +106,10 @@ mount)
     step "tools" scripts/tools.sh nextest cluster mount
     build_and_test mount binary releases
     ;;
+python)
+    step "tools" scripts/tools.sh nextest python
+    build_and_test python binary wheel
+    ;;
 library)
     step "tools" scripts/tools.sh nextest semver
     step "API of the library" scripts/library-api.sh
@@ -115,7 +121,7 @@ upgrade)
     build_and_test upgrade binary releases
     ;;
 *)
-    echo "usage: $0 quick|all|cli|cluster|hdfs|library|mount|nbd|s3|upgrade|web" >&2
+    echo "usage: $0 quick|all|cli|cluster|hdfs|library|mount|nbd|python|s3|upgrade|web" >&2
     exit 2
     ;;
 esac

@@ -92,6 +92,11 @@ fn nbd_serves_qemu_libnbd_and_ext4() -> Result<()> {
 }
 
 #[test]
+fn python_package_serves_data_tools() -> Result<()> {
+    run("python/run.sh", &[])
+}
+
+#[test]
 fn web_page_works_in_a_browser() -> Result<()> {
     run("web/web-page.sh", &[])
 }

@@ -1,0 +1,9 @@
+"""The Python client of Ashlar, a distributed file and object store. Installing it registers `ashlar://` with fsspec."""
+
+from importlib.metadata import version
+
+from ._files import FileReader, FileWriter
+from ._filesystem import AshlarFileSystem
+
+__all__ = ["AshlarFileSystem", "FileReader", "FileWriter"]
+__version__ = version("ashlar")

@@ -1,0 +1,220 @@
+//! The connection to a cluster, and the operations on paths.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use client::{AppendOptions, AttrChange, Client, CreateOptions, Kind, MkdirOptions};
+use client_config::{ClientSettings, ConfigError};
+use pyo3::buffer::PyBuffer;
+use pyo3::exceptions::PyValueError;
+use pyo3::prelude::*;
+use tokio::sync::OnceCell;
+use types::Code;
+
+use crate::error::OperationError;
+use crate::operation::Operation;
+use crate::process::{self, ProcessLocal};
+use crate::reader::{self, Reader, SliceBounds};
+use crate::values::{FileInfo, PathArgument, SnapshotInfo, name_to_text};
+use crate::writer::Writer;
+
+const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
+
+type LazyClient = Arc<OnceCell<Client>>;
+
+/// A client that connects on first use, once in each process.
+#[derive(Debug)]
+#[pyclass(frozen, module = "ashlar._native")]
+pub(crate) struct Connection {
+    settings: Arc<ClientSettings>,
+    /// Only locked with the GIL, so never during a fork.
+    client: Mutex<Option<ProcessLocal<LazyClient>>>,
+}
+
+impl Connection {
+    fn operation<T, F>(&self, py: Python<'_>, call: impl FnOnce(Client) -> F + Send + 'static) -> PyResult<Operation>
+    where
+        F: Future<Output = Result<T, OperationError>> + Send,
+        T: for<'py> IntoPyObject<'py> + Send + 'static,
+    {
+        let (cell, settings) = (self.client_of_process(py)?, self.settings.clone());
+        Ok(Operation::new(async move { call(cell.get_or_try_init(|| connect(&settings)).await?.clone()).await }))
+    }
+
+    /// Returns an operation whose result is `None`.
+    fn change<T, F>(&self, py: Python<'_>, call: impl FnOnce(Client) -> F + Send + 'static) -> PyResult<Operation>
+    where
+        F: Future<Output = Result<T, client::Error>> + Send,
+    {
+        self.operation(py, |client| async move { Ok(call(client).await.map(|_| None::<()>)?) })
+    }
+
+    fn client_of_process(&self, py: Python<'_>) -> PyResult<LazyClient> {
+        let mut client = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(Ok(cell)) = client.as_ref().map(ProcessLocal::get) {
+            return Ok(cell.clone());
+        }
+        let cell = LazyClient::default();
+        *client = Some(ProcessLocal::new(process::runtime(py)?, cell.clone()));
+        Ok(cell)
+    }
+}
+
+async fn connect(settings: &ClientSettings) -> Result<Client, client::Error> {
+    match &settings.credentials {
+        Some(credentials) => Client::connect_with(settings.config.clone(), credentials).await,
+        None => Client::connect(settings.config.clone()).await,
+    }
+}
+
+/// A new file appears when it is complete, with any missing parents.
+fn new_file(overwrite: bool) -> CreateOptions {
+    CreateOptions { overwrite, parents: true, atomic: true, ..CreateOptions::default() }
+}
+
+#[pymethods]
+impl Connection {
+    #[new]
+    fn new(cluster: Option<String>, config: Option<PathBuf>, timeout: Option<f64>) -> PyResult<Self> {
+        let mut settings = client_config::load(cluster, config).map_err(|error| match error {
+            ConfigError::NoCluster => PyValueError::new_err(format!(
+                "{error}; set ASHLAR_CONFIG or ASHLAR_CLUSTER, or pass `config` or `cluster`"
+            )),
+            error => PyValueError::new_err(error.to_string()),
+        })?;
+        if let Some(seconds) = timeout {
+            let valid = Duration::try_from_secs_f64(seconds)
+                .ok()
+                .filter(|timeout| !timeout.is_zero() && *timeout <= MAX_TIMEOUT);
+            let invalid = || {
+                PyValueError::new_err(format!("timeout: {seconds} is not a number of seconds above 0 and up to a year"))
+            };
+            settings.config.op_timeout = valid.ok_or_else(invalid)?;
+        }
+        Ok(Self { settings: Arc::new(settings), client: Mutex::new(None) })
+    }
+
+    /// Ends the session of this process. A later operation starts a new one.
+    fn close(&self) -> Operation {
+        let local = self.client.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let client = local.and_then(|local| local.get().ok()?.get().cloned());
+        Operation::new(async move {
+            if let Some(client) = client {
+                client.close().await?;
+            }
+            Ok(None::<()>)
+        })
+    }
+
+    fn stat(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
+        self.operation(py, |client| async move { Ok(FileInfo::from(&client.stat(path.0).await?)) })
+    }
+
+    /// Lists a directory. A symbolic link to a file has the attributes of that file.
+    fn entries(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
+        self.operation(py, |client| async move {
+            let (mut listing, mut entries) = (client.list(&path.0).await?, Vec::new());
+            while let Some(page) = listing.next_page().await? {
+                for mut entry in page {
+                    if entry.attributes.kind == Kind::Symlink
+                        && let Ok(link) = path.0.join(entry.name.clone())
+                        && let Ok(target) = client.stat(link).await
+                        && target.kind == Kind::File
+                    {
+                        entry.attributes = target;
+                    }
+                    entries.push((name_to_text(&entry.name), FileInfo::from(&entry.attributes)));
+                }
+            }
+            Ok(entries)
+        })
+    }
+
+    fn mkdir(&self, py: Python<'_>, path: PathArgument, parents: bool) -> PyResult<Operation> {
+        self.change(py, move |client| async move {
+            client.mkdir(path.0, MkdirOptions { parents, ..MkdirOptions::default() }).await
+        })
+    }
+
+    fn delete(&self, py: Python<'_>, path: PathArgument, recursive: bool) -> PyResult<Operation> {
+        self.change(py, move |client| async move { client.delete(path.0, recursive).await })
+    }
+
+    fn remove_directory(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
+        self.change(py, |client| async move { client.remove_directory(path.0).await })
+    }
+
+    fn rename(&self, py: Python<'_>, source: PathArgument, target: PathArgument) -> PyResult<Operation> {
+        self.change(py, |client| async move { client.rename(source.0, target.0, true).await })
+    }
+
+    fn copy(&self, py: Python<'_>, source: PathArgument, target: PathArgument) -> PyResult<Operation> {
+        self.change(py, |client| async move { client.copy(source.0, target.0, new_file(true)).await })
+    }
+
+    fn touch(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
+        self.change(py, |client| async move {
+            client.set_attr(path.0, AttrChange { touch: true, ..AttrChange::default() }).await
+        })
+    }
+
+    fn chmod(&self, py: Python<'_>, path: PathArgument, mode: u32) -> PyResult<Operation> {
+        let change = AttrChange { mode: Some(mode), ..AttrChange::default() };
+        self.change(py, move |client| async move { client.set_attr(path.0, change).await })
+    }
+
+    fn put(&self, py: Python<'_>, path: PathArgument, data: PyBuffer<u8>, overwrite: bool) -> PyResult<Operation> {
+        let data = data.to_vec(py)?.into();
+        self.change(py, move |client| async move { client.put(path.0, data, new_file(overwrite)).await })
+    }
+
+    fn read_ranges(&self, py: Python<'_>, path: PathArgument, ranges: Vec<SliceBounds>) -> PyResult<Operation> {
+        self.operation(py, |client| async move { reader::read_ranges(&client.open(path.0).await?, ranges).await })
+    }
+
+    fn open(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
+        let runtime = process::runtime(py)?;
+        self.operation(py, move |client| async move { Ok(Reader::new(runtime, client.open(path.0).await?)) })
+    }
+
+    fn create(&self, py: Python<'_>, path: PathArgument, overwrite: bool) -> PyResult<Operation> {
+        let runtime = process::runtime(py)?;
+        self.operation(py, move |client| async move {
+            // The cluster checks the name only when the file is complete.
+            if !overwrite && client.lstat(&path.0).await.is_ok() {
+                return Err(OperationError::new(libc::EEXIST, format!("cannot create {}: already exists", path.0)));
+            }
+            Ok(Writer::new(runtime, client.create(path.0, new_file(overwrite)).await?))
+        })
+    }
+
+    /// Opens a file for appending, and creates it if it is missing.
+    fn append(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
+        let runtime = process::runtime(py)?;
+        self.operation(py, move |client| async move {
+            let file = match client.append(&path.0, AppendOptions::default()).await {
+                Err(error) if error.code() == Code::NotFound => {
+                    client.create(path.0, CreateOptions { atomic: false, ..new_file(false) }).await?
+                }
+                appended => appended?,
+            };
+            Ok(Writer::new(runtime, file))
+        })
+    }
+
+    fn create_snapshot(&self, py: Python<'_>, path: PathArgument, name: String) -> PyResult<Operation> {
+        self.change(py, |client| async move { client.create_snapshot(path.0, &name).await })
+    }
+
+    fn delete_snapshot(&self, py: Python<'_>, path: PathArgument, name: String) -> PyResult<Operation> {
+        self.change(py, |client| async move { client.delete_snapshot(path.0, &name).await })
+    }
+
+    fn snapshots(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
+        self.operation(py, |client| async move {
+            let snapshots = client.snapshots(path.0).await?.map(|directory| directory.snapshots).unwrap_or_default();
+            Ok(snapshots.into_iter().map(SnapshotInfo::from).collect::<Vec<_>>())
+        })
+    }
+}

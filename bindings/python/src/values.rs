@@ -1,0 +1,71 @@
+//! Arguments and results, as Python has them.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+
+use client::{Attributes, Kind, Snapshot};
+use pyo3::prelude::*;
+use types::{Name, Path, Timestamp};
+
+use crate::error::OperationError;
+
+/// A path in the cluster. Bytes that are not UTF-8 are escaped as in `os.fsdecode`.
+#[derive(Debug)]
+pub(crate) struct PathArgument(pub(crate) Path);
+
+impl FromPyObject<'_, '_> for PathArgument {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'_, '_, PyAny>) -> PyResult<Self> {
+        let text: OsString = object.extract()?;
+        let invalid = |error| OperationError::new(libc::EINVAL, format!("{text:?}: {error}"));
+        Ok(Self(Path::parse(text.as_bytes()).map_err(invalid)?))
+    }
+}
+
+pub(crate) fn name_to_text(name: &Name) -> OsString {
+    OsString::from_vec(name.as_bytes().to_vec())
+}
+
+fn seconds(time: Timestamp) -> f64 {
+    time.signed_nanos() as f64 / 1e9
+}
+
+/// The attributes of a file, under the keys that fsspec uses for local files.
+#[derive(Debug, IntoPyObject)]
+pub(crate) struct FileInfo {
+    #[pyo3(item("type"))]
+    kind: &'static str,
+    size: u64,
+    mode: u32,
+    uid: u32,
+    gid: u32,
+    mtime: f64,
+    ino: u64,
+}
+
+impl From<&Attributes> for FileInfo {
+    fn from(attributes: &Attributes) -> Self {
+        let (kind, size) = match attributes.kind {
+            Kind::File => ("file", attributes.length.get()),
+            Kind::Directory => ("directory", 0),
+            Kind::Symlink => ("link", 0),
+            _ => ("other", 0),
+        };
+        let Attributes { mode, uid, gid, mtime, inode, .. } = *attributes;
+        Self { kind, size, mode, uid, gid, mtime: seconds(mtime), ino: inode.get() }
+    }
+}
+
+/// The description of a snapshot.
+#[derive(Debug, IntoPyObject)]
+pub(crate) struct SnapshotInfo {
+    name: String,
+    created: f64,
+}
+
+impl From<Snapshot> for SnapshotInfo {
+    fn from(snapshot: Snapshot) -> Self {
+        Self { name: snapshot.name, created: seconds(snapshot.created) }
+    }
+}

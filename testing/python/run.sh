@@ -1,0 +1,14 @@
+#!/usr/bin/env bash
+# run.sh [PYTEST_ARGUMENT...]: installs the wheel of the Python package outside the checkout, and tests it. ASHLAR names the binary, and
+# ASHLAR_WHEELS the directory of the wheel if it is not wheel/ beside the binary. `scripts/tools.sh python` installs the data tools.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+. scripts/cluster.sh
+need_tool python/bin/pytest python "THE PYTHON PACKAGE WAS NOT TRIED"
+"$tools/python/bin/pip" install --quiet --disable-pip-version-check --no-index --no-deps --target "$dir/site" \
+    "${ASHLAR_WHEELS:-$(dirname "$ashlar")/wheel}"/ashlar-*.whl
+checkout=$PWD
+cd "$dir"
+ASHLAR=$ashlar PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$dir/site:$checkout/testing/bench \
+    "$tools/python/bin/python" -m pytest -q -p no:cacheprovider --basetemp "$dir/pytest" "$checkout/testing/python" "$@"
