@@ -15,7 +15,7 @@ use write_back::{AttributeCache, BufferedFile, Cause, Losses, Outage, Ticket, Wr
 use crate::error::ExportError;
 use crate::lease::DiskLease;
 use crate::protocol::allocation::{self, AllocationExtent};
-use crate::protocol::reply::{ErrorCode, RequestError};
+use crate::protocol::failure::{ErrorCode, RequestError};
 
 /// The most written bytes that a disk buffers.
 const BUFFER: u64 = 256 << 20;

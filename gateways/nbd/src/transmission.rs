@@ -12,7 +12,8 @@ use tracing::warn;
 
 use crate::disk::Disk;
 use crate::listener::{Connection, discard};
-use crate::protocol::reply::{Reply, RequestError, Response};
+use crate::protocol::failure::RequestError;
+use crate::protocol::reply::{Reply, Response};
 use crate::protocol::request::{self, Capabilities, Command, RequestHeader};
 
 /// The most bytes that the requests and unsent replies of one connection hold.

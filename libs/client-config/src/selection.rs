@@ -129,6 +129,6 @@ mod tests {
             ClientFile::load(&path).map(|file| file.namenodes).map_err(|error| error.to_string())
         };
         assert_eq!(load("namenodes = [\"a:1\"]\n[datanode]\nvolumes = [\"v\"]\n"), Ok(vec!["a:1".to_owned()]));
-        assert!(load("namenods = []\n").expect_err("misspelled").contains("namenodes"));
+        assert!(load("namenodess = []\n").expect_err("misspelled").contains("did you mean \"namenodes\""));
     }
 }

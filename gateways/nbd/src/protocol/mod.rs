@@ -1,6 +1,7 @@
 //! The messages of the NBD protocol with fixed newstyle negotiation. This module does no IO. All numbers are big-endian.
 
 pub(crate) mod allocation;
+pub(crate) mod failure;
 pub(crate) mod option;
 pub(crate) mod reply;
 pub(crate) mod request;

@@ -1,10 +1,9 @@
 //! Replies to requests.
 
-use std::fmt::Display;
-
 use bytes::BufMut as _;
 
 use super::allocation::{self, AllocationExtent};
+use super::failure::RequestError;
 use super::request::RequestHeader;
 use super::{length_of, limited};
 
@@ -16,30 +15,6 @@ const CHUNK_NONE: u16 = 0;
 const CHUNK_DATA: u16 = 1;
 const CHUNK_BLOCK_STATUS: u16 = 5;
 const CHUNK_ERROR: u16 = 1 << 15 | 1;
-
-/// An error number of the protocol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ErrorCode {
-    NotPermitted = 1,
-    Io = 5,
-    Invalid = 22,
-    NoSpace = 28,
-    NotSupported = 95,
-}
-
-/// The failure of a request.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub(crate) struct RequestError {
-    pub(crate) code: ErrorCode,
-    message: String,
-}
-
-impl RequestError {
-    pub(crate) fn new(code: ErrorCode, message: impl Display) -> Self {
-        Self { code, message: message.to_string() }
-    }
-}
 
 /// The result of a successful request.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use bytes::Buf as _;
 
 use super::MAX_PAYLOAD;
-use super::reply::{ErrorCode, RequestError};
+use super::failure::{ErrorCode, RequestError};
 
 pub(crate) const HEADER_LENGTH: usize = 28;
 const REQUEST_MAGIC: u32 = 0x2560_9513;
