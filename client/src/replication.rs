@@ -1,8 +1,9 @@
-//! Programs on top of snapshots: the restore of a directory, and its mirror in another cluster.
+//! Programs on top of snapshots: the restore of a directory, its clone, and its mirror in another cluster.
 //!
-//! Both apply the difference between two snapshots to a target directory.
+//! All apply the difference between two snapshots to a target directory.
 
 mod attributes;
+mod clone;
 mod content;
 mod lock;
 pub(crate) mod mirror;
