@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use crate::{admin, fs, manual, mirror, mount, nbd, object};
+use crate::{admin, csi, fs, manual, mirror, mount, nbd, object};
 #[cfg(feature = "servers")]
 use crate::{bench, cluster::args::ClusterArgs, init, serve};
 
@@ -54,6 +54,8 @@ pub(crate) enum Command {
     Mount(mount::MountArgs),
     /// Serve files as block devices over NBD
     Nbd(nbd::NbdArgs),
+    /// Run a CSI driver, which provides volumes to Kubernetes
+    Csi(csi::CsiArgs),
     /// Manage files and directories
     Fs(fs::FsArgs),
     /// Manage buckets and objects

@@ -13,6 +13,7 @@ mod bench;
 mod cluster;
 mod config;
 mod copy;
+mod csi;
 mod fs;
 #[cfg(feature = "servers")]
 mod init;
@@ -72,6 +73,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Hdfs(args) => serve::hdfs::run(args).await,
         Command::Mount(args) => mount::run(args).await,
         Command::Nbd(args) => nbd::run(args).await,
+        Command::Csi(args) => csi::run(args).await,
         Command::Completions(args) => manual::completions(&args, Arguments::command()),
         Command::Man(args) => manual::pages(&args, Arguments::command()),
         Command::Fs(args) => {

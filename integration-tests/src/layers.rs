@@ -65,6 +65,7 @@ const CLI: Layers = &[
     ("mirror", &["base", "cluster", "copy"]),
     ("admin", &["base", "config", "cluster", "fs"]),
     ("mount", &["base", "cluster"]),
+    ("csi", &["base", "cluster"]),
     ("nbd", &["base", "cluster"]),
     ("init", &["base", "config"]),
     ("serve", &["base", "config", "init", "mount"]),

@@ -20,7 +20,7 @@ pub(crate) struct ClusterArgs {
     /// Namenode addresses; one reachable namenode is enough
     #[arg(long, value_name = "HOST:PORT,...", env = "ASHLAR_CLUSTER", hide_env_values = true, global = true)]
     cluster: Option<String>,
-    /// Client configuration file; by default ~/.config/ashlar/client.toml or /etc/ashlar/client.toml
+    /// Client configuration file; by default client.toml in ~/.config/ashlar, /etc/ashlar or /var/lib/ashlar
     #[arg(long, value_name = "FILE", env = "ASHLAR_CONFIG", hide_env_values = true, global = true)]
     config: Option<PathBuf>,
     /// Namenodes that answer queries: the leader, or any; the results are the same

@@ -61,8 +61,7 @@ pub(crate) struct InitArgs {
     #[arg(long = "volume", value_name = "DIR", requires = "datanode")]
     volumes: Vec<PathBuf>,
     /// Host of a namenode in a multi-host cluster; give it 1, 3 or 5 times
-    #[arg(long, value_name = "[NAME=]HOST[:PORT]", requires = "datanode_at",
-        conflicts_with_all = ["namenodes", "datanodes", "ports", "join"])]
+    #[arg(long, value_name = "[NAME=]HOST[:PORT]", conflicts_with_all = ["namenodes", "datanodes", "ports", "join"])]
     namenode_at: Vec<Host>,
     /// Port for metrics, health and the web page, on each host or with --join [default: the namenode's port + 10, or the datanode's port - 100]
     #[arg(long, value_name = "PORT", requires = "hosts")]
@@ -70,7 +69,7 @@ pub(crate) struct InitArgs {
     /// Encrypt all connections and require a key from every client [default: if a host is not this machine]
     #[arg(long, conflicts_with = "join")]
     keys: bool,
-    /// Host of a datanode, once for each datanode
+    /// Host of a datanode, once for each datanode; others can join later
     #[arg(long, value_name = "[NAME=]HOST[:PORT][,RACK]", requires = "namenode_at")]
     datanode_at: Vec<Host>,
     /// Add keys to the existing cluster in DIR; all its nodes must be restarted afterwards

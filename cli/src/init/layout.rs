@@ -135,7 +135,8 @@ impl Layout {
 
     /// The copies of a block that this cluster keeps.
     pub(crate) fn replication(&self) -> usize {
-        REPLICATION.min(self.datanodes.len())
+        // Without datanodes, all of them join later.
+        if self.datanodes.is_empty() { REPLICATION } else { REPLICATION.min(self.datanodes.len()) }
     }
 
     /// Whether the directory holds a cluster. One that was never finished is cleared away; anything else that is in the

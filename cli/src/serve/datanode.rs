@@ -42,14 +42,14 @@ enum Command {
 }
 
 pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) -> Result<(), Failure> {
-    let file = args.load()?;
+    let (file, path) = args.load("datanode")?;
     if let Some(command) = command {
-        return add_volume(&file, &args.config, &command);
+        return add_volume(&file, &path, &command);
     }
-    let (cluster, texts) = file.membership(&args.config)?;
-    let namenodes = addresses(&args.config, &texts)?;
-    let credentials = file.credentials(&args.config)?;
-    let Some(settings) = file.datanode.clone() else { return Err(file.other_role(&args.config, "datanode").into()) };
+    let (cluster, texts) = file.membership(&path)?;
+    let namenodes = addresses(&path, &texts)?;
+    let credentials = file.credentials(&path)?;
+    let Some(settings) = file.datanode.clone() else { return Err(file.other_role(&path, "datanode").into()) };
     let name = match settings.host.as_str() {
         "" => settings.listen.to_string(),
         host => host.to_owned(),

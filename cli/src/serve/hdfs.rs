@@ -14,9 +14,9 @@ use crate::config;
 use crate::init::hdfs_files;
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
-    let file = args.load()?;
-    let namenodes = file.required_namenodes(&args.config)?;
-    let Some(settings) = file.hdfs else { return Err(file.other_role(&args.config, "hdfs").into()) };
+    let (file, path) = args.load("hdfs")?;
+    let namenodes = file.required_namenodes(&path)?;
+    let Some(settings) = file.hdfs else { return Err(file.other_role(&path, "hdfs").into()) };
     let mut stop = Stop::listen()?;
     let gateway = stop.or(start(settings, client::Config { namenodes, ..file.client })).await?;
     readiness::announce("hdfs", "gateway", gateway.address())?;

@@ -1,6 +1,7 @@
 //! The servers: every role in one process, or each in its own.
 
 mod certificate;
+mod config_search;
 pub(crate) mod datanode;
 pub(crate) mod hdfs;
 mod http;
@@ -11,7 +12,7 @@ pub(crate) mod restore;
 pub(crate) mod s3;
 mod superuser;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::base::exit::Failure;
 use crate::base::logging::{self, LogFormat};
@@ -22,9 +23,12 @@ const LOG_DEFAULT: &str = "info,raft_engine=warn,raft=warn,s3s=off";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ServerArgs {
-    /// Configuration file of this node, as written by `ashlar init`
+    /// Configuration file of this node, as written by `ashlar init` [default: the node-NAME.toml of this role in /etc/ashlar or /var/lib/ashlar]
     #[arg(short, long, value_name = "FILE", env = "ASHLAR_CONFIG", hide_env_values = true)]
-    pub(super) config: PathBuf,
+    config: Option<PathBuf>,
+    /// Use node-NAME.toml in one of the default directories, instead of --config
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
     /// Override one configuration value, such as datanode.rack=r1
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
     set: Vec<Setting>,
@@ -43,12 +47,16 @@ struct LogArgs {
 }
 
 impl ServerArgs {
-    /// Reads the configuration and starts the log.
-    fn load(&self) -> Result<File, Failure> {
-        let file = config::load(&self.config, &self.set)?;
+    /// Reads the configuration of a role and starts the log. Returns the path of the file too.
+    fn load(&self, role: &str) -> Result<(File, PathBuf), Failure> {
+        let path = match (&self.config, self.node.as_deref()) {
+            (Some(path), None) => path.clone(),
+            (_, name) => config_search::find(&client_config::SYSTEM_DIRECTORIES.map(Path::new), role, name)?,
+        };
+        let file = config::load(&path, &self.set)?;
         let filter = logging::filter(self.log.log_level.as_deref(), file.log.level.as_deref(), LOG_DEFAULT)?;
         logging::to_stderr(filter, self.log.log_format.unwrap_or(file.log.format));
-        file.use_credentials(&self.config)?;
-        Ok(file)
+        file.use_credentials(&path)?;
+        Ok((file, path))
     }
 }

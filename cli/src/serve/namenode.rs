@@ -11,11 +11,11 @@ use crate::base::stop::Stop;
 use crate::config::addresses;
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
-    let file = args.load()?;
-    let (cluster, texts) = file.membership(&args.config)?;
-    let namenodes = addresses(&args.config, &texts)?;
-    let (credentials, old_key) = (file.credentials(&args.config)?, file.old_key()?);
-    let Some(settings) = file.namenode.clone() else { return Err(file.other_role(&args.config, "namenode").into()) };
+    let (file, path) = args.load("namenode")?;
+    let (cluster, texts) = file.membership(&path)?;
+    let namenodes = addresses(&path, &texts)?;
+    let (credentials, old_key) = (file.credentials(&path)?, file.old_key()?);
+    let Some(settings) = file.namenode.clone() else { return Err(file.other_role(&path, "namenode").into()) };
     let name = format!("nn{}", settings.member.node);
 
     let failed = |error: namenode::StartError| Failure::Failed(format!("namenode {name}: {error}"));

@@ -24,12 +24,12 @@ pub(crate) struct RestoreArgs {
 }
 
 pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(), Failure> {
-    let file = server.load()?;
-    let (cluster, namenodes) = file.membership(&server.config)?;
-    let namenodes = addresses(&server.config, &namenodes)?;
-    let credentials = file.credentials(&server.config)?;
+    let (file, path) = server.load("namenode")?;
+    let (cluster, namenodes) = file.membership(&path)?;
+    let namenodes = addresses(&path, &namenodes)?;
+    let credentials = file.credentials(&path)?;
     let Some(settings) = file.namenode.clone() else {
-        return Err(file.other_role(&server.config, "namenode").into());
+        return Err(file.other_role(&path, "namenode").into());
     };
     let source: Box<dyn Read + Send> = match backup.as_path() {
         path if path == Path::new("-") => Box::new(stdin()),
@@ -51,7 +51,7 @@ pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(
         out.line(format!("if it runs as another user, such as ashlar: chown -R ashlar: {}", dir.display()))?;
     }
     out.line("start it:")?;
-    out.line(format!("  ashlar namenode -c {}", server.config.display()))?;
+    out.line(format!("  ashlar namenode -c {}", path.display()))?;
     out.line(
         "The cluster is in safe mode. When every datanode is back, check what is missing, and leave safe \
               mode:",

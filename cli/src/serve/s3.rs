@@ -24,9 +24,9 @@ use crate::config;
 use crate::init::s3_files::{node_file, secrets_file};
 
 pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
-    let file = args.load()?;
-    let namenodes = file.required_namenodes(&args.config)?;
-    let Some(settings) = file.s3 else { return Err(file.other_role(&args.config, "s3").into()) };
+    let (file, path) = args.load("s3")?;
+    let namenodes = file.required_namenodes(&path)?;
+    let Some(settings) = file.s3 else { return Err(file.other_role(&path, "s3").into()) };
     let config = client::Config { namenodes, ..file.client };
     let mut stop = Stop::listen()?;
     let server = stop.or(start(settings, config)).await?;

@@ -1,21 +1,18 @@
 //! The listening socket: TCP or Unix.
 
 use std::net::SocketAddr;
-use std::os::unix::fs::FileTypeExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 use std::{fmt, io};
 
-use rustix::fs::Mode;
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixSocket, UnixStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 /// The silence after which a TCP connection is probed. A dead client would otherwise keep its disk locked.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-const BACKLOG: u32 = 128;
 
 /// A connection, with or without TLS.
 pub(crate) type Connection = Box<dyn ByteStream>;
@@ -87,12 +84,7 @@ impl Listener {
                 Ok((Self::Tcp(listener), address))
             }
             ListenAddress::Unix(path) => {
-                remove_stale_socket(path).await?;
-                let socket = UnixSocket::new_stream()?;
-                // Linux creates the file with this mode, so no other user can connect in between.
-                rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
-                socket.bind(path)?;
-                Ok((Self::Unix(socket.listen(BACKLOG)?, path.clone()), address.clone()))
+                Ok((Self::Unix(socket_owner::listen_privately(path).await?, path.clone()), address.clone()))
             }
         }
     }
@@ -119,14 +111,4 @@ impl Drop for Listener {
             drop(std::fs::remove_file(path));
         }
     }
-}
-
-/// Removes the socket of a server that was killed.
-async fn remove_stale_socket(path: &Path) -> io::Result<()> {
-    let is_socket = std::fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket());
-    if is_socket && UnixStream::connect(path).await.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-    {
-        std::fs::remove_file(path)?;
-    }
-    Ok(())
 }

@@ -7,7 +7,7 @@
 
 use std::fmt;
 use std::io::Write as _;
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use chacha20poly1305::aead::{Aead as _, KeyInit as _, Payload};
@@ -63,12 +63,11 @@ impl SealingKey {
         Ok(Self(key))
     }
 
-    /// Reads the key of a file that nobody else can read.
+    /// Reads the key of a file that is as private as any other key file must be.
     pub fn load(path: &Path) -> Result<Self, SecretError> {
         let shown = || path.display().to_string();
         let failed = |error| SecretError::File { path: shown(), error };
-        let mode = std::fs::metadata(path).map_err(failed)?.permissions().mode();
-        if mode & 0o077 != 0 {
+        if tls::key_file::check_private(path, &std::fs::metadata(path).map_err(failed)?).is_err() {
             return Err(SecretError::Exposed { path: shown() });
         }
         let text = Zeroizing::new(std::fs::read(path).map_err(failed)?);
@@ -123,6 +122,8 @@ fn fill(bytes: &mut [u8]) -> Result<(), SecretError> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     #[test]
@@ -151,7 +152,7 @@ mod tests {
         assert!(SealingKey::create(&path).is_err(), "it is there");
         let sealed = SealingKey::load(&path).expect("private").seal("k", "s").expect("sealed");
         assert_eq!(key.open("k", &sealed).expect("the same key").as_str(), "s");
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o640)).expect("changed");
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o660)).expect("changed");
         assert!(matches!(SealingKey::load(&path), Err(SecretError::Exposed { .. })));
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).expect("changed");
         std::fs::write(&path, "rubbish").expect("written");

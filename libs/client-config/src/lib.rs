@@ -12,4 +12,4 @@ mod selection;
 pub use credentials::CredentialsSection;
 pub use error::ConfigError;
 pub use file::{parse_tree, read_text};
-pub use selection::{ClientSettings, load, parse_read_from, select_file, select_namenodes};
+pub use selection::{ClientSettings, SYSTEM_DIRECTORIES, load, parse_read_from, select_file, select_namenodes};

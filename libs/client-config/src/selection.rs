@@ -8,8 +8,8 @@ use client::{Config, Credentials, ReadFrom};
 use crate::error::ConfigError;
 use crate::file::ClientFile;
 
-/// The configuration of the machine's clients.
-const SYSTEM_FILE: &str = "/etc/ashlar/client.toml";
+/// The directories in which an installed host has its configuration, in the order in which they are searched.
+pub const SYSTEM_DIRECTORIES: [&str; 2] = ["/etc/ashlar", "/var/lib/ashlar"];
 
 /// Everything that a client needs to connect.
 #[derive(Debug, Clone)]
@@ -48,8 +48,10 @@ fn variable(name: &str) -> Option<OsString> {
 pub fn select_file(cluster: Option<&str>, file: Option<&Path>) -> Option<PathBuf> {
     let directory =
         variable("XDG_CONFIG_HOME").map(PathBuf::from).or_else(|| Some(Path::new(&variable("HOME")?).join(".config")));
-    let defaults =
-        directory.map(|directory| directory.join("ashlar/client.toml")).into_iter().chain([SYSTEM_FILE.into()]);
+    let defaults = directory
+        .map(|directory| directory.join("ashlar/client.toml"))
+        .into_iter()
+        .chain(SYSTEM_DIRECTORIES.map(|directory| Path::new(directory).join("client.toml")));
     select_among(cluster, file, defaults)
 }
 

@@ -4,6 +4,8 @@
 //! 1. Only a socket that was connected to ours the whole time has an owner. The kernel reports uid 0 for sockets in
 //!    `TIME_WAIT`, and a listener where there is no connection.
 
+mod private_socket;
+
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
@@ -15,6 +17,8 @@ use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, SocketId, Stat
 use netlink_sys::protocols::NETLINK_SOCK_DIAG;
 use procfs::net::TcpState;
 use tokio::net::TcpStream;
+
+pub use private_socket::listen_privately;
 
 /// The uid of `nobody`, which also stands for every user that the user namespace of this process does not map.
 const OVERFLOW_UID: u32 = 65_534;

@@ -1,0 +1,75 @@
+//! The IDs of volumes and snapshots.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use tonic::Status;
+
+const MAX_LENGTH: usize = 128;
+
+/// The directory of a volume that its users see. Snapshots are taken of its parent, out of their reach.
+pub(crate) const DATA_DIRECTORY: &str = "data";
+
+/// An ID that is safe as a file name.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct ResourceId(String);
+
+impl ResourceId {
+    /// Returns the ID for a name that the caller has chosen: the name itself if it is plain, and otherwise its hash.
+    pub(crate) fn for_name(name: &str) -> Result<Self, Status> {
+        Ok(match Self::parse("name", name)? {
+            Some(id) if !name.starts_with('_') => id,
+            _ => Self(format!("_{}", hex::encode(Sha256::digest(name)))),
+        })
+    }
+
+    /// Parses a required field. Returns `None` for an ID that this driver cannot have issued.
+    pub(crate) fn parse(field: &str, text: &str) -> Result<Option<Self>, Status> {
+        if text.is_empty() {
+            return Err(Status::invalid_argument(format!("the {field} is missing")));
+        }
+        Ok(text.to_owned().try_into().ok())
+    }
+
+    /// Parses a required field that must name something that exists.
+    pub(crate) fn existing(field: &str, text: &str) -> Result<Self, Status> {
+        Self::parse(field, text)?.ok_or_else(|| Status::not_found(format!("the {field} is not one of this driver")))
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl TryFrom<String> for ResourceId {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_');
+        if is_plain && (1..=MAX_LENGTH).contains(&text.len()) { Ok(Self(text)) } else { Err("not an ID") }
+    }
+}
+
+impl fmt::Display for ResourceId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_name_leaves_the_directory_or_collides_with_a_hash() {
+        assert_eq!(ResourceId::for_name("pvc-1").expect("an ID").as_str(), "pvc-1");
+        for name in ["..", "a/b", ".snapshot", "a\0", "ä", &"x".repeat(129)] {
+            assert_eq!(ResourceId::parse("ID", name).expect("not empty"), None);
+            let hashed = ResourceId::for_name(name).expect("an ID");
+            assert_eq!(ResourceId::existing("ID", hashed.as_str()).expect("valid"), hashed);
+            assert_ne!(ResourceId::for_name(hashed.as_str()).expect("an ID"), hashed);
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Admits one operation at a time for each volume, snapshot or path.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tonic::Status;
+
+/// The subjects of the operations in progress.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PendingOperations(Arc<Mutex<HashSet<String>>>);
+
+/// An operation in progress. It ends when this is dropped.
+#[derive(Debug)]
+pub(crate) struct PendingOperation {
+    all: PendingOperations,
+    subject: String,
+}
+
+impl PendingOperations {
+    /// Fails with `ABORTED`, which callers retry, if the subject is busy.
+    pub(crate) fn begin(&self, subject: String) -> Result<PendingOperation, Status> {
+        if !self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(subject.clone()) {
+            return Err(Status::aborted(format!("another operation on {subject} is in progress")));
+        }
+        Ok(PendingOperation { all: self.clone(), subject })
+    }
+}
+
+impl Drop for PendingOperation {
+    fn drop(&mut self) {
+        self.all.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.subject);
+    }
+}

@@ -1,0 +1,117 @@
+//! Validates the parts of requests.
+
+use std::collections::HashMap;
+
+use tonic::Status;
+
+use crate::proto::{CapacityRange, VolumeCapability};
+
+const DEFAULT_CAPACITY: u64 = 1 << 30;
+/// The largest capacity, for which the quota of any number of replicas can be represented.
+const MAX_CAPACITY: u64 = 1 << 55;
+
+/// The restrictions of a mount.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct MountOptions {
+    pub(crate) read_only: bool,
+    pub(crate) no_exec: bool,
+}
+
+/// Returns the options for a capability, or the reason for which it is not supported.
+pub(crate) fn mount_options(capability: &VolumeCapability) -> Result<MountOptions, String> {
+    const READER_MODES: [i32; 2] = [2, 3];
+    let mount = capability.mount.as_ref().ok_or("only file systems are supported, not block devices")?;
+    let mode = capability.access_mode.map(|mode| mode.number).filter(|mode| (1..=7).contains(mode));
+    let mode = mode.ok_or("the access mode is missing or unknown")?;
+    if !matches!(mount.fs_type.as_str(), "" | "ashlar") {
+        return Err(format!("the file system type {:?} is not supported; leave it empty", mount.fs_type));
+    }
+    let mut options = MountOptions { read_only: READER_MODES.contains(&mode), no_exec: false };
+    for flag in &mount.mount_flags {
+        match flag.as_str() {
+            "ro" => options.read_only = true,
+            "noexec" => options.no_exec = true,
+            "rw" | "nosuid" | "nodev" => {}
+            // The specification forbids logging flags, which may hold secrets.
+            _ => return Err("a mount option is not supported; use only ro, rw, noexec, nosuid and nodev".to_owned()),
+        }
+    }
+    Ok(options)
+}
+
+/// Returns the reason for which one of the capabilities is not supported, if any.
+pub(crate) fn unsupported(capabilities: &[VolumeCapability]) -> Result<Option<String>, Status> {
+    if capabilities.is_empty() {
+        return Err(Status::invalid_argument("the volume capabilities are missing"));
+    }
+    Ok(capabilities.iter().find_map(|capability| mount_options(capability).err()))
+}
+
+/// Refuses all parameters except those that Kubernetes adds.
+pub(crate) fn check_parameters(parameters: &HashMap<String, String>) -> Result<(), Status> {
+    match parameters.keys().find(|key| !key.starts_with("csi.storage.k8s.io/")) {
+        Some(key) => Err(Status::invalid_argument(format!("the parameter {key:?} is unknown; this driver has none"))),
+        None => Ok(()),
+    }
+}
+
+/// The capacities that a caller accepts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct CapacityBounds {
+    required: u64,
+    limit: u64,
+}
+
+impl CapacityBounds {
+    pub(crate) fn parse(range: Option<CapacityRange>) -> Result<Self, Status> {
+        let CapacityRange { required_bytes, limit_bytes } = range.unwrap_or_default();
+        let (Ok(required), Ok(limit)) = (u64::try_from(required_bytes), u64::try_from(limit_bytes)) else {
+            return Err(Status::invalid_argument("the capacity is negative"));
+        };
+        Ok(Self { required, limit: if limit == 0 { MAX_CAPACITY } else { limit.min(MAX_CAPACITY) } })
+    }
+
+    pub(crate) fn contains(self, capacity: u64) -> bool {
+        (self.required..=self.limit).contains(&capacity)
+    }
+
+    /// Returns the capacity for a volume that needs at least `minimum`.
+    pub(crate) fn choose(self, minimum: u64) -> Result<u64, Status> {
+        let capacity = match self.required.max(minimum) {
+            0 => DEFAULT_CAPACITY.min(self.limit),
+            needed => needed,
+        };
+        if !self.contains(capacity) {
+            return Err(Status::out_of_range(format!(
+                "the volume needs {capacity} bytes, and the limit is {}",
+                self.limit
+            )));
+        }
+        Ok(capacity)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+
+    #[test]
+    fn capacity_is_the_least_that_fits() {
+        for (required_bytes, limit_bytes, minimum, expected) in [
+            (0, 0, 0, Ok(DEFAULT_CAPACITY)),
+            (0, 9, 0, Ok(9)),
+            (5, 9, 0, Ok(5)),
+            (5, 9, 7, Ok(7)),
+            (5, 9, 10, Err(Code::OutOfRange)),
+            (9, 5, 0, Err(Code::OutOfRange)),
+            (i64::MAX, 0, 0, Err(Code::OutOfRange)),
+            (-1, 0, 0, Err(Code::InvalidArgument)),
+        ] {
+            let chosen = CapacityBounds::parse(Some(CapacityRange { required_bytes, limit_bytes }))
+                .and_then(|bounds| bounds.choose(minimum));
+            assert_eq!(chosen.map_err(|status| status.code()), expected);
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! The gRPC server on a Unix socket.
+
+use tokio::net::UnixListener;
+use tokio_stream::wrappers::UnixListenerStream;
+use tonic::transport::Server;
+
+use crate::controller::ControllerService;
+use crate::identity::IdentityService;
+use crate::node::NodeService;
+use crate::proto::controller_server::ControllerServer;
+use crate::proto::identity_server::IdentityServer;
+use crate::proto::node_server::NodeServer;
+
+/// Serves the driver `name` with the given services. Any call can be repeated, so the future may be dropped at any time.
+pub async fn serve(
+    listener: UnixListener,
+    name: String,
+    controller: Option<ControllerService>,
+    node: Option<NodeService>,
+) -> Result<(), tonic::transport::Error> {
+    Server::builder()
+        .add_service(IdentityServer::new(IdentityService { name }))
+        .add_optional_service(controller.map(ControllerServer::new))
+        .add_optional_service(node.map(NodeServer::new))
+        .serve_with_incoming(UnixListenerStream::new(listener))
+        .await
+}
