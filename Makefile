@@ -8,9 +8,9 @@ cargo := . scripts/env.sh && cargo
 flags := --locked --ignore-rust-version
 debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
-tiers := test-cli test-cluster test-hdfs test-library test-mount test-nbd test-python test-s3 test-upgrade test-web
+tiers := test-cli test-cluster test-hdfs test-install test-library test-mount test-nbd test-python test-s3 test-upgrade test-web
 
-.PHONY: help setup run debug build client release deb wheel demo bench bench-docs picture docs quick test check $(tiers) test-cookbook test-long thrash fuzz
+.PHONY: help setup run debug build client release deb dist wheel demo bench bench-docs picture docs quick test check $(tiers) test-cookbook test-long thrash fuzz
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 
@@ -47,7 +47,15 @@ release: ## build an optimized binary for distribution, with the bundled RocksDB
 	@$(MAKE) --no-print-directory build
 
 deb: release ## build a Debian package in dist/, and one with its debug information
-	@packaging/deb.sh "$(optimized_binary)"
+	@packaging/deb.sh "$(optimized_binary)" dist
+
+dist: ## build all packages and archives in an empty dist/, with their checksums
+	@rm -rf dist
+	@$(MAKE) --no-print-directory wheel client
+	@packaging/deb.sh "$(optimized_binary)" dist
+	@$(MAKE) --no-print-directory deb
+	@packaging/tar.sh "$(optimized_binary)" dist
+	@cd dist && sha256sum ashlar* >SHA256SUMS
 
 wheel: ## build the Python package in dist/
 	@scripts/setup.sh client
@@ -63,8 +71,8 @@ bench: build ## measure this machine and the store on it
 	"$(optimized_binary)" bench read
 	"$(optimized_binary)" bench meta
 
-bench-docs: build ## run all benchmarks as root, and write their tables into docs/benchmarks/ and the README
-	@scripts/tools.sh bench hdfs
+bench-docs: build wheel ## run all benchmarks as root, and write their tables into docs/benchmarks/ and the README
+	@scripts/tools.sh bench hdfs interfaces
 	@ASHLAR="$(optimized_binary)" scripts/isolate.sh testing/bench/publish.py
 
 picture: debug ## take the README's picture of the web page
@@ -86,6 +94,7 @@ check: test
 test-cli: ## the command line and the manual
 test-cluster: ## clusters of real processes under faults
 test-hdfs: ## the HDFS gateway, with Hadoop and other clients
+test-install: ## packages, the image, the Helm chart and the CSI driver
 test-library: ## the client library and its API
 test-mount: ## the mount, with fsx, pjdfstest and real programs
 test-nbd: ## block devices, with QEMU, libnbd and ext4

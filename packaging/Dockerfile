@@ -1,21 +1,27 @@
-# An image with the command, for every role:
+# One image for every role; see docs/operations/containers.md.
 #   docker build -f packaging/Dockerfile -t ashlar .
-#   docker run --network host -v ashlar:/srv/ashlar ashlar quickstart --dir /srv/ashlar
-# The volume belongs to the user of the image; a directory of the host must be given to it first: chown 900:900 DIR
-# The network of the host, because `quickstart` listens on loopback addresses only.
-FROM rust:1.95-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-dev cmake protobuf-compiler \
-    && rm -rf /var/lib/apt/lists/*
+ARG BASE=docker.io/library/debian:bookworm-slim
+
+FROM docker.io/library/rust:1.95-bookworm AS build
+RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev protobuf-compiler && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --ignore-rust-version -p cli && strip --strip-unneeded target/release/ashlar
+RUN cargo build --release --locked --ignore-rust-version -p cli && install -D --strip target/release/ashlar /out/bin/ashlar
 
-FROM debian:bookworm-slim
-RUN apt-get update && apt-get install -y --no-install-recommends fuse3 libgssapi-krb5-2 libstdc++6 && rm -rf /var/lib/apt/lists/* \
-    && useradd --system --user-group --uid 900 --home-dir /srv/ashlar --shell /usr/sbin/nologin ashlar \
-    && install -d -o ashlar -g ashlar -m 0700 /srv/ashlar
-COPY --from=build /src/target/release/ashlar /usr/local/bin/ashlar
-USER ashlar
+# To use a program that is already built, unpack its archive and add: --build-context program=DIRECTORY
+FROM scratch AS program
+COPY --from=build /out/ /
+
+FROM $BASE
+# The Helm chart needs curl, jq and openssl to create its keys.
+RUN apt-get update && apt-get install -y --no-install-recommends curl fuse3 jq libgssapi-krb5-2 libstdc++6 openssl \
+    && rm -rf /var/lib/apt/lists/* \
+    && groupadd --system --gid 900 ashlar \
+    && useradd --system --uid 900 --gid 900 --home-dir /srv/ashlar --shell /usr/sbin/nologin ashlar \
+    && install -d -o 900 -g 900 -m 0700 /srv/ashlar
+COPY --from=program /bin/ashlar /usr/local/bin/ashlar
+# Kubernetes accepts only numbers under runAsNonRoot.
+USER 900:900
 VOLUME /srv/ashlar
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["ashlar"]

@@ -1,99 +1,76 @@
 #!/usr/bin/env bash
-# Makes a Debian package of a binary that was built: packaging/deb.sh [BINARY [OUTPUT-DIRECTORY]]
-#
-# With nothing but dpkg-deb and what the binary says of itself: completions and manual pages come out of it.
+# deb.sh BINARY DIRECTORY: makes the Debian package `ashlar`, or `ashlar-client` of a binary without servers, and prints its path. If
+# BINARY.debug exists, it also makes a package of that.
 set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+binary=${1:?BINARY is missing}
+out=${2:?DIRECTORY is missing}
+umask 022
+"$here/../scripts/packages.sh" dpkg-dev >&2
 
-here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-root=$(dirname "$here")
-binary=${1:-${CARGO_TARGET_DIR:-$root/target}/release/ashlar}
-out=${2:-$root/dist}
-[ -x "$binary" ] || { echo "packaging/deb.sh: $binary is not there; build it: make release" >&2; exit 1; }
-if [[ $(readelf --string-dump=.comment "$binary") = *"conda-forge gcc"* ]]; then
-  echo "packaging/deb.sh: $binary contains the prebuilt RocksDB, which is for development; build it with: make release" >&2
-  exit 1
-fi
-command -v dpkg-deb >/dev/null || { echo "packaging/deb.sh: dpkg-deb is missing; apt-get install dpkg" >&2; exit 1; }
-
-version=$("$binary" --version | awk '{print $2}')
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+stage=$work/program
+"$here/stage.sh" "$binary" "$stage/usr"
+version=$("$binary" --version | cut -d' ' -f2)
 architecture=$(dpkg --print-architecture)
-stage=$(mktemp -d)
-trap 'rm -rf "$stage"' EXIT
-chmod 0755 "$stage"
 
-install -D -m 0755 "$binary" "$stage/usr/bin/ashlar"
-"$here/strip.sh" "$stage/usr/bin/ashlar"
-if [ ! -e "$stage/usr/bin/ashlar.debug" ] && [ -e "$binary.debug" ]; then cp "$binary.debug" "$stage/usr/bin/ashlar.debug"; fi
-symbols=$(mktemp -d)
-trap 'rm -rf "$stage" "$symbols"' EXIT
-if [ -e "$stage/usr/bin/ashlar.debug" ]; then
-  install -D -m 0644 "$stage/usr/bin/ashlar.debug" "$symbols/usr/lib/debug/usr/bin/ashlar.debug"
-  rm "$stage/usr/bin/ashlar.debug"
-fi
-# mount -t ashlar
-install -d "$stage/usr/sbin" && ln -s ../bin/ashlar "$stage/usr/sbin/mount.ashlar"
-for unit in "$here"/systemd/*.service; do
-  install -D -m 0644 "$unit" "$stage/usr/lib/systemd/system/$(basename "$unit")"
-done
+# build NAME STAGE: packs a directory, with the further control fields on standard input.
+build() {
+    local package=$out/$1_${version}_$architecture.deb
+    mkdir -p "$2/DEBIAN" "$out"
+    {
+        printf '%s\n' "Package: $1" "Version: $version" "Architecture: $architecture" "Maintainer: The Ashlar authors <ashlar@localhost>" \
+            "Priority: optional" "Installed-Size: $(du -sk --exclude=DEBIAN "$2" | cut -f1)"
+        cat
+    } >"$2/DEBIAN/control"
+    (cd "$2" && find usr -type f -print0 | sort -z | xargs -0 md5sum) >"$2/DEBIAN/md5sums"
+    dpkg-deb --root-owner-group --build "$2" "$package" >/dev/null
+    echo "$package"
+}
 
-install -d "$stage/usr/share/bash-completion/completions" "$stage/usr/share/zsh/vendor-completions" \
-  "$stage/usr/share/fish/vendor_completions.d" "$stage/usr/share/man/man1"
-"$binary" completions bash >"$stage/usr/share/bash-completion/completions/ashlar"
-"$binary" completions zsh >"$stage/usr/share/zsh/vendor-completions/_ashlar"
-"$binary" completions fish >"$stage/usr/share/fish/vendor_completions.d/ashlar.fish"
-"$binary" man "$stage/usr/share/man/man1"
-gzip -9n "$stage"/usr/share/man/man1/*.1
+# For `mount -t ashlar`.
+mkdir "$stage/usr/sbin" "$stage/DEBIAN" "$work/debian"
+ln -s ../bin/ashlar "$stage/usr/sbin/mount.ashlar"
+# dpkg-shlibdeps needs a source package around it.
+touch "$work/debian/control"
+libraries=$(cd "$work" && dpkg-shlibdeps -O --warnings=0 "$stage/usr/bin/ashlar")
+libraries=${libraries#shlibs:Depends=}
 
-doc=$stage/usr/share/doc/ashlar
-install -d "$doc/operations"
-install -m 0644 "$here/debian/copyright" "$doc/copyright"
-install -m 0644 "$root/CHANGELOG.md" "$doc/CHANGELOG.md" && gzip -9n "$doc/CHANGELOG.md"
-cp -r "$root"/docs/operations/. "$doc/operations/"
-
-libraries=$(ldd "$stage/usr/bin/ashlar" | awk '/=> \//{print $1}' | sort -u)
-depends="libc6"
-case $libraries in *libstdc++*) depends="$depends, libstdc++6" ;; esac
-case $libraries in *libgcc_s*) depends="$depends, libgcc-s1" ;; esac
-
-install -d "$stage/DEBIAN"
-cat >"$stage/DEBIAN/control" <<CONTROL
-Package: ashlar
-Version: $version
-Architecture: $architecture
-Maintainer: The Ashlar authors <ashlar@localhost>
-Depends: $depends
-Recommends: fuse3, libgssapi-krb5-2
+if "$binary" namenode --help >/dev/null 2>&1; then
+    name=ashlar
+    install -D -m 0644 -t "$stage/usr/lib/systemd/system" "$here"/systemd/*.service
+    install -m 0755 "$here"/debian/{postinst,prerm,postrm} "$stage/DEBIAN/"
+    build $name "$stage" <<CONTROL
 Section: admin
-Priority: optional
-Installed-Size: $(du -sk --exclude=DEBIAN "$stage" | cut -f1)
+Depends: $libraries, passwd
+Recommends: fuse3, libgssapi-krb5-2
+Provides: ashlar-client (= $version)
+Conflicts: ashlar-client
+Replaces: ashlar-client
 Description: distributed file and object store
- One namespace, kept by Raft-replicated namenodes over checksummed and
- replicated blocks on datanodes; read and written through a POSIX mount, an
- S3 endpoint, a client library and this command, which also runs every role.
+ Raft-replicated namenodes keep one namespace over checksummed, replicated
+ blocks on datanodes. This package has all servers and all client commands.
 CONTROL
-install -m 0755 "$here/debian/postinst" "$here/debian/prerm" "$stage/DEBIAN/"
-(cd "$stage" && find usr -type f -print0 | sort -z | xargs -0 md5sum) >"$stage/DEBIAN/md5sums"
+else
+    name=ashlar-client
+    mv "$stage/usr/share/doc/ashlar" "$stage/usr/share/doc/$name"
+    build $name "$stage" <<CONTROL
+Section: admin
+Depends: $libraries
+Recommends: fuse3
+Description: distributed file and object store (client)
+ The commands that use and administer an Ashlar cluster, its FUSE mount and
+ its NBD server, without the servers of the cluster.
+CONTROL
+fi
 
-mkdir -p "$out"
-package=$out/ashlar_${version}_$architecture.deb
-dpkg-deb --root-owner-group --build "$stage" "$package" >/dev/null
-echo "$package"
-
-[ -d "$symbols/usr" ] || exit 0
-install -d "$symbols/DEBIAN"
-chmod 0755 "$symbols"
-cat >"$symbols/DEBIAN/control" <<CONTROL
-Package: ashlar-dbgsym
-Version: $version
-Architecture: $architecture
-Maintainer: The Ashlar authors <ashlar@localhost>
-Depends: ashlar (= $version)
+[ -e "$binary.debug" ] || exit 0
+install -D -m 0644 "$binary.debug" "$work/symbols/usr/lib/debug/usr/bin/ashlar.debug"
+build $name-dbgsym "$work/symbols" <<CONTROL
 Section: debug
-Priority: optional
-Installed-Size: $(du -sk --exclude=DEBIAN "$symbols" | cut -f1)
-Description: debug information of ashlar
+Depends: $name (= $version)
+Conflicts: $([ $name = ashlar ] && echo ashlar-client-dbgsym || echo ashlar-dbgsym)
+Description: debug information of $name
  Lets gdb, perf and addr2line name the functions and lines of the program.
 CONTROL
-package=$out/ashlar-dbgsym_${version}_$architecture.deb
-dpkg-deb --root-owner-group --build "$symbols" "$package" >/dev/null
-echo "$package"

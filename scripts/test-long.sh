@@ -21,7 +21,7 @@ search_operations() {
     done
 }
 
-step "tools" scripts/tools.sh nextest cluster mount hdfs_programs
+step "tools" scripts/tools.sh nextest cluster mount hdfs_programs packaging
 step "build" scripts/binary.sh
 [ "$step_status" -eq 0 ] || finish_steps
 
@@ -46,5 +46,7 @@ for suite in mount/fsx.sh mount/mount-programs.sh s3/s3-clients.sh s3/s3-matrix.
     step "coded data, $suite" env ASHLAR_TEST_CODED=1 scripts/isolate.sh "${command[@]}"
 done
 step "cookbook" testing/cookbook/run.sh
+step "all packages" make --no-print-directory dist
+step "their installation" env ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh packages
 step "fuzzing" env "FUZZ_SECONDS=$seconds" testing/fuzz/run.sh
 finish_steps

@@ -80,7 +80,7 @@ quick)
     build_and_test quick
     ;;
 all)
-    step "tools" scripts/tools.sh lint deny semver nextest cluster mount s3 hdfs nbd python web
+    step "tools" scripts/tools.sh lint deny semver nextest cluster mount s3 hdfs nbd packaging python web
     lint
     step "licences, sources, banned crates" check_dependencies
     # Tests enable features of dependencies that a release lacks.
@@ -106,6 +106,10 @@ mount)
     step "tools" scripts/tools.sh nextest cluster mount
     build_and_test mount binary releases
     ;;
+install)
+    step "tools" scripts/tools.sh nextest packaging
+    build_and_test install binary releases
+    ;;
 python)
     step "tools" scripts/tools.sh nextest python
     build_and_test python binary wheel
@@ -121,7 +125,7 @@ upgrade)
     build_and_test upgrade binary releases
     ;;
 *)
-    echo "usage: $0 quick|all|cli|cluster|hdfs|library|mount|nbd|python|s3|upgrade|web" >&2
+    echo "usage: $0 quick|all|cli|cluster|hdfs|install|library|mount|nbd|python|s3|upgrade|web" >&2
     exit 2
     ;;
 esac

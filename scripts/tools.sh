@@ -148,10 +148,35 @@ install_python() {
         'dask[dataframe]==2026.11.0' mypy==2.5.0
 }
 
+# debian_root DIRECTORY PACKAGE...: a minimal Debian system, without package sources.
+debian_root() {
+    rm -rf "${tools:?}/$1"
+    debootstrap --variant=minbase --include="$(IFS=,; echo "${*:2}")" bookworm "$tools/$1" >/dev/null
+    rm "$tools/$1"/var/cache/apt/archives/*.deb "$tools/$1/etc/apt/sources.list"
+}
+
+# go_program NAME MODULE@VERSION
+go_program() { GOBIN=$tools/bin go install "$2"; }
+
+# A clean Debian with systemd, a container runtime, and the control plane of Kubernetes.
+install_packaging() {
+    # These tests need root.
+    [ "$(id -u)" -eq 0 ] || return 0
+    scripts/packages.sh buildah debootstrap dpkg-dev openssl python3-grpcio python3-protobuf python3-pytest runc systemd-container
+    optional once debian_root debian systemd sudo curl fuse3 jq libgssapi-krb5-2 openssl
+    optional once conda_environment kubernetes kubernetes-{server,client}=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 docker-compose=5.5.1
+    optional once go_program csi-sanity github.com/kubernetes-csi/csi-test/v5/cmd/csi-sanity@v5.6.0
+}
+
 install_bench() {
     scripts/packages.sh curl git iproute2 libfuse3-3 postgresql
     once conda_environment minio minio-server=2025.01.20.14.49.07
     once from_debian moosefs moosefs-master moosefs-chunkserver moosefs-client
+}
+
+install_interfaces() {
+    scripts/packages.sh fio libnbd-bin python3-venv qemu-utils
+    once from_pypi interfaces fsspec==2026.9.0 s3fs==2026.9.0 pyarrow==26.0.1 numpy hdfs-native==0.13.3
 }
 
 install_java() { scripts/packages.sh openjdk-17-jre-headless maven; }

@@ -97,6 +97,26 @@ fn python_package_serves_data_tools() -> Result<()> {
 }
 
 #[test]
+fn install_packages_work_under_systemd() -> Result<()> {
+    run("install/run.sh packages", &[])
+}
+
+#[test]
+fn install_image_runs_alone_and_with_compose() -> Result<()> {
+    run("install/run.sh containers", &[])
+}
+
+#[test]
+fn install_chart_runs_with_changing_addresses() -> Result<()> {
+    run("install/run.sh chart", &[])
+}
+
+#[test]
+fn install_csi_driver_provides_volumes() -> Result<()> {
+    run("install/run.sh csi", &[])
+}
+
+#[test]
 fn web_page_works_in_a_browser() -> Result<()> {
     run("web/web-page.sh", &[])
 }

@@ -1,0 +1,24 @@
+{{- /* Conditions that the schema cannot express. */}}
+{{- $prefix := include "ashlar.prefix" . }}
+{{- if gt (len $prefix) 36 }}
+{{- fail "the name of the release is too long for the names of its pods; use at most 29 characters" }}
+{{- end }}
+{{- if lt (int .Values.datanode.replicas) (int .Values.replication) }}
+{{- fail "datanode.replicas must be at least replication" }}
+{{- end }}
+{{- if and .Values.hdfs.replicas (not .Values.hdfs.simple) }}
+{{- fail "hdfs.simple must have a rule, or the HDFS gateways would refuse every client" }}
+{{- end }}
+{{- if and .Values.metrics.serviceMonitor.enabled (not .Values.metrics.from) }}
+{{- fail "metrics.from must contain the network of Prometheus" }}
+{{- end }}
+{{- with lookup "v1" "Secret" .Release.Namespace (printf "%s-cluster" $prefix) }}
+{{- $client := get .data "client.toml" | b64dec }}
+{{- $founded := len (regexFindAll "-namenode-[0-9]\\." $client -1) }}
+{{- if ne $founded (int $.Values.namenode.replicas) }}
+{{- fail (printf "namenode.replicas must stay %d, as in the Secret %s-cluster" $founded $prefix) }}
+{{- end }}
+{{- if not (contains (printf "%s:" (include "ashlar.service" (list $ "namenode"))) $client) }}
+{{- fail (printf "clusterDomain must stay as in the Secret %s-cluster" $prefix) }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,52 @@
+{{- $role := list . "namenode" }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{- include "ashlar.metadata" $role | nindent 2 }}
+spec:
+  serviceName: {{ include "ashlar.prefix" . }}-namenode
+  replicas: {{ .Values.namenode.replicas }}
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "ashlar.selector" $role | nindent 6 }}
+  template:
+    metadata: {{- include "ashlar.podMetadata" $role | nindent 6 }}
+    spec:
+      {{- include "ashlar.pod" . | nindent 6 }}
+      {{- include "ashlar.placement" $role | nindent 6 }}
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: {{ add .Values.stopWaitSeconds 90 }}
+      containers:
+        - name: namenode
+          {{- include "ashlar.container" . | nindent 10 }}
+          command: [bash, /scripts/namenode.sh]
+          args:
+            - --set=namenode.listen=0.0.0.0:8020
+            - --set=namenode.advertise=$(ADDRESS)
+            - --set=namenode.replication={{ .Values.replication }}
+            {{- include "ashlar.httpArguments" . | nindent 12 }}
+            {{- include "ashlar.settings" $role | indent 12 }}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - {name: ADDRESS, value: "$(POD_NAME).{{ include "ashlar.service" $role }}:8020"}
+            - {name: SEED, value: "{{ include "ashlar.service" $role }}:8020"}
+            - {name: STOP_WAIT, value: "{{ .Values.stopWaitSeconds }}"}
+            - {name: ASHLAR_CONFIG, value: /keys/client.toml}
+          ports:
+            - {name: namenode, containerPort: 8020}
+            - {name: https, containerPort: 8030}
+          {{- include "ashlar.nodeProbes" . | nindent 10 }}
+          {{- if gt (int .Values.namenode.replicas) 1 }}
+          lifecycle:
+            preStop: {exec: {command: [bash, -c, 'bash /scripts/wait-to-stop.sh "$ADDRESS"']}}
+          {{- end }}
+          resources: {{ toJson .Values.namenode.resources }}
+          volumeMounts:
+            {{- include "ashlar.scriptMounts" . | nindent 12 }}
+            - {name: tls, mountPath: /tls}
+            - {name: data, mountPath: /data}
+      volumes:
+        {{- include "ashlar.scriptVolumes" . | nindent 8 }}
+        {{- include "ashlar.keys" (list . "cluster") | nindent 8 }}
+        {{- include "ashlar.tlsVolume" . | nindent 8 }}
+  volumeClaimTemplates: {{- include "ashlar.claim" $role | nindent 4 }}

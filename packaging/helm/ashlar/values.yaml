@@ -1,0 +1,84 @@
+# docs/operations/kubernetes.md explains the chart. values.schema.json has the allowed values.
+
+image:
+  # Required: the image of packaging/Dockerfile, in a registry that the nodes can reach.
+  repository: ""
+  # The default is the version of the chart.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The DNS domain of the Kubernetes cluster. It cannot change after the installation.
+clusterDomain: cluster.local
+# The number of replicas of each block.
+replication: 3
+# The label of a node whose value is the rack of its datanodes. Empty: all are in one rack.
+rackLabel: topology.kubernetes.io/zone
+# Whether two namenodes, or two datanodes, may share a node. Allow it only for trials: one failure then takes several replicas.
+allowSharedNodes: false
+# The longest time for which a pod that is being deleted waits until `ashlar admin ok-to-stop` succeeds.
+stopWaitSeconds: 1800
+# An existing Secret with tls.crt and tls.key for HTTPS, and ca.crt for Prometheus. By default the chart creates one.
+tlsSecret: ""
+
+namenode:
+  # 1, 3 or 5. It cannot change after the installation.
+  replicas: 3
+  storage: {size: 10Gi, className: ""}
+  # Keys of the section [namenode] of the configuration, such as {trash_expiry: 7d}. The other roles have the same.
+  settings: {}
+  resources: {requests: {cpu: 250m, memory: 1Gi}}
+  nodeSelector: {}
+  tolerations: []
+
+datanode:
+  replicas: 3
+  storage: {size: 100Gi, className: ""}
+  settings: {}
+  resources: {requests: {cpu: 250m, memory: 512Mi}}
+  nodeSelector: {}
+  tolerations: []
+
+s3:
+  # 0 disables the gateway.
+  replicas: 2
+  # Networks whose clients use HTTP. If there are none, the gateway serves HTTPS.
+  plainFrom: []
+  settings: {}
+  resources: {requests: {cpu: 100m, memory: 256Mi}}
+  nodeSelector: {}
+  tolerations: []
+
+hdfs:
+  replicas: 0
+  # Rules such as {from: [10.0.0.0/8], users: [spark]} for names that are accepted without proof.
+  simple: []
+  settings: {}
+  resources: {requests: {cpu: 100m, memory: 256Mi}}
+  nodeSelector: {}
+  tolerations: []
+
+metrics:
+  # Networks that may read metrics without a key.
+  from: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16]
+  # Needs the Prometheus Operator.
+  serviceMonitor: {enabled: false, labels: {}}
+
+csi:
+  enabled: false
+  driverName: csi.ashlar
+  storageClassName: ashlar
+  # The directory of the cluster that holds the volumes.
+  root: /kubernetes
+  kubeletDirectory: /var/lib/kubelet
+  # Needs the VolumeSnapshot resources and their controller.
+  snapshots: false
+  # Further options of `ashlar mount -o`, such as durability=fsync.
+  mountOptions: []
+  nodeSelector: {}
+  tolerations: [{operator: Exists}]
+  images:
+    provisioner: registry.k8s.io/sig-storage/csi-provisioner:v5.2.0
+    resizer: registry.k8s.io/sig-storage/csi-resizer:v1.13.2
+    snapshotter: registry.k8s.io/sig-storage/csi-snapshotter:v8.2.0
+    registrar: registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.13.0

@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# stage.sh BINARY PREFIX: installs the stripped program, its manual pages, completions and documentation below a prefix.
+set -euo pipefail
+root=$(cd "$(dirname "$0")/.." && pwd)
+binary=${1:?BINARY is missing}
+prefix=${2:?PREFIX is missing}
+umask 022
+
+if [ ! -x "$binary" ]; then
+    echo "$binary does not exist; build it with: make release" >&2
+    exit 1
+fi
+if [ -z "${ASHLAR_TEST_PACKAGE:-}" ] && [[ $(readelf --string-dump=.comment "$binary") = *"conda-forge gcc"* ]]; then
+    echo "$binary contains the prebuilt RocksDB, which is for development; build it with: make release" >&2
+    exit 1
+fi
+
+share=$prefix/share
+mkdir -p "$prefix/bin" "$share"/{bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d,man/man1,doc/ashlar}
+objcopy --strip-unneeded "$binary" "$prefix/bin/ashlar"
+chmod 0755 "$prefix/bin/ashlar"
+"$binary" completions bash >"$share/bash-completion/completions/ashlar"
+"$binary" completions zsh >"$share/zsh/vendor-completions/_ashlar"
+"$binary" completions fish >"$share/fish/vendor_completions.d/ashlar.fish"
+"$binary" man "$share/man/man1" >/dev/null
+gzip -9n "$share"/man/man1/*.1
+gzip -9n <"$root/CHANGELOG.md" >"$share/doc/ashlar/CHANGELOG.md.gz"
+cp -r --no-preserve=mode "$root/packaging/debian/copyright" "$root/docs/operations" "$share/doc/ashlar/"

@@ -1,0 +1,49 @@
+"""A client of the CSI driver. csi-sanity checks that the driver's messages are those of the specification."""
+
+import functools
+import importlib
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+import grpc
+from commands import CHECKOUT, run
+
+MANY_WRITERS = {"mount": {}, "access_mode": {"number": 5}}
+
+
+@functools.cache
+def messages() -> Any:
+    with tempfile.TemporaryDirectory() as directory:
+        run("protoc", f"--proto_path={CHECKOUT}/gateways/csi/proto", f"--python_out={directory}", "csi.proto")
+        sys.path.append(directory)
+        return importlib.import_module("csi_pb2")
+
+
+class CsiClient:
+    def __init__(self, socket: Path) -> None:
+        # The path may be longer than that of a socket can be.
+        link = Path(tempfile.mkdtemp(dir="/run")) / "socket"
+        link.symlink_to(socket)
+        self.channel = grpc.insecure_channel(f"unix:{link}", options=[("grpc.default_authority", "localhost")])
+
+    def call(self, name: str, /, **fields: Any) -> Any:
+        method = next(method for service in messages().DESCRIPTOR.services_by_name.values() for method in service.methods if method.name == name)
+        request, reply = (getattr(messages(), kind.name) for kind in (method.input_type, method.output_type))
+        send = self.channel.unary_unary(f"/{method.containing_service.full_name}/{name}", request.SerializeToString, reply.FromString)
+        return send(request(**fields), timeout=120, wait_for_ready=True)
+
+    def create(self, name: str, size: int = 64 << 20, **source: str) -> str:
+        origin = {kind: {"id": value} for kind, value in source.items()} or None
+        return self.call("CreateVolume", name=name, capacity={"required_bytes": size}, capabilities=[MANY_WRITERS], source=origin).volume.id
+
+    def snapshot(self, volume: str, name: str) -> str:
+        return self.call("CreateSnapshot", volume_id=volume, name=name).snapshot.id
+
+    def publish(self, volume: str, target: str | Path, read_only: bool = False) -> Path:
+        self.call("NodePublishVolume", volume_id=volume, target_path=str(target), capability=MANY_WRITERS, read_only=read_only)
+        return Path(target)
+
+    def unpublish(self, volume: str, target: str | Path) -> None:
+        self.call("NodeUnpublishVolume", volume_id=volume, path=str(target))

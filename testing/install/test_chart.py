@@ -1,0 +1,228 @@
+"""Installs the Helm chart into a real API server, and runs its pods with changing addresses and late names."""
+
+import json
+import os
+import re
+import shlex
+import subprocess
+
+import pytest
+from commands import CHECKOUT, blocks, run
+from csi_client import CsiClient
+from kubernetes import NAMESPACE, Pod, create, get, kubectl, start_api_server
+from sandbox import Sandbox
+from stores import wait_until
+
+PAGE = "docs/operations/kubernetes.md"
+CHART = CHECKOUT / "packaging/helm/ashlar"
+EVERYTHING = [
+    "--set=csi.enabled=true,csi.snapshots=true,metrics.serviceMonitor.enabled=true,hdfs.replicas=1,datanode.settings.reserve=1000000",
+    '--set-json=hdfs.simple=[{"from":["10.77.0.0/16"],"users":["*"]}]',
+]
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "image.repository=",
+        "namenode.replicas=2",
+        "namenode.replica=3",
+        "datanode.replicas=2",
+        "datanode.storage.size=big",
+        "s3.plainFrom={everywhere}",
+        "csi.root=relative",
+        "replication=three",
+        "hdfs.replicas=1",
+    ],
+)
+def test_wrong_value_is_named(setting):
+    with pytest.raises(RuntimeError) as failure:
+        run("helm", "template", "ashlar", CHART, "--set=image.repository=ashlar", "--set", setting)
+    assert all(name in str(failure.value).partition("\n")[2] for name in setting.partition("=")[0].replace("hdfs.replicas", "hdfs.simple").split("."))
+
+
+def test_chart_has_the_version_of_the_program():
+    assert f"appVersion: {run(os.environ['ASHLAR'], '--version').split()[1]}\n" in (CHART / "Chart.yaml").read_text()
+
+
+def custom_resource(group, kind, plural, scope):
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}}
+    metadata = {"name": f"{plural}.{group}", "annotations": {"api-approved.kubernetes.io": "unapproved"}}
+    spec = {"group": group, "scope": scope, "names": {"kind": kind, "plural": plural}, "versions": [version]}
+    return {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": metadata, "spec": spec}
+
+
+class Release:
+    def __init__(self, sandbox):
+        self.sandbox = sandbox
+        self.pods = {}
+
+    def start(self, *names):
+        for name in names:
+            role, _, ordinal = name.rpartition("-")
+            kind = {"s3": "deployment", "hdfs": "deployment", "csi-node": "daemonset", "csi-mount": "daemonset"}.get(role, "statefulset")
+            self.pods[name] = Pod(self.sandbox, f"{kind}/ashlar-{role}", int(ordinal), f"node{ordinal}")
+        self.until("the pods are ready", lambda: sum(pod.supervise() for pod in self.pods.values()) == len(self.pods))
+
+    def run_job(self, name):
+        job = Pod(self.sandbox, f"job/ashlar-{name}")
+        self.until(f"{name} is complete", job.supervise)
+
+    def until(self, what, condition):
+        try:
+            wait_until(what, condition, timeout=240)
+        except TimeoutError as error:
+            raise TimeoutError(f"{error}\n{run('sh', '-c', 'tail -n 3 ashlar-*.log', cwd=self.sandbox.directory)}") from None
+
+    def ashlar(self, command):
+        return self.pods["namenode-0"].exec("ashlar", *command.split())
+
+    def follow(self, heading, part=None):
+        """Runs the commands of a section that are for the first namenode."""
+        lines = "".join(blocks(PAGE, heading)[part or slice(None)]).splitlines()
+        return [self.pods["namenode-0"].exec(*shlex.split(line.partition(" -- ")[2])) for line in lines if "exec ashlar-namenode-0 -- " in line]
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory):
+    with Sandbox(tmp_path_factory.mktemp("sandbox")) as sandbox:
+        (node := sandbox.directory / "node").mkdir()
+        run("mount", "--bind", "--make-shared", node, node)
+        start_api_server(sandbox)
+        create(custom_resource("monitoring.coreos.com", "ServiceMonitor", "servicemonitors", "Namespaced"))
+        create(custom_resource("snapshot.storage.k8s.io", "VolumeSnapshotClass", "volumesnapshotclasses", "Cluster"))
+        for number in range(4):
+            create({"apiVersion": "v1", "kind": "Node", "metadata": {"name": f"node{number}", "labels": {"topology.kubernetes.io/zone": f"zone{number}"}}})
+        run("bash", "-ec", blocks(PAGE, "Install")[0], cwd=CHECKOUT)
+        # The default pods meet the strictest standard.
+        for workload in get("statefulsets,deployments,jobs")["items"]:
+            template = workload["spec"]["template"]["spec"]
+            assert template["securityContext"]["runAsNonRoot"] and not any("hostPath" in volume for volume in template["volumes"])
+        run("helm", "upgrade", "ashlar", CHART, "--reuse-values", *EVERYTHING)
+        made = Release(sandbox)
+        made.run_job("create-keys-2")
+        made.start(*(f"{role}-{number}" for role in ("namenode", "datanode") for number in range(3)))
+        made.run_job("finish-setup-2")
+        made.start("s3-0", "hdfs-0")
+        made.ashlar("admin wait")
+        made.ashlar("fs put /usr/bin/bash /file")
+        yield made
+
+
+def assert_file_is_intact(release):
+    release.ashlar("admin wait")
+    release.pods["namenode-0"].exec("bash", "-c", "ashlar fs cat /file | cmp - /usr/bin/bash")
+
+
+def test_gateways_and_metrics_are_served(release):
+    key = json.loads(release.follow("Install")[-1])
+    (authority := release.sandbox.directory / "ca.crt").write_text(release.pods["s3-0"].exec("cat", "/tls/ca.crt"))
+
+    def curl(role, scheme, port, path, *options):
+        name = f"ashlar-{role}.{NAMESPACE}.svc.cluster.local"
+        route = ["--noproxy", "*", "--cacert", authority, "--resolve", f"{name}:{port}:{release.pods[f'{role}-0'].address}"]
+        return run("curl", "-sS", "--fail-with-body", *route, *options, f"{scheme}://{name}:{port}{path}")
+
+    signed = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{key['access_key']}:{key['secret_key']}", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+    curl("s3", "https", 9000, "/bucket", *signed, "-X", "PUT")
+    curl("s3", "https", 9000, "/bucket/key", *signed, "-X", "PUT", "--data-binary", "x" * 100_000)
+    release.ashlar("fs chmod -R a+rX /s3/bucket")
+    assert curl("hdfs", "http", 9820, "/webhdfs/v1/s3/bucket/key?op=OPEN&user.name=nobody", "--location") == "x" * 100_000
+    monitors = get("servicemonitors")["items"]
+    assert len(monitors) == 4
+    for monitor in monitors:
+        endpoint, service = monitor["spec"]["endpoints"][0], get(f"service/{monitor['metadata']['name']}")
+        assert monitor["spec"]["selector"]["matchLabels"].items() <= service["metadata"]["labels"].items()
+        port = next(port["port"] for port in service["spec"]["ports"] if port["name"] == endpoint["port"])
+        role = monitor["metadata"]["name"].removeprefix("ashlar-")
+        # Prometheus names the address of the pod.
+        host = f"Host: {release.pods[f'{role}-0'].address}:{port}"
+        assert "ashlar_" in curl(role, endpoint.get("scheme", "http"), port, endpoint["path"], "-H", host)
+
+
+def test_zones_are_racks(release):
+    assert set(re.findall(r"/zone\d", release.ashlar("admin report"))) >= {"/zone0", "/zone1", "/zone2"}
+
+
+def test_repeated_jobs_keep_the_keys_and_founders_are_fixed(release):
+    secrets = get("secret/ashlar-cluster")["data"], get("secret/ashlar-gateway")["data"]
+    release.run_job("create-keys-2")
+    release.run_job("finish-setup-2")
+    assert secrets == (get("secret/ashlar-cluster")["data"], get("secret/ashlar-gateway")["data"])
+    assert not any(name.startswith("founder") for name in secrets[0])
+    with pytest.raises(RuntimeError, match="namenode.replicas must stay 3"):
+        run("helm", "upgrade", "ashlar", CHART, "--reuse-values", "--set=namenode.replicas=5")
+
+
+@pytest.mark.parametrize("role", ["namenode", "datanode"])
+def test_restart_waits_until_the_other_pods_are_back(release, role):
+    release.pods.pop(f"{role}-2").stop("KILL")
+    node = f"ashlar-{role}-1" + (f".ashlar-namenode.{NAMESPACE}.svc.cluster.local:8020" if role == "namenode" else "")
+    check = ["bash", "-c", f"ashlar admin ok-to-stop {node}; echo $?"]
+    release.until("the loss is known", lambda: release.pods["namenode-0"].exec(*check).endswith("\n3\n"))
+    hooks = release.pods[f"{role}-1"].start_hooks()
+    log = release.sandbox.directory / f"ashlar-{role}-1.hooks.log"
+    release.until("the stop is refused", log.read_text)
+    with pytest.raises(subprocess.TimeoutExpired):
+        pytest.fail(f"the hook ended with {hooks[0].wait(3)}: {log.read_text()}")
+    release.start(f"{role}-2")
+    assert not any(hook.wait(300) for hook in hooks)
+    assert not any(release.pods.pop(f"{role}-1").stop())
+    release.start(f"{role}-1")
+    assert_file_is_intact(release)
+
+
+def test_cluster_returns_after_all_pods_have_moved(release):
+    names = list(release.pods)
+    for name in names:
+        release.pods.pop(name).stop("KILL")
+    release.start(*names)
+    assert_file_is_intact(release)
+
+
+def test_volume_outlives_the_driver(release):
+    release.start("csi-controller-0")
+    controller = CsiClient(release.pods["csi-controller-0"].volumes["socket"] / "csi.sock")
+    volume = controller.create("claim")
+    release.start("csi-mount-0", "csi-node-0")
+    plugin, pods = (release.pods["csi-node-0"].volumes[name] for name in ("plugin", "pods"))
+    release.until("the node has its mount", (plugin / "volumes" / volume).exists)
+    node = CsiClient(plugin / "csi.sock")
+    node.publish(volume, "/var/lib/kubelet/pods/writer")
+    node.publish(volume, "/var/lib/kubelet/pods/reader", read_only=True)
+    with (pods / "writer/log").open("wb", buffering=0) as log:
+        log.write(b"before ")
+        for name in ("csi-node-0", "csi-controller-0"):
+            release.pods.pop(name).stop("KILL")
+        log.write(b"during ")
+        release.start("csi-node-0", "csi-controller-0")
+        log.write(b"after")
+    assert (pods / "reader/log").read_text() == "before during after"
+    with pytest.raises(OSError, match="Read-only"):
+        (pods / "reader/log").write_text("")
+    for name in ("writer", "reader"):
+        CsiClient(plugin / "csi.sock").unpublish(volume, f"/var/lib/kubelet/pods/{name}")
+    assert list(pods.iterdir()) == []
+    controller = CsiClient(release.pods["csi-controller-0"].volumes["socket"] / "csi.sock")
+    controller.snapshot(volume, "snapshot")
+    for claim in blocks("docs/operations/csi.md", "Claims", "yaml"):
+        run("kubectl", "create", "--filename=-", stdin=claim)
+
+
+def test_new_datanode_joins(release):
+    run("bash", "-ec", blocks(PAGE, "Add and remove datanodes")[0], cwd=CHECKOUT)
+    assert kubectl("get", "statefulset/ashlar-datanode", "--output=jsonpath={.spec.replicas}") == "4"
+    release.start("datanode-3")
+    release.until("it is registered", lambda: "/zone3" in release.ashlar("admin report"))
+
+
+@pytest.mark.parametrize(("name", "heading"), [("namenode-2", "A namenode has lost its volume"), ("datanode-2", "A datanode has lost its volume")])
+def test_lost_volume_is_replaced(release, name, heading):
+    pod = release.pods.pop(name)
+    pod.stop("KILL")
+    pod.lose_volume()
+    if name.startswith("namenode"):
+        release.follow(heading, slice(1))
+    release.start(name)
+    release.follow(heading, slice(-1, None))
+    assert_file_is_intact(release)

@@ -1,0 +1,70 @@
+"""The image and the compose file. Compose reads the file, and runc runs its services."""
+
+import json
+import os
+import shlex
+import shutil
+
+import pytest
+from commands import CHECKOUT, blocks, run, succeeds
+from sandbox import Container, ContainerSpec, Mount, Sandbox
+from stores import wait_until
+
+PAGE = "docs/operations/containers.md"
+
+
+@pytest.fixture(scope="module")
+def sandbox(tmp_path_factory):
+    with Sandbox(tmp_path_factory.mktemp("sandbox")) as made:
+        yield made
+
+
+def test_volume_of_another_user_is_named_and_usable_as_that_user(sandbox, tmp_path):
+    assert sandbox.configuration["User"] == "900:900"
+    (volume := tmp_path / "volume").mkdir(mode=0o755)
+    os.chown(volume, 1234, 1234)
+    arguments = shlex.split(blocks(PAGE, "One container")[0].replace("\\\n", "").partition(" ashlar ")[2])
+    spec = ContainerSpec(sandbox.configuration["Entrypoint"] + arguments, mounts=[Mount(volume, "/srv/ashlar")])
+    refused = Container(sandbox, sandbox.add_host(), "refused", spec)
+    assert refused.process.wait(120) == 1
+    assert "/srv/ashlar" in refused.log.read_text() and "permission denied" in refused.log.read_text()
+    spec.user = 1234
+    container = Container(sandbox, sandbox.add_host(), "quickstart", spec)
+    wait_until("the cluster is ready", lambda: "ashlar is ready" in container.log.read_text(), timeout=120)
+    run(*container.exec_command("ashlar", "fs", "--config=/srv/ashlar/client.toml", "put", "/etc/passwd", "/file"))
+    assert container.stop() == 0
+
+
+def test_compose_file_serves_s3_and_keeps_its_data(sandbox, tmp_path):
+    services = json.loads(run("docker-compose", "--file", CHECKOUT / "packaging/compose.yaml", "config", "--format=json"))["services"]
+
+    def start(name):
+        service, host = services[name], sandbox.add_host()
+        mounts = [Mount(tmp_path / volume["source"], volume["target"]) for volume in service["volumes"]]
+        for mount in mounts:
+            mount.source.mkdir(exist_ok=True)
+        command = [word.replace("$$", "$") for word in (service.get("entrypoint") or sandbox.configuration["Entrypoint"]) + service["command"]]
+        sandbox.publish(host, [name])
+        user = int(service["user"]) if "user" in service else None
+        return host, Container(sandbox, host, name, ContainerSpec(command, service.get("environment", {}), mounts, user))
+
+    for is_first in (True, False):
+        _, init = start("init")
+        assert init.process.wait(120) == 0, init.log.read_text()
+        running = {name: start(name) for name in services if name != "init"}
+        address, gateway = running["s3"]
+        url = f"http://{address}:9000"
+        wait_until("S3 responds", lambda: gateway.process.poll() is not None or succeeds("curl", "--noproxy", "*", url), timeout=180)
+        assert gateway.process.poll() is None, gateway.log.read_text()
+        commands = [line.partition(" exec s3 ")[2].split() for line in blocks(PAGE, "Compose")[0].splitlines() if " exec s3 " in line]
+        key = json.loads([run(*gateway.exec_command(*command)) for command in commands][-1])
+        s3 = ["curl", "--noproxy", "*", "-sS", "--fail-with-body", "--aws-sigv4", "aws:amz:us-east-1:s3", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+        s3 += ["--user", f"{key['access_key']}:{key['secret_key']}"]
+        if is_first:
+            run(*s3, "-X", "PUT", f"{url}/bucket")
+            run(*s3, "--upload-file", shutil.which("bash"), f"{url}/bucket/object")
+        run(*s3, "--output", tmp_path / "copy", f"{url}/bucket/object")
+        run("cmp", shutil.which("bash"), tmp_path / "copy")
+        for host, container in reversed(running.values()):
+            assert container.stop() == 0
+            sandbox.publish(host, [])

@@ -1,0 +1,142 @@
+"""Follows docs/operations/install.md in a clean Debian system with systemd. ASHLAR_DIST names the output of `make dist`, to test that."""
+
+import os
+import shutil
+import signal
+import subprocess
+import time
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from commands import ASHLAR, CHECKOUT, TOOLS, blocks, run
+from stores import wait_until
+
+PAGE = "docs/operations/install.md"
+LAST_RELEASE = "4af501f"
+# Packing is not what is tested, and takes long.
+os.environ["DPKG_DEB_COMPRESSOR_TYPE"] = "none"
+
+
+@pytest.fixture(scope="module")
+def dist(tmp_path_factory):
+    if "ASHLAR_DIST" in os.environ:
+        directory = Path(os.environ["ASHLAR_DIST"]).resolve()
+        run("sha256sum", "--check", "SHA256SUMS", cwd=directory)
+        return directory
+    directory = tmp_path_factory.mktemp("dist")
+    for script in ("deb.sh", "tar.sh"):
+        run(CHECKOUT / "packaging" / script, ASHLAR, directory)
+    return directory
+
+
+class Machine:
+    """A copy of the Debian system with the packages in the home directory of ann, who may use sudo."""
+
+    def __init__(self, directory, dist):
+        self.root = directory / "root"
+        for name in ("root", "upper", "work"):
+            (directory / name).mkdir()
+        run("mount", "-t", "overlay", "-o", f"lowerdir={TOOLS}/debian,upperdir={directory}/upper,workdir={directory}/work", "debian", self.root)
+        run("chroot", self.root, "useradd", "--create-home", "--shell=/bin/bash", "ann")
+        (self.root / "etc/sudoers.d/ann").write_text("Defaults !fqdn\nann ALL=(ALL) NOPASSWD: ALL\n")
+        for package in dist.glob("ashlar*"):
+            shutil.copy(package, self.root / "home/ann")
+        self.log = directory / "console"
+
+    @contextmanager
+    def booted(self):
+        # Its control groups are below one of its own, so that several machines can run at a time.
+        groups = [Path(path) / f"ashlar-test-{os.getpid()}" for path in ("/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd")]
+        groups = [group for group in groups if (group.parent / "cgroup.procs").exists()]
+        for group in groups:
+            group.mkdir()
+        enter = "".join(f"echo $$ >{group}/cgroup.procs; " for group in groups) + 'exec "$@"'
+        options = ["--boot", "--register=no", "--keep-unit", "--private-network", "--console=pipe", f"--machine=m{os.getpid()}"]
+        with self.log.open("w") as log:
+            command = ["sh", "-c", enter, "-", "systemd-nspawn", "--directory", self.root, *options]
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        try:
+            self.pid = wait_until("systemd has started", lambda: self.find_systemd(process), timeout=120)
+            self.shell("sudo systemctl is-system-running --wait || true")
+            yield self
+        finally:
+            process.send_signal(signal.SIGTERM)
+            process.wait(180)
+            run("find", *groups, "-depth", "-type", "d", "-delete")
+
+    def find_systemd(self, process):
+        assert process.poll() is None, self.log.read_text()
+        children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
+        return next((pid for pid in children if Path(f"/proc/{pid}/root/run/systemd/private").exists()), None)
+
+    def shell(self, script):
+        """Runs commands in a login shell of ann."""
+        try:
+            return run("nsenter", "--all", "--root", "--wd", f"--target={self.pid}", "runuser", "--login", "ann", "-c", f"set -e\n{script}")
+        except RuntimeError as error:
+            raise RuntimeError(f"{error}\n{run('journalctl', '--root', self.root, '--lines=12')}") from None
+
+    def follow(self, heading):
+        return "".join(self.shell(block) for block in blocks(PAGE, heading))
+
+
+@pytest.fixture
+def machine(tmp_path, dist):
+    return Machine(tmp_path, dist)
+
+
+def test_package_stores_a_file_and_keeps_it_through_reboot_and_purge(machine):
+    with machine.booted():
+        begun = time.monotonic()
+        machine.follow("Debian package")
+        assert machine.follow("A cluster on one host").endswith("hello\n")
+        print(f"from the package to a stored file: {time.monotonic() - begun:.0f} s")
+        assert blocks("README.md", "Install") == ["".join(blocks(PAGE, "Debian package") + blocks(PAGE, "A cluster on one host"))]
+        machine.follow("Gateways")
+        assert machine.shell("curl -s -o /dev/null -w '%{http_code}' 127.0.0.1:9000/bucket") in ("403", "404")
+        machine.shell('head -c 3M /dev/urandom >large && ashlar fs put large "/home/$USER/" && test -S /var/lib/ashlar/dn1/local.sock')
+        assert "libc6 (>= " in machine.shell("dpkg-query -W -f '${Depends}' ashlar")
+    with machine.booted():
+        machine.shell('ashlar fs cat "/home/$USER/large" | cmp - large')
+        assert "/var/lib/ashlar is not empty, and was kept" in machine.follow("Removal")
+        assert machine.shell("sudo systemctl list-units --no-legend --state=active 'ashlar*'; find /etc/systemd -name 'ashlar*'") == ""
+        machine.follow("Debian package")
+        machine.shell('sudo systemctl start ashlar-namenode@nn1 ashlar-datanode@dn1 && sudo ashlar admin wait')
+        machine.shell('ashlar fs cat "/home/$USER/large" | cmp - large')
+
+
+def test_upgrade_from_the_last_release_keeps_data_and_running_servers(machine, tmp_path):
+    (source := tmp_path / "release").mkdir()
+    run("sh", "-c", f"git -C {CHECKOUT} archive {LAST_RELEASE} packaging docs/operations CHANGELOG.md | tar -x", cwd=source)
+    run(source / "packaging/deb.sh", run(CHECKOUT / "scripts/released.sh", LAST_RELEASE).strip(), machine.root / "old")
+    (machine.root / "old/setup").write_text(blocks(source / "packaging/README.md", "Packages")[0].rpartition("ashlar admin status")[0])
+    admin = "sudo ashlar admin --config /etc/ashlar/client.toml"
+    with machine.booted():
+        machine.shell("sudo apt-get install --yes /old/ashlar_*.deb && sudo bash -e /old/setup")
+        machine.shell(f"until {admin} status; do sleep 1; done")
+        machine.shell("head -c 3M /dev/urandom >large && sudo ashlar fs --config /etc/ashlar/client.toml put large /large")
+        processes = "sudo systemctl show --property=MainPID 'ashlar-*' | sort"
+        before = machine.shell(processes)
+        assert "until you restart them" in machine.follow("Debian package")
+        assert machine.shell(processes) == before
+        machine.follow("Upgrade")
+        assert machine.shell(processes) != before
+        machine.shell("sudo ashlar fs cat /large | cmp - large")
+
+
+def test_archive_needs_no_root(machine):
+    unpack, start, use = blocks(PAGE, "Archive")
+    wait = "until grep -q 'ashlar is ready' output; do kill -0 $!; sleep 0.1; done"
+    assert "sudo" not in unpack + start + use
+    with machine.booted():
+        assert machine.shell(f"{unpack}\n{start.strip()} >output &\ntrap 'kill $!; wait' EXIT\n{wait}\n{use}") == "hello\n"
+
+
+@pytest.mark.skipif("ASHLAR_DIST" not in os.environ, reason="only `make dist` builds the client package")
+def test_client_package_has_no_servers_and_is_replaced_by_the_full_one(machine):
+    with machine.booted():
+        machine.follow("Client package")
+        machine.shell("ashlar fs --help && ! ashlar namenode --help && ! id ashlar")
+        machine.follow("Debian package")
+        machine.shell("ashlar namenode --help")
