@@ -92,7 +92,7 @@ fn wrong_lines_are_refused_as_usage() {
         ("ashlar fs mkdir -m 99 /a", ErrorKind::ValueValidation),
         ("ashlar quickstart --namenodes 2", ErrorKind::InvalidValue),
         ("ashlar quickstart --datanodes 0", ErrorKind::ValueValidation),
-        ("ashlar datanode", ErrorKind::MissingRequiredArgument),
+        ("ashlar csi --endpoint s", ErrorKind::MissingRequiredArgument),
         ("ashlar datanode -c f --set rack", ErrorKind::ValueValidation),
         ("ashlar fsls", ErrorKind::InvalidSubcommand),
     ] {
