@@ -86,8 +86,7 @@ pub(super) fn percent(part: u64, whole: u64) -> u64 {
 pub(super) fn age(age: Duration) -> String {
     let seconds = age.as_secs();
     match seconds {
-        0 => "now".to_owned(),
-        1..=119 => format!("{seconds} s"),
+        0..=119 => format!("{seconds} s"),
         120..=7_199 => format!("{} min", seconds / 60),
         7_200..=172_799 => format!("{} h", seconds / 3_600),
         _ => types::count(seconds / 86_400, "day", "days"),
@@ -134,7 +133,7 @@ mod tests {
         assert_eq!([0, 50, 100, 200].map(|part| percent(part, 200)), [0, 25, 50, 100]);
         assert_eq!((percent(7, 0), percent(u64::MAX, u64::MAX)), (0, 100));
         let ages = [0, 5, 119, 120, 7_200, 86_400, 172_800].map(|seconds| age(Duration::from_secs(seconds)));
-        assert_eq!(ages, ["now", "5 s", "119 s", "2 min", "2 h", "24 h", "2 days"]);
+        assert_eq!(ages, ["0 s", "5 s", "119 s", "2 min", "2 h", "24 h", "2 days"]);
         assert_eq!([0o755, 0o4640, 0o1777, 0].map(mode), ["rwxr-xr-x", "rwSr-----", "rwxrwxrwt", "---------"]);
         assert_eq!(moment(Timestamp::from_nanos(1_500_000_000_000_000_000)), "2017-07-14 02:40:00 UTC");
     }
