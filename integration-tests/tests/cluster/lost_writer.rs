@@ -138,3 +138,17 @@ async fn two_of_three_datanodes_die_in_a_block_and_the_write_goes_on() -> Result
     check_content(&mut client.open(&path()?).await?, PATTERN, 48 * PIECE as u64).await?;
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_is_released_when_its_last_block_cannot_be_finished() -> Result<()> {
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..options() }).await?;
+    let client = cluster.client().await?;
+    let mut writer = client.create(&path()?, CreateOptions::default()).await?;
+    writer.write(PATTERN.bytes(0, 3 << 20)).await?;
+    until("the block is on the datanode", async || holds_unfinished(&cluster.root().join("dn1"))).await?;
+    cluster.pause("dn1")?;
+    ensure!(writer.close().await.is_err(), "the block was finished without its datanode");
+    until("the file is released", async || Ok(!client.stat(&path()?).await?.writing)).await?;
+    cluster.resume("dn1")?;
+    cluster.finish(&[]).await
+}
