@@ -41,6 +41,11 @@ impl FrameReader {
             if let Some(frame) = parse(&mut self.buffer)? {
                 return Ok(Some(frame));
             }
+            if self.buffer.is_empty() {
+                // Most open streams are idle, and need no buffer meanwhile.
+                self.buffer = BytesMut::new();
+                self.stream.readable().await?;
+            }
             self.buffer.reserve(self.read_size / 2);
             match self.stream.read_buf(&mut self.buffer).await? {
                 0 if self.buffer.is_empty() => return Ok(None),
