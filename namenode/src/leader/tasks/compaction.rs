@@ -31,7 +31,7 @@ use crate::leader::session::LeaderSession;
 
 /// Extents looked at in one go.
 const PAGE: usize = 1000;
-/// A pass takes at most this part of the time, however many extents there are.
+/// The pause after a pass lasts at least this many times as long as its scans, however many extents there are.
 const SHARE: u32 = 20;
 /// Runs under way at a time, and found beyond these.
 const AT_ONCE: usize = 4;
@@ -52,8 +52,21 @@ pub(super) struct Compaction {
 
 struct Pass {
     started: Instant,
+    /// The time spent reading extents, without the waits for datanodes.
+    scan_time: Duration,
     after: Option<(InodeId, u64)>,
     planner: Planner,
+}
+
+impl Pass {
+    fn new(started: Instant) -> Self {
+        Self { started, scan_time: Duration::ZERO, after: None, planner: Planner::default() }
+    }
+
+    /// Returns when the next pass begins, if this one ends at `now`.
+    fn next_due(&self, now: Instant, interval: Duration) -> Instant {
+        (self.started + interval).max(now + self.scan_time.saturating_mul(SHARE))
+    }
 }
 
 struct Gathering {
@@ -125,7 +138,7 @@ impl Compaction {
     fn look_for_runs(&mut self, ctx: &Context) -> Result<(), ViewError> {
         let now = Instant::now();
         if self.pass.is_none() && now >= self.due && self.is_idle() {
-            self.pass = Some(Pass { started: now, after: None, planner: Planner::default() });
+            self.pass = Some(Pass::new(now));
         }
         let Some(pass) = self.pass.as_mut().filter(|_| self.waiting.len() < WAITING) else { return Ok(()) };
         let page = query::all_extents(&ctx.store.state().snapshot(), pass.after, PAGE)?;
@@ -133,11 +146,11 @@ impl Compaction {
             self.waiting.extend(pass.planner.next(*inode, *extent));
         }
         pass.after = page.last().map(|(inode, extent)| (*inode, extent.offset));
+        pass.scan_time += now.elapsed();
         if page.len() < PAGE {
             self.waiting.extend(pass.planner.end());
-            let took = pass.started.elapsed();
-            debug!(?took, "scan for short extents finished");
-            self.due = Instant::now() + ctx.settings.compaction.compaction_interval.max(took.saturating_mul(SHARE));
+            debug!(took = ?pass.scan_time, "scan for short extents finished");
+            self.due = pass.next_due(Instant::now(), ctx.settings.compaction.compaction_interval);
             self.pass = None;
         }
         Ok(())
@@ -306,4 +319,19 @@ fn sort(replicas: BTreeMap<StorageId, Option<Result<u32, String>>>) -> GatherRes
         }
     }
     (made, failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_scanning_postpones_the_next_pass() {
+        let start = Instant::now();
+        let next = |scan_seconds, pass_seconds| {
+            let pass = Pass { scan_time: Duration::from_secs(scan_seconds), ..Pass::new(start) };
+            (pass.next_due(start + Duration::from_secs(pass_seconds), Duration::from_secs(60)) - start).as_secs()
+        };
+        assert_eq!([next(0, 0), next(1, 30), next(1, 600), next(100, 100)], [60, 60, 620, 2100]);
+    }
 }
