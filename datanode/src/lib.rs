@@ -30,6 +30,7 @@ mod node;
 mod pace;
 mod probe;
 mod pull;
+mod range;
 mod replica;
 mod scrub;
 mod server;

@@ -1,11 +1,15 @@
-//! Keeps what may take its time to so many bytes in a second, however many do it at once.
+//! A rate limit in bytes per second that concurrent transfers share.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Who takes a turn waits until the bytes of all who took one before have had their time.
+/// A transfer may begin this much before its turn. A sleep lasts at least one tick of the timer, a millisecond, so sleeping
+/// before each small transfer would limit the number of transfers instead of their bytes.
+const MAX_LEAD: Duration = Duration::from_millis(5);
+
+/// Delays each transfer until the earlier ones have used their share of time.
 #[derive(Debug)]
 pub(crate) struct Pace {
     until: Mutex<Instant>,
@@ -29,8 +33,11 @@ impl Pace {
     /// Waits for the turn of so many bytes; at rate 0 there is nothing to wait for.
     pub(crate) async fn wait(&self, bytes: u64, rate: u64) {
         if rate > 0 {
-            let begins = self.turn(Instant::now(), bytes, rate);
-            tokio::time::sleep_until(begins).await;
+            let now = Instant::now();
+            let delay = (self.turn(now, bytes, rate) - now).saturating_sub(MAX_LEAD);
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
         }
     }
 }
@@ -48,5 +55,14 @@ mod tests {
         assert_eq!(turns, [after(0), after(1000), after(1500)]);
         assert_eq!(pace.turn(after(9000), 1, 1000), after(9000));
         assert_eq!(pace.turn(after(9000), 1, 1000), after(9001));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn small_transfers_reach_the_rate_and_do_not_exceed_it() {
+        let (pace, start) = (Pace::new(), Instant::now());
+        for _ in 0..8192 {
+            pace.wait(4096, 32 << 20).await;
+        }
+        assert!((990..=1000).contains(&start.elapsed().as_millis()), "{:?}", start.elapsed());
     }
 }

@@ -1,19 +1,24 @@
-//! Pulls bytes of a replica from another node.
+//! Appends a part of an existing block to a new replica.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use transfer::{Frame, Read, ReadError, Reader};
+use transfer::{Control, Failed, Frame, Read, ReadError, Reader};
 use types::token::Token;
 use types::{BlockId, BlockOffset, ByteSize, Code, ErrorKind, GenStamp, StorageId};
 
 use crate::connection::{Connection, ConnectionError};
 use crate::making::Making;
 use crate::node::Node;
+use crate::range::reply_to;
 use crate::source::Source;
+use crate::store::{StoreError, Volume};
 
 /// A source that sends nothing for so long is given up.
 const SOURCE_DEADLINE: Duration = Duration::from_secs(30);
+/// A part of at most this length is read from a local replica if there is one. A connection would cost more than the read.
+const MAX_LOCAL_PART: ByteSize = ByteSize::kib(256);
 
 /// Bytes of a block that several nodes have.
 #[derive(Debug, Clone)]
@@ -69,7 +74,9 @@ pub(crate) async fn pull(node: &Node, part: &Part, rate: u64, making: &mut Makin
     let mut bad_sources = Vec::new();
     let mut pulled = 0;
     let mut last = (Code::NoSuchBlock, format!("no source is specified for {}", part.block));
-    for source in &part.sources {
+    let mut sources: Vec<_> = part.sources.iter().collect();
+    sources.sort_by_key(|source| local_volume(node, part, source).is_none());
+    for source in sources {
         match pull_from(node, part, *source, rate, &mut pulled, making).await {
             Ok(()) => return Pulled { result: Ok(()), bad_sources },
             Err(PullError::Own(code, reason)) => {
@@ -100,34 +107,72 @@ async fn pull_from(
     if *pulled == part.length.get() {
         return Ok(());
     }
-    let mut reader = Reader::new(Read {
+    let request = Read {
         block: part.block,
         generation: part.generation,
         storage: source.storage,
         offset: BlockOffset::new(part.offset + *pulled),
         length: ByteSize::new(part.length.get() - *pulled),
         token: part.token.clone(),
-    });
+    };
+    let mut reader = Reader::new(request.clone());
+    if let Some(volume) = local_volume(node, part, &source) {
+        for frame in read_local(volume, request).await? {
+            *pulled += append(node, part, rate, &mut reader, frame, making).await?;
+        }
+        return Ok(());
+    }
     let mut connection = node.peers.open(source.peer).await?;
     connection.writer.send(&reader.request()).await?;
     while !reader.is_done() {
         let frame = next(&mut connection).await?;
-        let piece = if let Frame::Piece(piece) = &frame { Some((piece.words.clone(), piece.data.len())) } else { None };
-        let Some(bytes) = reader.handle(frame)? else { continue };
-        let length = bytes.len() as u64;
-        node.pace.wait(length, rate).await;
-        node.throttle(length).await;
-        // Checksums depend on the block, so compaction cannot keep them.
-        let appended = match piece.filter(|(_, length)| making.block() == part.block && *length == bytes.len()) {
-            Some((words, _)) => making.append_with_checksums(bytes, words).await,
-            None => making.append(bytes).await,
-        };
-        appended.map_err(|(code, reason)| PullError::Own(code, reason))?;
-        *pulled += length;
-        node.metrics.copied.inc_by(length);
+        *pulled += append(node, part, rate, &mut reader, frame, making).await?;
     }
     node.peers.keep(source.peer, connection);
     Ok(())
+}
+
+/// Verifies a frame, appends its data, and returns the length of that.
+async fn append(
+    node: &Node,
+    part: &Part,
+    rate: u64,
+    reader: &mut Reader,
+    frame: Frame,
+    making: &mut Making,
+) -> Result<u64, PullError> {
+    let piece = if let Frame::Piece(piece) = &frame { Some((piece.words.clone(), piece.data.len())) } else { None };
+    let Some(bytes) = reader.handle(frame)? else { return Ok(0) };
+    let length = bytes.len() as u64;
+    node.pace.wait(length, rate).await;
+    node.throttle(length).await;
+    // Checksums depend on the block, so compaction cannot keep them.
+    let appended = match piece.filter(|(_, length)| making.block() == part.block && *length == bytes.len()) {
+        Some((words, _)) => making.append_with_checksums(bytes, words).await,
+        None => making.append(bytes).await,
+    };
+    appended.map_err(|(code, reason)| PullError::Own(code, reason))?;
+    node.metrics.copied.inc_by(length);
+    Ok(length)
+}
+
+fn local_volume<'a>(node: &'a Node, part: &Part, source: &Source) -> Option<&'a Arc<Volume>> {
+    node.volumes.get(&source.storage).filter(|_| part.length <= MAX_LOCAL_PART)
+}
+
+/// Returns the frames that this node would send for a request.
+async fn read_local(volume: &Arc<Volume>, request: Read) -> Result<[Frame; 2], PullError> {
+    let (on_disk, storage) = (Arc::clone(volume), request.storage);
+    let read = volume.disk.run(move || {
+        let replica = on_disk.open_replica(request.block, request.generation)?;
+        let reply = reply_to(&request, replica.extent.length, replica.complete);
+        let piece = replica.piece(reply.offset, reply.length.get())?;
+        Ok::<_, StoreError>([Frame::Control(Control::ReadReply(reply)), Frame::Piece(piece)])
+    });
+    let read =
+        timeout(SOURCE_DEADLINE, read).await.map_err(|_| ConnectionError::TimedOut { what: "reading a replica" })?;
+    let frames = read.map_err(|gone| ReadError::Failed(Failed::new(storage, Code::Io, gone)))?;
+    Ok(frames.map_err(|error| error.into_read_error(storage))?)
 }
 
 async fn next(connection: &mut Connection) -> Result<Frame, ConnectionError> {

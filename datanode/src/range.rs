@@ -5,7 +5,7 @@ use types::checksum::CHUNK;
 use types::{BlockOffset, ByteSize};
 
 /// Returns the reply that covers the requested chunks of a block of `total` bytes.
-pub(super) fn reply_to(request: &Read, total: u64, complete: bool) -> ReadReply {
+pub(crate) fn reply_to(request: &Read, total: u64, complete: bool) -> ReadReply {
     let chunk = CHUNK as u64;
     let wanted = request.offset.get().saturating_add(request.length.get());
     let start = request.offset.get() - request.offset.get() % chunk;

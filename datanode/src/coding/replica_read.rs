@@ -1,7 +1,6 @@
 //! Reads verified chunks and their checksums from one replica, on this datanode or on another.
 
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -111,20 +110,12 @@ async fn read_remote(
 
 async fn read_local(volume: &Arc<Volume>, request: Read, expected: u64) -> Result<Piece, SourceError> {
     let Read { block, generation, storage, offset, length, .. } = request;
-    let failed = move |error: StoreError| {
-        let code = if error.is_damage() { Code::Corrupt } else { error.code() };
-        ReadError::Failed(Failed::new(storage, code, error))
-    };
+    let failed = move |error: StoreError| error.into_read_error(storage);
     let on_disk = Arc::clone(volume);
     let read = volume.disk.run(move || {
         let replica = on_disk.open_replica(block, generation).map_err(failed)?;
         check_length(replica.extent.length, expected)?;
-        let (mut words, mut data) = (Vec::new(), vec![0; length.get() as usize]);
-        replica
-            .words(offset.get(), length.get(), &mut words)
-            .and_then(|()| replica.file.read_exact_at(&mut data, replica.data(offset.get())))
-            .map_err(|source| failed(StoreError::Io { action: "reading a replica", source }))?;
-        let piece = Piece { offset, words: words.into(), data: data.into() };
+        let piece = replica.piece(offset, length.get()).map_err(failed)?;
         piece.verify(block).map_err(ReadError::Corrupt)?;
         Ok(piece)
     });

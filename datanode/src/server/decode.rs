@@ -6,10 +6,10 @@ use tokio::time::timeout;
 use tracing::warn;
 use transfer::{ALIVE_EVERY, Alive, Control, Failed, Piece, Read};
 
-use super::range::reply_to;
 use crate::coding::{DecodeError, DecodedRead};
 use crate::connection::{Connection, ConnectionError};
 use crate::node::Node;
+use crate::range::reply_to;
 
 #[derive(Debug, thiserror::Error)]
 enum ServeError {

@@ -2,7 +2,6 @@
 
 mod decode;
 mod local;
-mod range;
 mod read;
 mod setup_progress;
 mod write;

@@ -17,10 +17,10 @@ use transfer::{Control, Failed, Piece, Read};
 use types::token::Right;
 use types::{BlockOffset, Code, StorageId};
 
-use super::range::reply_to;
 use super::{Next, decode};
 use crate::connection::{Connection, ConnectionError, SEND_DEADLINE};
 use crate::node::Node;
+use crate::range::reply_to;
 use crate::store::{Readable, StoreError, Volume};
 
 /// One job of a disk thread sends at most this much, so that reads take turns.

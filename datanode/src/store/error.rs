@@ -1,6 +1,7 @@
 use std::io;
 
-use types::{ByteSize, Code, GenStamp};
+use transfer::{Failed, ReadError};
+use types::{ByteSize, Code, GenStamp, StorageId};
 
 use crate::replica::HeaderError;
 
@@ -38,6 +39,12 @@ impl StoreError {
             Self::Io { source, .. } if is_full(source) => Code::NoSpace,
             Self::Io { .. } => Code::Io,
         }
+    }
+
+    /// Converts the error of a local read into the one that a reader of another node's replica handles.
+    pub(crate) fn into_read_error(self, storage: StorageId) -> ReadError {
+        let code = if self.is_damage() { Code::Corrupt } else { self.code() };
+        ReadError::Failed(Failed::new(storage, code, self))
     }
 
     /// Whether the replica's own bytes are at fault, rather than the request.

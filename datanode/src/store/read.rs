@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use transfer::Extent;
+use transfer::{Extent, Piece};
 use types::checksum::chunks_in;
-use types::{BlockId, GenStamp};
+use types::{BlockId, BlockOffset, GenStamp};
 
 use super::StoreError;
 use super::error::during;
@@ -49,6 +49,15 @@ impl Readable {
             words[last..].copy_from_slice(&word.to_le_bytes());
         }
         Ok(())
+    }
+
+    /// Reads a range with its words, without verifying it. It starts at a chunk and ends at one or at the end.
+    pub(crate) fn piece(&self, offset: BlockOffset, length: u64) -> Result<Piece, StoreError> {
+        let (mut words, mut data) = (Vec::new(), vec![0; length as usize]);
+        self.words(offset.get(), length, &mut words)
+            .and_then(|()| self.file.read_exact_at(&mut data, self.data(offset.get())))
+            .map_err(during("reading a replica"))?;
+        Ok(Piece { offset, words: words.into(), data: data.into() })
     }
 }
 

@@ -383,6 +383,25 @@ async fn a_replica_is_gathered_of_parts_of_others_around_a_damaged_source() {
     assert_eq!(good.complete().len(), 2);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_prefers_a_local_replica_and_reports_its_damage() {
+    let namenode = Namenode::start().await;
+    let [remote, local, _] = &three(&namenode).await;
+    let content = content(100_000);
+    write(block(1), Level::Close, vec![remote.hop(), local.hop()], &content).await;
+    let file = File::options().write(true).open(&local.complete()[0]).expect("opens");
+    let data = file.metadata().expect("a size").len() - content.len() as u64;
+    file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
+
+    let pieces = [(1, 4095, 2), (1, 49_990, 20), (1, 99_000, 1000)];
+    let result = gathered(&namenode, local, gather(&[remote, local], local, &pieces)).await;
+    assert_eq!(result.error, None);
+    let expected = [&content[4095..4097], &content[49_990..50_010], &content[99_000..]].concat();
+    assert!(read(local, block(9), 1, 0, expected.len() as u64).await.expect("reads") == expected);
+    let reported: Vec<_> = result.gathered.expect("a result").bad.into_iter().map(|replica| replica.storage).collect();
+    assert_eq!(reported, [local.storage.as_bytes()]);
+}
+
 /// Invariant 2.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deposed_leader_is_not_obeyed() {
