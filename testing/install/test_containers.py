@@ -6,7 +6,7 @@ import shlex
 import shutil
 
 import pytest
-from commands import CHECKOUT, blocks, run, succeeds
+from commands import ASHLAR, CHECKOUT, blocks, run, succeeds
 from sandbox import Container, ContainerSpec, Mount, Sandbox
 from stores import wait_until
 
@@ -17,6 +17,19 @@ PAGE = "docs/operations/containers.md"
 def sandbox(tmp_path_factory):
     with Sandbox(tmp_path_factory.mktemp("sandbox")) as made:
         yield made
+
+
+def test_build_context_has_all_sources_and_no_cluster(tmp_path):
+    checkout, context = tmp_path / "checkout", tmp_path / "context"
+    run("git", "checkout-index", "--all", f"--prefix={checkout}/", cwd=CHECKOUT)
+    shutil.copy(CHECKOUT / ".dockerignore", checkout)
+    run(ASHLAR, "init", checkout / "my-cluster", "--keys")
+    (recipe := tmp_path / "Dockerfile").write_text("FROM scratch\nCOPY . /\n")
+    buildah = ["buildah", f"--root={tmp_path}/storage", f"--runroot={tmp_path}/run", "--storage-driver=vfs"]
+    run(*buildah, "build", "--isolation=chroot", f"--file={recipe}", f"--output={context}", checkout)
+    sources = run("git", "ls-files", "*.rs", "*.proto", "*Cargo.toml", "Cargo.lock", "gateways/web", cwd=CHECKOUT).splitlines()
+    assert [name for name in sources if not (context / name).exists()] == []
+    assert not (context / "my-cluster").exists()
 
 
 def test_volume_of_another_user_is_named_and_usable_as_that_user(sandbox, tmp_path):
