@@ -198,6 +198,7 @@ def small(cluster: Cluster, copies: int) -> None:
     report(f"{kind}.stripes", "stripes", [sum(found["count"] for found in cluster.status()["erasure_coding"]["stripes"])])
     for role, before in memory[0].items():
         report(f"{kind}.{role}.before", "MiB", [before])
+        report(f"{kind}.{role}.peak_of_first_half", "MiB", [max(sample[role] for sample in memory[: len(memory) // 2 + 1])])
         report(f"{kind}.{role}.peak", "MiB", [max(sample[role] for sample in memory)])
 
 
