@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use client::{Client, Config, CreateOptions};
 use integration_tests::{Cluster, Direction, Options, Pattern, Wire, check_content, until};
 use serde_json::Value;
-use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 use types::{ByteSize, Path};
 
 const LENGTH: usize = 3 << 20;
@@ -29,9 +29,14 @@ impl Wired {
     async fn start(way: Direction) -> Result<Self> {
         let (mut options, mut wires) = (Options { namenodes: 1, ..Options::default() }.fast_repair(), Vec::new());
         let every: Vec<_> = CLEAN.into_iter().map(|every| Arc::new(AtomicU64::new(every))).collect();
+        let mut reservations = Vec::new();
         for (name, every) in NAMES.into_iter().zip(&every) {
-            // A port that is free now: whoever is given it next would have to be very quick.
-            let target = TcpListener::bind("127.0.0.1:0").await?.local_addr()?;
+            // The kernel assigns this port to no other socket, but the datanode can listen on it.
+            let reservation = TcpSocket::new_v4()?;
+            reservation.set_reuseaddr(true)?;
+            reservation.bind(([127, 0, 0, 1], 0).into())?;
+            let target = reservation.local_addr()?;
+            reservations.push(reservation);
             let wire = Wire::to(target, way, Arc::clone(every)).await?;
             options = options.set(name, format!("datanode.listen={target}"));
             options = options.set(name, format!("datanode.advertise={}", wire.address));
