@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, Config, CreateOptions};
-use integration_tests::{Cluster, Direction, Options, Pattern, Wire, check_content, until};
+use integration_tests::{Cluster, Direction, Options, Pattern, ReservedPort, Wire, check_content, until};
 use serde_json::Value;
-use tokio::net::TcpSocket;
 use types::{ByteSize, Path};
 
 const LENGTH: usize = 3 << 20;
@@ -31,11 +30,8 @@ impl Wired {
         let every: Vec<_> = CLEAN.into_iter().map(|every| Arc::new(AtomicU64::new(every))).collect();
         let mut reservations = Vec::new();
         for (name, every) in NAMES.into_iter().zip(&every) {
-            // The kernel assigns this port to no other socket, but the datanode can listen on it.
-            let reservation = TcpSocket::new_v4()?;
-            reservation.set_reuseaddr(true)?;
-            reservation.bind(([127, 0, 0, 1], 0).into())?;
-            let target = reservation.local_addr()?;
+            let reservation = ReservedPort::new()?;
+            let target = reservation.address;
             reservations.push(reservation);
             let wire = Wire::to(target, way, Arc::clone(every)).await?;
             options = options.set(name, format!("datanode.listen={target}"));

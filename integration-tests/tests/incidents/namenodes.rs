@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use client::AppendOptions;
-use integration_tests::{Cluster, Options, binary, manual, no_disks_here, skipped, until};
+use integration_tests::{Cluster, Options, ReservedPort, binary, manual, no_disks_here, skipped, until};
 use serde_json::Value;
 use types::Path;
 
@@ -55,7 +55,8 @@ async fn wrong_port(cluster: &Cluster) -> Result<()> {
     }
     ensure!(begun.elapsed() < Duration::from_secs(30), "this needs no patience: {:?}", begun.elapsed());
 
-    let unused = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let port = ReservedPort::new()?;
+    let unused = port.address;
     let file = cluster.root().join("wrong.toml");
     fs::write(&file, format!("namenodes = [\"{unused}\"]\n[client]\nop_timeout = \"4s\"\n"))?;
     let file = file.to_str().context("a plain name")?;
@@ -225,7 +226,8 @@ async fn grow(cluster: &mut Cluster) -> Result<()> {
     let (home, key) = (cluster.root().join("nn5"), cluster.root().join("secrets.key"));
     let [home, key] = [&home, &key].map(|path| path.to_str().expect("a plain name"));
     let seed = cluster.address("nn1")?;
-    let address = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+    let port = ReservedPort::new()?;
+    let address = port.address.to_string();
     let values = [
         ("/srv/ashlar", home),
         ("127.0.0.1:8020", &seed),
