@@ -96,6 +96,15 @@ impl Directory {
         Self { since: None, news: 0, moved: 0, used, refused: None, names: HashMap::new(), listed: None }
     }
 
+    /// Removes a name, and returns its inode. The table shrinks: [`KEPT`] bounds the names, not the capacity of all tables.
+    fn remove_name(&mut self, name: &[u8]) -> Option<InodeId> {
+        let inode = self.names.remove(name)?;
+        if self.names.len() * 4 <= self.names.capacity() {
+            self.names.shrink_to(self.names.len() * 2);
+        }
+        Some(inode)
+    }
+
     /// Whether it is watched, or will not be for a while.
     pub(super) fn is_decided(&self) -> bool {
         self.since.is_some() || self.refused.is_some()
@@ -340,7 +349,7 @@ impl State {
     /// Takes a name out of what is kept. Gives what it stood for.
     pub(super) fn drop_name(&mut self, slot: &Slot) -> Option<InodeId> {
         self.prefetched.drop_name(slot);
-        let inode = self.directories.get_mut(&slot.directory)?.names.remove(slot.name.as_slice())?;
+        let inode = self.directories.get_mut(&slot.directory)?.remove_name(&slot.name)?;
         self.kept -= 1;
         self.nodes.remove(&inode);
         Some(inode)
@@ -387,7 +396,7 @@ impl State {
         self.prefetched.drop_inode(inode);
         if let Some(node) = self.nodes.remove(&inode)
             && let Some(directory) = self.directories.get_mut(&node.directory)
-            && directory.names.remove(&node.name).is_some()
+            && directory.remove_name(&node.name).is_some()
         {
             self.kept -= 1;
         }

@@ -394,6 +394,26 @@ fn the_oldest_names_make_room_for_others() {
     assert_eq!(note(&mut state, 4), (true, true));
 }
 
+/// Invariant 5.
+#[test]
+fn dropped_and_forgotten_names_release_their_memory() {
+    let removals: [fn(&mut State, u64); 2] = [
+        |state, number| assert!(state.drop_name(&slot(&number.to_string())).is_some()),
+        |state, number| state.forget(InodeId::new(100 + number), 1),
+    ];
+    for remove in removals {
+        let mut state = watched(&[DIRECTORY]);
+        let ticket = now(&state);
+        for number in 0..1000 {
+            let file = attributes(InodeId::new(100 + number), Kind::File, 1);
+            grant(&mut state, ticket, &slot(&number.to_string()), &file);
+        }
+        (1..1000).for_each(|number| remove(&mut state, number));
+        assert!(state.is_file(&slot("0")));
+        assert!(state.directories[&DIRECTORY].names.capacity() < 8);
+    }
+}
+
 #[test]
 fn attributes_are_known_until_this_mount_or_another_changes_them() {
     let mut state = watched(&[DIRECTORY]);
