@@ -4,6 +4,9 @@ use libmimalloc_sys::{mi_option_set, mi_option_t};
 
 /// What one thread allocates, another frees here: requests, replies and packets cross threads. With the C library's
 /// allocator, a cluster on two cores makes and removes a fifth fewer files per second.
+///
+/// The feature `override` also replaces `malloc` for RocksDB. glibc keeps an arena for each thread, and each arena keeps the largest share
+/// of the block cache and the write buffers that it ever held.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,4 @@
-//! A datanode has so much memory and no more.
+//! The memory of the servers is bounded.
 
 use std::fs;
 use std::path::PathBuf;
@@ -100,4 +100,21 @@ async fn many_writers_do_not_take_a_datanode_beyond_its_memory() -> Result<()> {
     }
     client.close().await?;
     cluster.finish(&[]).await
+}
+
+/// With an arena of glibc for each thread, RocksDB's memory grows beyond its cache and write buffers.
+#[tokio::test(flavor = "multi_thread")]
+async fn namenode_has_no_glibc_arenas() -> Result<()> {
+    const ARENA: u64 = 64 << 20;
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let maps = fs::read_to_string(format!("/proc/{}/maps", cluster.pid("nn1")?))?;
+    // An arena reserves an aligned range, whose unused end is inaccessible.
+    let is_arena = |line: &&str| {
+        let Some((range, "---p 00000000 00:00 0")) = line.trim_end().split_once(' ') else { return false };
+        let bounds: Vec<u64> = range.split('-').filter_map(|bound| u64::from_str_radix(bound, 16).ok()).collect();
+        matches!(bounds[..], [start, end] if end % ARENA == 0 && (ARENA / 2..ARENA).contains(&(end - start)))
+    };
+    let arenas: Vec<&str> = maps.lines().filter(is_arena).collect();
+    ensure!(arenas.is_empty(), "{arenas:#?}");
+    Ok(())
 }
