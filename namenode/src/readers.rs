@@ -98,7 +98,8 @@ impl Reader {
             // Taken before the snapshot, which is therefore at least so far.
             let applied = self.progress.applied.get();
             let state = self.store.state();
-            let snapshot = Recent::new(state.snapshot());
+            let frozen = state.snapshot();
+            let snapshot = Recent::new(&frozen);
             let classes = &*self.datanodes.classes();
             let (mut results, ancestry) = (QueryResults::default(), AncestryCache::default());
             for (tag, query, principal) in queries {
@@ -123,6 +124,7 @@ impl Reader {
                 }
             }
             drop(snapshot);
+            drop(frozen);
             drop(state);
             answered(results);
         }

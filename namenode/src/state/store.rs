@@ -37,6 +37,8 @@ const APPLIED: &[u8] = b"applied";
 /// Memory for writes that are not flushed yet, of which there may be [`WRITE_BUFFERS`] on their way to disk.
 const WRITE_BUFFER: usize = 64 << 20;
 const WRITE_BUFFERS: i32 = 3;
+/// The share of a write buffer for its Bloom filter. Most rows that a command looks up are not in the buffer, and searching it is slow.
+const WRITE_BUFFER_FILTER: f64 = 0.02;
 /// A part of an index or of a filter, which the cache takes in by itself.
 const INDEX_PART: usize = 4 << 10;
 /// A file in which so many of so many rows in succession are deletions is compacted before its turn: a scan passes over
@@ -205,6 +207,8 @@ fn family_options(cache: &Cache) -> Options {
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_size(WRITE_BUFFER);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
+    options.set_memtable_prefix_bloom_ratio(WRITE_BUFFER_FILTER);
+    options.set_memtable_whole_key_filtering(true);
     options.add_compact_on_deletion_collector_factory(DELETIONS.1, DELETIONS.0, DELETED_PART);
     options
 }

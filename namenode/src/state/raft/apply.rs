@@ -18,7 +18,7 @@ use crate::member::failure::Failures;
 use crate::member::progress::Progress;
 use crate::metrics::Metrics;
 use crate::queue::{Receiver, Sender};
-use crate::state::store::Store;
+use crate::state::store::{Recent, Store};
 
 /// Tasks that wait; past it the raft thread waits too.
 pub(super) const TASKS: usize = 1024;
@@ -107,7 +107,9 @@ impl Applier {
 
     /// Applies entries as one batch of the store, then answers who waits.
     fn apply(&mut self, entries: Vec<Committed<ProposalCallback>>) -> Result<(), String> {
-        let mut overlay = Overlay::new(&*self.store);
+        // Only this thread changes the store, and only after the batch.
+        let stored = Recent::new(&*self.store);
+        let mut overlay = Overlay::new(&stored);
         // Who begins to watch from now on is answered after this batch, which is committed already, and reads its changes.
         let any = self.observer.is_watched();
         let (observer, mut changed) = (&self.observer, Vec::new());

@@ -1,4 +1,4 @@
-//! Rows that were just read. Queries that are answered together go through the same directories again and again.
+//! A cache of rows that were just read. The queries or commands of one batch resolve the same directories many times.
 //!
 //! 1. It stands before a state that does not change: what was read once stays right.
 //! 2. It has a bound: [`SLOTS`] rows of at most [`KEPT`] bytes each.
@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hasher};
 
 use namespace::view::{Page, Row, View, ViewError};
 
-const SLOTS: usize = 64;
+const SLOTS: usize = 256;
 /// A larger row is a file with content in it, which is hardly asked for twice at a time.
 const KEPT: usize = 512;
 
@@ -20,19 +20,19 @@ struct Kept {
 
 /// A state, and what was last read of it. A row has one slot by its key, and drives out what was there.
 #[derive(Debug)]
-pub(crate) struct Recent<V> {
-    view: V,
+pub(crate) struct Recent<'a, V> {
+    view: &'a V,
     slots: RefCell<Vec<Option<Kept>>>,
 }
 
-impl<V: View> Recent<V> {
-    pub(crate) fn new(view: V) -> Self {
+impl<'a, V: View> Recent<'a, V> {
+    pub(crate) fn new(view: &'a V) -> Self {
         let slots = RefCell::new(std::iter::repeat_with(|| None).take(SLOTS).collect());
         Self { view, slots }
     }
 }
 
-impl<V: View> View for Recent<V> {
+impl<V: View> View for Recent<'_, V> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         let mut hasher = DefaultHasher::new();
         hasher.write(key);
@@ -72,7 +72,7 @@ mod tests {
         reads: Cell<usize>,
     }
 
-    impl View for &Counted {
+    impl View for Counted {
         fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
             self.reads.set(self.reads.get() + 1);
             Ok(self.rows.get(key).cloned())
