@@ -48,7 +48,8 @@ impl fmt::Display for Printable<'_> {
 pub fn printable_json(json: &str) -> Cow<'_, str> {
     // Below the space, JSON has only white space between values.
     let is_left = |character| character >= ' ' && needs_escape(character);
-    if !json.contains(is_left) {
+    let is_plain_ascii = json.is_ascii() && !json.contains('\x7f');
+    if is_plain_ascii || !json.contains(is_left) {
         return json.into();
     }
     let escape = |character| match is_left(character) {
@@ -82,6 +83,7 @@ mod tests {
 
     #[test]
     fn json_keeps_its_white_space() {
+        assert_eq!(printable_json("\"a\x7f\""), "\"a\\u007f\"");
         assert_eq!(printable_json("[\n\"é\u{7f}\u{9b}\u{202e}\"]"), "[\n\"é\\u007f\\u009b\\u202e\"]");
     }
 
