@@ -254,8 +254,13 @@ impl Client {
 
     /// Returns one page of the ranges of a file that hold data, starting at `offset`. The gaps are holes.
     pub async fn extents(&self, at: impl Into<Place>, offset: u64) -> Result<ExtentMap, Error> {
+        self.extents_up_to(at, offset, u32::MAX).await
+    }
+
+    /// Like [`Self::extents`], but returns at most `limit` ranges; a limit of 0 counts as 1. A short page takes less time.
+    pub async fn extents_up_to(&self, at: impl Into<Place>, offset: u64, limit: u32) -> Result<ExtentMap, Error> {
         let at = &at.into();
-        let op = Op::Extents(v1::Extents { place: Some(wire::place(at)), offset, limit: 0 });
+        let op = Op::Extents(v1::Extents { place: Some(wire::place(at)), offset, limit: limit.max(1) });
         let map = match self.0.metadata.call(op, Scope::Read).await {
             Ok((v1::reply::Result::ExtentMap(map), _)) => extent_map(map),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),

@@ -16,6 +16,8 @@ use crate::model::flags::Flags;
 
 /// What one call copies at most: the reply counts in 32 bits.
 const MAX_COPY: u64 = 1 << 30;
+/// The extents in the first page of a seek, which usually has the result, and the factor by which later pages grow.
+const SEEK_EXTENTS: u32 = 8;
 
 fn signed(offset: u64) -> i64 {
     i64::try_from(offset).expect("files are shorter than 2^63")
@@ -340,8 +342,10 @@ impl Files {
     pub(crate) async fn seek(&self, handle: FileHandle, offset: i64, whence: i32) -> Result<i64, Failure> {
         let file = &self.handle(handle)?.file;
         let mut at = u64::try_from(offset).map_err(|_| Errno::ENXIO)?;
+        let mut limit = SEEK_EXTENTS;
         loop {
-            let map = file.extents(at).await?;
+            let map = file.extents(at, limit).await?;
+            limit = limit.saturating_mul(SEEK_EXTENTS);
             let length = map.attributes.length.get();
             if at >= length {
                 return Err(Errno::ENXIO.into());

@@ -173,7 +173,7 @@ impl Disk {
     }
 
     pub(crate) async fn allocation(&self, offset: u64, length: u32) -> Result<Vec<AllocationExtent>, RequestError> {
-        let map = self.file.extents(offset).await.map_err(|error| self.failed(&error))?;
+        let map = self.file.extents(offset, u32::MAX).await.map_err(|error| self.failed(&error))?;
         Ok(allocation::describe(offset..offset + u64::from(length), &map.data, !map.more))
     }
 

@@ -230,10 +230,12 @@ fn located(
         range.from = key;
     }
     let (mut found, mut decoders) = (Vec::new(), BTreeMap::new());
+    // Two more than the limit: the extent before the range, and the one that shows where the result ends.
+    let rows = limit.saturating_add(2).min(EXTENT_PAGE);
     loop {
-        let page = view.page(&range, EXTENT_PAGE)?;
+        let page = view.page(&range, rows)?;
         let Some((last, _)) = page.last() else { return Ok((found, end)) };
-        let more = page.len() == EXTENT_PAGE;
+        let more = page.len() == rows;
         range = range.after(last.clone());
         for (key, value) in page {
             let offset = key::offset_of(&key)?;

@@ -103,6 +103,12 @@ os.ftruncate(file, MIB)
 tell('grown', map_of, file)
 print(sum_of(os.pread(file, 2 * MIB, 0)))
 tell('position after a failed lseek', lambda: (os.lseek(file, 7, os.SEEK_SET), os.lseek(file, 0, os.SEEK_CUR)))
+# Each close stores an extent, and a seek needs several pages of them to find the hole.
+for at in reversed(range(256 * KIB, 576 * KIB, 4 * KIB)):
+    writer = opened('sparse', RW)
+    os.pwrite(writer, b'y' * 4 * KIB, at)
+    os.close(writer)
+tell('adjacent extents', map_of, file)
 
 print('blocks')
 

@@ -43,10 +43,10 @@ impl BufferedFile {
         self.change(clear_suid, clone).await.map(drop)
     }
 
-    /// Returns the ranges that hold data, from `offset` on.
-    pub async fn extents(self: &Arc<Self>, offset: u64) -> Result<ExtentMap, Error> {
+    /// Returns one page of at most `limit` ranges that hold data, from `offset` on.
+    pub async fn extents(self: &Arc<Self>, offset: u64, limit: u32) -> Result<ExtentMap, Error> {
         self.flush().await?;
-        Ok(self.reader().extents(self.inode, offset).await?)
+        Ok(self.reader().extents_up_to(self.inode, offset, limit).await?)
     }
 
     /// Returns an upper bound of the bytes below `end` that have no storage yet: holes, and those behind the end of the file.
