@@ -29,7 +29,9 @@ fn main() -> std::io::Result<()> {
     tonic_prost_build::configure()
         .file_descriptor_set_path(std::path::Path::new(&out).join("ashlar.bin"))
         .bytes(".ashlar.v1.PutInline.content")
+        // Every reply is as large as the largest result, and is moved many times.
         .boxed(".ashlar.v1.Reply.result.grant")
+        .boxed(".ashlar.v1.Reply.result.object")
         // Secrets: `src/secret.rs` shows them as such.
         .skip_debug([".ashlar.v1.Token", ".ashlar.v1.TokenKey"])
         .compile_protos(&files, &[root.to_path_buf()])

@@ -261,7 +261,7 @@ impl FileWriter {
                 let put = v1::PutInline { ownership, layout, content: content.into(), ..Default::default() };
                 publish.content = Some(v1::publish::Content::Inline(put));
                 match client.0.metadata.call(Op::Publish(publish), Scope::Update).await?.0 {
-                    v1::reply::Result::Object(object) => Closed::object(object),
+                    v1::reply::Result::Object(object) => Closed::object(*object),
                     other => Err(Metadata::unexpected(&other)),
                 }
             }
@@ -510,6 +510,7 @@ impl OpenedFile<'_> {
 fn run(client: &Client, task: FileTask) -> Running {
     let (commands, receiver) = mpsc::channel(COMMANDS);
     let fault = Arc::new(OnceLock::new());
-    client.0.tasks.spawn(task.run(receiver, Arc::clone(&fault)));
+    // Boxed, because spawning moves the large future several times.
+    client.0.tasks.spawn(Box::pin(task.run(receiver, Arc::clone(&fault))));
     Running { commands, fault, memory: client.0.write_memory.join(), buffers: client.0.buffers.clone(), tail: None }
 }

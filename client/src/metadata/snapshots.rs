@@ -193,9 +193,10 @@ pub(crate) async fn query_snapshot(
             Vec::new()
         }
         Reply::Listing(listing) => listing.entries.iter_mut().map(|entry| &mut entry.attributes).collect(),
-        Reply::Opened(v1::Opened { attributes, .. })
-        | Reply::ExtentMap(v1::ExtentMap { attributes, .. })
-        | Reply::Object(v1::Object { attributes, .. }) => vec![attributes],
+        Reply::Opened(v1::Opened { attributes, .. }) | Reply::ExtentMap(v1::ExtentMap { attributes, .. }) => {
+            vec![attributes]
+        }
+        Reply::Object(object) => vec![&mut object.attributes],
         Reply::KeyPage(page) => page.items.iter_mut().filter_map(keys::attributes_of).collect(),
         _ => Vec::new(),
     };

@@ -70,7 +70,7 @@ pub(super) fn request(client: &Client, bucket: &str, key: &[u8], (length, with_p
 
 pub(super) async fn ask_for(client: &Client, request: v1::OpenKey) -> Result<v1::Object, Fault> {
     match client.0.metadata.call(Op::OpenKey(request), Scope::Read).await?.0 {
-        v1::reply::Result::Object(object) => Ok(object),
+        v1::reply::Result::Object(object) => Ok(*object),
         other => Err(Metadata::unexpected(&other)),
     }
 }

@@ -9,9 +9,9 @@ use super::{Condition, ObjectLock, PutOptions, Stored, Versioned, key, show, ver
 use crate::client::Client;
 use crate::files::writer::{Closed, FileWriter};
 use crate::metadata::{Metadata, Scope};
-use crate::model::error::{Error, Fault};
+use crate::model::error::{Error, Fault, broken};
 use crate::model::options::CreateOptions;
-use crate::model::{error, wire};
+use crate::model::wire;
 
 pub(super) const FILE_MODE: u32 = 0o644;
 pub(super) const DIRECTORY_MODE: u32 = 0o755;
@@ -73,7 +73,7 @@ impl ObjectWriter {
                 versions::written(Stored { attributes, etag }, version, lock)
             }
             Ok(Closed::File(_) | Closed::Part(_)) => {
-                Err(error::broken("the reply to storing an object describes a file or a part"))
+                Err(broken("the reply to storing an object describes a file or a part"))
             }
             Err(fault) => Err(fault),
         };
@@ -106,10 +106,8 @@ pub(super) async fn stored(client: &Client, op: Op, lock: ObjectLock) -> Result<
 }
 
 pub(super) fn object(reply: v1::reply::Result, lock: ObjectLock) -> Result<Versioned<Stored>, Fault> {
-    match reply {
-        v1::reply::Result::Object(v1::Object { attributes: Some(attributes), etag, version, .. }) => {
-            versions::written(Stored { attributes: wire::attributes(attributes)?, etag }, version, lock)
-        }
-        other => Err(Metadata::unexpected(&other)),
-    }
+    let v1::reply::Result::Object(object) = reply else { return Err(Metadata::unexpected(&reply)) };
+    let v1::Object { attributes, etag, version, .. } = *object;
+    let attributes = wire::attributes(attributes.ok_or_else(|| broken("the stored object has no attributes"))?)?;
+    versions::written(Stored { attributes, etag }, version, lock)
 }

@@ -164,16 +164,16 @@ pub(super) fn remove_access_key(wire: v1::RemoveAccessKey) -> Result<Command, Wi
 
 pub(super) fn object(row: &Attributes, etag: String, version: Option<ObjectVersion>, classes: &ClassTable) -> Answer {
     let (attributes, version) = (Some(attributes(row, classes)), version.map(versions::version));
-    Answer::Object(v1::Object { attributes, etag, version, as_given: true, ..Default::default() })
+    Answer::Object(Box::new(v1::Object { attributes, etag, version, as_given: true, ..Default::default() }))
 }
 
 pub(crate) fn opened_object(found: OpenedVersion, reader: &v1::Reader, datanodes: &Datanodes) -> Answer {
     let version = found.version.map(versions::version);
     let Some(OpenedObject { opened, etag, as_given, properties, tags, part_list }) = found.object else {
-        return Answer::Object(v1::Object { version, ..Default::default() });
+        return Answer::Object(Box::new(v1::Object { version, ..Default::default() }));
     };
     let mut opened = opened_parts(opened, reader, datanodes);
-    Answer::Object(v1::Object {
+    Answer::Object(Box::new(v1::Object {
         attributes: opened.attributes.take(),
         etag,
         as_given,
@@ -182,7 +182,7 @@ pub(crate) fn opened_object(found: OpenedVersion, reader: &v1::Reader, datanodes
         tags,
         part_list,
         version,
-    })
+    }))
 }
 
 pub(crate) fn key_page(page: KeyPage, classes: &ClassTable) -> Answer {

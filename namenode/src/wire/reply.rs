@@ -51,7 +51,8 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         Ok(Reply::Object { attributes: row, etag, version }) => super::keys::object(&row, etag, version, classes),
         // Clients of older versions accept any reply that they know to a deletion.
         Ok(Reply::Version { version }) => {
-            Answer::Object(v1::Object { version: Some(super::versions::version(version)), ..Default::default() })
+            let version = Some(super::versions::version(version));
+            Answer::Object(Box::new(v1::Object { version, ..Default::default() }))
         }
         Ok(Reply::Snapshot { snapshot }) => Answer::Snapshot(super::snapshots::snapshot(snapshot)),
         Ok(Reply::Upload { id, initiated }) => super::uploads::begun(id, initiated),

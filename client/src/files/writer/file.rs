@@ -305,7 +305,7 @@ impl FileTask {
         let complete = v1::Complete { inode: self.facts.inode.get(), last, publish: None, mtime: None };
         publish.content = Some(v1::publish::Content::Written(complete));
         match self.call_when_copied(Op::Publish(publish)).await? {
-            v1::reply::Result::Object(object) => Closed::object(object),
+            v1::reply::Result::Object(object) => Closed::object(*object),
             other => Err(Metadata::unexpected(&other)),
         }
     }
