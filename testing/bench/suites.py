@@ -44,9 +44,9 @@ class Suites:
             found = run(self.ashlar, "bench", "compare", "--json", "--files=1000", "--size=256MiB", *columns)
         return [measurement | {"column": columns[Path(measurement["directory"])]} for measurement in found]
 
-    def growth(self) -> list[Measurement]:
+    def growth(self, *sizes: str) -> list[Measurement]:
         with Stores(self.ashlar, self.scratch) as stores:
-            return self.script("growth.py", stores.mount_ashlar("ashlar", 1, "fsync"))
+            return self.script("growth.py", stores.mount_ashlar("ashlar", 1, "fsync"), *sizes)
 
     def lost_hosts(self) -> list[Measurement]:
         benchmarks = ["lost-leader", "lost-in-read", "lost-in-write"]

@@ -28,11 +28,6 @@ def compare(suites: Suites, driver: str, nodes: int) -> list[Measurement]:
     return [measurement | {"metric": f"{measurement['metric']} {nodes}+{nodes}"} for measurement in found]
 
 
-def growth(suites: Suites) -> list[Measurement]:
-    with Stores(suites.ashlar, suites.scratch) as stores:
-        return suites.script("growth.py", stores.mount_ashlar("ashlar", 1, "fsync"), "10000")
-
-
 def benchmarks(driver: str) -> dict[str, Callable[[Suites], list[Measurement]]]:
     """Returns the benchmarks by name. `driver` runs the workloads of `bench compare` on the mounts of both programs."""
     return {
@@ -46,7 +41,7 @@ def benchmarks(driver: str) -> dict[str, Callable[[Suites], list[Measurement]]]:
         "mount": lambda suites: suites.bench("mount --files=3000 --runs=1"),
         "compare-1": lambda suites: compare(suites, driver, 1),
         "compare-3": lambda suites: compare(suites, driver, 3),
-        "growth": growth,
+        "growth": lambda suites: suites.growth("10000"),
     }
 
 
