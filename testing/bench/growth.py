@@ -37,13 +37,18 @@ def entries(directory: Path, count: int) -> None:
         subprocess.run(["rm", "-r", directory], check=True)
 
 
+def write_pages(path: Path, offsets: list[int]) -> None:
+    with path.open("wb") as file:
+        file.truncate(TIB)
+        for offset in offsets:
+            os.pwrite(file.fileno(), PAGE, offset)
+        os.fsync(file)
+
+
 def extents(path: Path, count: int) -> None:
     offsets = [number * (TIB // count // len(PAGE)) * len(PAGE) for number in range(count)]
-    with timed("write extents", count), path.open("wb") as written:
-        written.truncate(TIB)
-        for offset in offsets:
-            os.pwrite(written.fileno(), PAGE, offset)
-        os.fsync(written)
+    with timed("write extents", count):
+        write_pages(path, offsets)
     with timed("read extents", count), path.open("rb") as file:
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
         assert all(os.pread(file.fileno(), len(PAGE), offset) == PAGE for offset in offsets)
@@ -52,6 +57,9 @@ def extents(path: Path, count: int) -> None:
         assert all(os.lseek(file.fileno(), offset, os.SEEK_HOLE) == offset + len(PAGE) for offset in sample)
     with timed("truncate extents", count):
         os.truncate(path, 0)
+    with timed("rewrite extents", count):
+        write_pages(path, offsets)
+    path.unlink()
 
 
 with tempfile.TemporaryDirectory(dir=sys.argv[1]) as root:

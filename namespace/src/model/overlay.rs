@@ -108,17 +108,18 @@ impl<V: View> View for Overlay<'_, V> {
 
     fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {
         let mut to = to.to_vec();
-        // Whichever is later of the two decides; a removal hides the row of the base, and the search goes on before it.
         while from < to.as_slice() {
             let range = (Bound::Included(from), Bound::Excluded(to.as_slice()));
-            let above = self.writes.range::<[u8], _>(range).next_back();
-            let below = self.base.last(from, &to)?;
-            match (above, below) {
-                (Some((key, change)), below) if below.as_ref().is_none_or(|(other, _)| other <= key) => match change {
-                    Some(value) => return Ok(Some((key.clone(), value.clone()))),
-                    None => to.clone_from(key),
-                },
-                (_, below) => return Ok(below),
+            let Some((key, change)) = self.writes.range::<[u8], _>(range).next_back() else {
+                return self.base.last(from, &to);
+            };
+            // The base is searched only after the last write, because the store steps over each recently deleted row in a range.
+            if let Some(row) = self.base.last(&successor(key), &to)? {
+                return Ok(Some(row));
+            }
+            match change {
+                Some(value) => return Ok(Some((key.clone(), value.clone()))),
+                None => to.clone_from(key),
             }
         }
         Ok(None)
@@ -139,6 +140,8 @@ fn successor(key: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
     use crate::model::memory::MemoryView;
     use proptest::prelude::*;
@@ -151,6 +154,41 @@ mod tests {
         let write = (key(), proptest::option::of(any::<u8>()));
         let write = write.prop_map(|(key, value)| Write { key, value: value.map(|byte| vec![byte]) });
         proptest::collection::vec(write, 0..20)
+    }
+
+    /// A store in which every key of two bytes was deleted. It counts the tombstones that backward searches pass.
+    #[derive(Default)]
+    struct Tombstones(Cell<usize>);
+
+    impl View for Tombstones {
+        fn get(&self, _: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
+            Ok(None)
+        }
+
+        fn scan(&self, _: &[u8], _: &[u8], _: usize) -> Result<Page, ViewError> {
+            Ok(Page::new())
+        }
+
+        fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {
+            let passed = (0..KEYS).map(u16::to_be_bytes).filter(|key| (from..to).contains(&&key[..])).count();
+            self.0.set(self.0.get() + passed);
+            Ok(None)
+        }
+    }
+
+    const KEYS: u16 = 300;
+
+    #[test]
+    fn rewriting_deleted_rows_in_order_passes_each_tombstone_at_most_once() {
+        let base = Tombstones::default();
+        let mut overlay = Overlay::new(&base);
+        let mut previous = None;
+        for key in (0..KEYS).step_by(3).map(|key| key.to_be_bytes().to_vec()) {
+            assert_eq!(overlay.last(&[], &key), Ok(previous));
+            overlay.put(key.clone(), Vec::new());
+            previous = Some((key, Vec::new()));
+        }
+        assert!(base.0.get() <= KEYS.into(), "{} tombstones", base.0.get());
     }
 
     proptest! {
