@@ -126,7 +126,7 @@ fn free_file<V: View>(
     for (key, value) in page {
         let extent: ExtentRow = codec::decode(&key, &value)?;
         txn.remove(key);
-        extents::release(txn, &extent, due)?;
+        extents::release(txn, extent.block, extent.length, due)?;
         *budget -= 1;
     }
     if last_page {

@@ -50,19 +50,24 @@ impl Splice {
         self.cut(txn, from)?;
         self.cut(txn, to)?;
         let range = Range { from: key::extent(self.inode, from), to: key::extent(self.inode, to) };
-        for (key, value) in txn.rows.page(&range, self.left + 1)? {
-            if self.left == 0 {
-                return key::offset_of(&key);
-            }
-            let extent: ExtentRow = codec::decode(&key, &value)?;
+        let mut page = txn.rows.page(&range, self.left + 1)?;
+        let reached = page.get(self.left).map_or(Ok(to), |(key, _)| key::offset_of(key))?;
+        page.truncate(self.left);
+        let mut removed: Vec<ExtentRow> = Vec::with_capacity(page.len());
+        for (key, value) in page {
+            removed.push(codec::decode(&key, &value)?);
             txn.remove(key);
-            release(txn, &extent, self.due)?;
-            self.extents -= 1;
-            // Fewer than are there where holes were not counted yet.
-            self.held = self.held.saturating_sub(extent.length.get());
-            self.left -= 1;
         }
-        Ok(to)
+        // Consecutive extents of one block update its row once.
+        for run in removed.chunk_by(|first, second| first.block == second.block) {
+            let bytes = run.iter().map(|extent| extent.length.get()).sum();
+            release(txn, run[0].block, ByteSize::new(bytes), self.due)?;
+            // Fewer than are there where holes were not counted yet.
+            self.held = self.held.saturating_sub(bytes);
+        }
+        self.extents -= removed.len() as u64;
+        self.left -= removed.len();
+        Ok(reached)
     }
 
     /// Puts an extent where nothing is.
@@ -154,26 +159,27 @@ pub(crate) fn raise<V: View>(
     }
 }
 
-/// An extent is gone: its block dies if nothing else holds bytes of it (invariant 2).
+/// Subtracts the bytes of removed extents from their block, and drops it if no others remain (invariant 2).
 pub(crate) fn release<V: View>(
     txn: &mut Transaction<'_, V>,
-    extent: &ExtentRow,
+    block: BlockId,
+    bytes: ByteSize,
     due: Timestamp,
 ) -> Result<(), ViewError> {
-    let key = key::block(extent.block);
+    let key = key::block(block);
     let mut row: BlockRow = txn.rows.need(&key)?;
-    let left = row.live.get().checked_sub(extent.length.get()).ok_or_else(|| ViewError::Row {
+    let left = row.live.get().checked_sub(bytes.get()).ok_or_else(|| ViewError::Row {
         key: key::show(&key),
-        reason: format!("{} live bytes are fewer than those of one extent, {}", row.live, extent.length),
+        reason: format!("{} live bytes are fewer than those of removed extents, {bytes}", row.live),
     })?;
     if row.state == BlockState::Writing || (left == 0 && txn.system.snapshots.is_none()) {
-        drop_block(txn, extent.block, &row, due);
+        drop_block(txn, block, &row, due);
         return Ok(());
     }
     row.live = ByteSize::new(left);
-    txn.put_block(extent.block, &row);
+    txn.put_block(block, &row);
     if left == 0 {
-        txn.release_later(extent.block, due);
+        txn.release_later(block, due);
     }
     Ok(())
 }
