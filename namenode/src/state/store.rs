@@ -20,6 +20,7 @@ use std::sync::{RwLock, RwLockReadGuard};
 use consensus::AppliedState;
 use namespace::view::Write;
 use rocksdb::checkpoint::Checkpoint;
+use rocksdb::perf::{PerfStatsLevel, set_perf_stats};
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType,
     FlushOptions, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions,
@@ -98,6 +99,8 @@ impl Store {
 
     /// The state, for one query.
     pub(crate) fn state(&self) -> State<'_> {
+        // This is a setting of the calling thread. By default, RocksDB counts every key comparison.
+        set_perf_stats(PerfStatsLevel::Disable);
         State(self.db.read().expect("no holder of this lock panics"))
     }
 
