@@ -1,6 +1,6 @@
 //! A connection that is given up when it moves no byte for too long, whoever is to blame.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -58,6 +58,19 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Idle<S> {
         self.watch(context, poll)
     }
 
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+        self.watch(context, poll)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let poll = Pin::new(&mut self.stream).poll_flush(context);
         self.watch(context, poll)
@@ -85,5 +98,15 @@ mod tests {
         }
         let error = ours.read_u8().await.expect_err("nothing comes");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_vectored_write_to_a_peer_that_does_not_read_times_out() {
+        let (_peer, ours) = tokio::io::duplex(4);
+        let mut ours = Idle::new(ours, Duration::from_secs(10), ReadCount::default());
+        let slices = [IoSlice::new(b"ab"), IoSlice::new(b"cd")];
+        assert!(ours.is_write_vectored());
+        assert_eq!(ours.write_vectored(&slices).await.expect("there is room"), 4);
+        assert_eq!(ours.write_vectored(&slices).await.expect_err("no room").kind(), io::ErrorKind::TimedOut);
     }
 }

@@ -1,7 +1,7 @@
 //! `100 Continue` for a request that expects it and has no body. hyper sends it when the body is read, so never for an empty
 //! one, which HTTP allows. botocore up to 1.43, and with it the AWS CLI, then loses the answer to its next request.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -77,6 +77,21 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Interim<S> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_interim(context))?;
+        self.flushed = false;
+        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+    }
+
+    /// Without vectored writes, hyper copies every body into a buffer of its own.
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_interim(context))?;
         ready!(Pin::new(&mut self.stream).poll_flush(context))?;
@@ -128,5 +143,17 @@ mod tests {
         peer.read_to_string(&mut received).await.expect("text");
         let interim = "HTTP/1.1 100 Continue\r\n\r\n";
         assert_eq!(received, format!("{interim}first half, second half{interim}"));
+    }
+
+    #[tokio::test]
+    async fn the_interim_response_precedes_a_vectored_write_and_does_not_split_a_response() {
+        let requested = InterimRequest::default();
+        let mut ours = Interim::new(Vec::new(), requested.clone());
+        assert!(ours.is_write_vectored());
+        for _ in 0..2 {
+            requested.0.store(true, Ordering::Relaxed);
+            assert_eq!(ours.write_vectored(&[IoSlice::new(b"a"), IoSlice::new(b"b")]).await.expect("writes"), 2);
+        }
+        assert_eq!(ours.stream, [CONTINUE, b"abab"].concat());
     }
 }
