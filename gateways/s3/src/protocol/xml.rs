@@ -7,6 +7,8 @@ use http::header::CONTENT_LENGTH;
 use s3s::xml::{Serialize, Serializer};
 use s3s::{Body, S3Error, S3Response, S3Result};
 
+const SCAN_CHUNK: usize = 128;
+
 /// A document that takes the place of the one that the library writes.
 #[derive(Debug, Clone)]
 struct Written(Bytes);
@@ -58,7 +60,10 @@ fn next_odd(text: &[u8]) -> Option<(usize, usize, u32)> {
         (0xef, Some([0xbf, last @ (0xbe | 0xbf)])) => Some((at, 3, 0xff40 + u32::from(*last))),
         (_, _) => None,
     };
-    text.iter().enumerate().find_map(odd)
+    // A test of a whole chunk, without an early exit, compiles to vector instructions.
+    let is_suspect = |chunk: &[u8]| chunk.iter().fold(false, |found, &byte| found | (byte < b' ') | (byte == 0xef));
+    let suspects = (0..).step_by(SCAN_CHUNK).zip(text.chunks(SCAN_CHUNK)).filter(|(_, chunk)| is_suspect(chunk));
+    suspects.flat_map(|(start, chunk)| (start..).zip(chunk)).find_map(odd)
 }
 
 #[cfg(test)]
@@ -77,6 +82,15 @@ mod tests {
         assert!(document.starts_with("<?xml") && document.contains("<ListBucketResult"), "{document}");
         let key = "<Key>a&#x1;&#13;\n\t&lt;&#xfffe;&#xffff;\u{fffd}é</Key>";
         assert!(document.contains(key), "{document}");
+    }
+
+    #[test]
+    fn a_character_is_escaped_at_every_position() {
+        for length in 0..3 * SCAN_CHUNK {
+            let plain = "x".repeat(length);
+            let escaped = escape(format!("{plain}\u{ffff}{plain}\n\u{1}").into_bytes());
+            assert_eq!(escaped, format!("{plain}&#xffff;{plain}\n&#x1;").into_bytes());
+        }
     }
 
     #[test]
