@@ -14,6 +14,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod lock;
 pub(crate) mod parts;
 pub(crate) mod properties;
+pub(crate) mod query;
 pub(crate) mod query_headers;
 pub(crate) mod request_details;
 pub(crate) mod tagging;

@@ -12,6 +12,7 @@ use s3s_sigv4::{AmzContentSha256, AmzDate, AuthorizationV4, ParseAuthorizationEr
 use crate::auth::policy::Signature;
 use crate::auth::presign;
 use crate::protocol::failure;
+use crate::protocol::query;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 pub(crate) const DATE: &str = "x-amz-date";
@@ -61,18 +62,16 @@ pub(crate) fn check(headers: &mut HeaderMap) -> S3Result<()> {
 
 /// How a request is signed whose signature is right, at `now` in seconds since 1970.
 pub(crate) fn signature(headers: &HeaderMap, uri: &Uri, now: f64) -> Signature {
-    let query: Vec<_> = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes()).collect();
-    let parameter = |wanted: &str| query.iter().find(|(name, _)| name == wanted).map(|(_, value)| &**value);
-    let age = |date| age(date, now);
-    if parameter("X-Amz-Signature").is_some() {
-        return Signature { place: "REST-QUERY-STRING", version: ALGORITHM, age: age(parameter("X-Amz-Date")) };
+    if query::has(uri.query(), "X-Amz-Signature") {
+        let date = query::value(uri.query(), "X-Amz-Date");
+        return Signature { place: "REST-QUERY-STRING", version: ALGORITHM, age: age(date.as_deref(), now) };
     }
-    if parameter("Signature").is_some() {
+    if query::has(uri.query(), "Signature") {
         return Signature { place: "REST-QUERY-STRING", version: "AWS", age: None };
     }
     if headers.contains_key(AUTHORIZATION) {
         let date = headers.get(DATE).and_then(|date| date.to_str().ok());
-        return Signature { place: "REST-HEADER", version: ALGORITHM, age: age(date) };
+        return Signature { place: "REST-HEADER", version: ALGORITHM, age: age(date, now) };
     }
     // Of a form, in whose fields it stands.
     Signature { place: "POST", version: ALGORITHM, age: None }

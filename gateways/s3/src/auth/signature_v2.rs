@@ -9,7 +9,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 use s3s_sigv2::Mode;
 
 use crate::auth::presign::MAX_LIFETIME;
-use crate::protocol::query_headers;
+use crate::protocol::{query, query_headers};
 
 /// What the names of such headers begin with.
 const HEADER: &str = "x-amz-";
@@ -41,10 +41,10 @@ const UNSIGNED: [&str; 20] = [
 /// headers that it brings: the signature is over them.
 pub(crate) fn check(query: Option<&str>, headers: &mut HeaderMap, now: SystemTime) -> S3Result<()> {
     let refused = |message: String| Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
-    let (names, values): (Vec<_>, Vec<_>) = form_urlencoded::parse(query.unwrap_or_default().as_bytes()).unzip();
-    if !names.iter().any(|name| name == "Signature") {
+    if !query::has(query, "Signature") {
         return Ok(());
     }
+    let (names, values): (Vec<_>, Vec<_>) = form_urlencoded::parse(query.unwrap_or_default().as_bytes()).unzip();
     let last = (now + MAX_LIFETIME).duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let expires = names.iter().zip(&values).find(|(name, _)| *name == "Expires");
     if expires.is_some_and(|(_, value)| value.parse::<u64>().is_ok_and(|expires| expires > last)) {

@@ -14,6 +14,7 @@ use s3s::{Body, StdError};
 
 use crate::http::access_log::{AccessLog, Entry};
 use crate::http::metrics::Metrics;
+use crate::protocol::query;
 use crate::protocol::request_details::RequestDetails;
 
 /// Where exchanges are written down.
@@ -49,7 +50,7 @@ impl Exchange {
             request: format!("{} {} {:?}", request.method(), unsigned(request.uri()), request.version()),
             referer: text(headers, REFERER),
             agent: text(headers, USER_AGENT),
-            version_id: parameter(request.uri(), "versionId"),
+            version_id: query::value(request.uri().query(), "versionId").map(Into::into),
             signature,
             authentication,
             host,
@@ -184,11 +185,6 @@ fn text(headers: &HeaderMap, name: HeaderName) -> Option<String> {
     headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
 }
 
-fn parameter(uri: &http::Uri, name: &str) -> Option<String> {
-    let mut pairs = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
-    pairs.find(|(found, _)| found == name).map(|(_, value)| value.into_owned())
-}
-
 /// How a request is signed, and where that stands.
 fn signed<B>(request: &Request<B>) -> (Option<&'static str>, Option<&'static str>) {
     let header = request.headers().get(AUTHORIZATION).map(|value| value.as_bytes());
@@ -196,9 +192,9 @@ fn signed<B>(request: &Request<B>) -> (Option<&'static str>, Option<&'static str
         (Some("SigV4"), Some("AuthHeader"))
     } else if header.is_some() {
         (Some("SigV2"), Some("AuthHeader"))
-    } else if parameter(request.uri(), "X-Amz-Signature").is_some() {
+    } else if query::has(request.uri().query(), "X-Amz-Signature") {
         (Some("SigV4"), Some("QueryString"))
-    } else if parameter(request.uri(), "Signature").is_some() {
+    } else if query::has(request.uri().query(), "Signature") {
         (Some("SigV2"), Some("QueryString"))
     } else {
         (None, None)

@@ -26,8 +26,7 @@ pub(crate) fn is_field(name: &str) -> bool {
 
 /// Scans the body of `PutObjectRetention` while the library reads it. Other bodies are returned unchanged.
 pub(crate) fn scan_document(head: &mut Parts, body: Body) -> Body {
-    let query = head.uri.query().unwrap_or_default().as_bytes();
-    if head.method != Method::PUT || form_urlencoded::parse(query).all(|(name, _)| name != "retention") {
+    if head.method != Method::PUT || !super::query::has(head.uri.query(), "retention") {
         return body;
     }
     let (flag, mut window) = (EventHoldFlag::default(), Vec::new());

@@ -5,7 +5,7 @@
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use s3s::S3Result;
 
-use crate::protocol::{failure, form};
+use crate::protocol::{failure, form, query};
 
 const PREFIX: &str = "x-amz-";
 /// Parameters, without the prefix, that are not headers: the parts of the signature, and those that Amazon ignores in a query.
@@ -27,9 +27,8 @@ const CHECKSUM: &str = "checksum-";
 
 /// Returns whether the request is a URL of signature version 4 with headers in its query.
 pub(crate) fn are_present(method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
-    let parameters = || form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
-    parameters().any(|(name, _)| name == "X-Amz-Signature")
-        && parameters().any(|(name, _)| is_header(&name))
+    query::has(uri.query(), "X-Amz-Signature")
+        && query::names(uri.query()).any(|name| is_header(&name))
         // The signature of a form is in its fields, and does not cover the query.
         && form::boundary(method, headers).is_none()
 }
