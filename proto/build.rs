@@ -32,6 +32,9 @@ fn main() -> std::io::Result<()> {
         // Every reply is as large as the largest result, and is moved many times.
         .boxed(".ashlar.v1.Reply.result.grant")
         .boxed(".ashlar.v1.Reply.result.object")
+        // Few inodes have these, and a listing has a thousand attributes.
+        .boxed(".ashlar.v1.Attributes.policy")
+        .boxed(".ashlar.v1.Attributes.quota")
         // Secrets: `src/secret.rs` shows them as such.
         .skip_debug([".ashlar.v1.Token", ".ashlar.v1.TokenKey"])
         .compile_protos(&files, &[root.to_path_buf()])

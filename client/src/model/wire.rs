@@ -121,7 +121,7 @@ pub(crate) fn attributes(wire: v1::Attributes) -> Result<Attributes, Fault> {
             bytes: usage.bytes,
             raw_bytes: usage.raw_bytes,
         }),
-        quota: wire.quota.map(|v1::Quota { raw_bytes, inodes }| Quota { raw_bytes, inodes }),
+        quota: wire.quota.as_deref().copied().map(|v1::Quota { raw_bytes, inodes }| Quota { raw_bytes, inodes }),
         ttl: wire.ttl.map(Duration::from_nanos),
         device: (wire.device != 0).then_some(wire.device),
         target: (kind == Kind::Symlink).then_some(wire.target),
@@ -129,7 +129,7 @@ pub(crate) fn attributes(wire: v1::Attributes) -> Result<Attributes, Fault> {
         default_acl: wire.default_acl,
         holes: ByteSize::new(wire.holes),
         spread: placement::from_wire(wire.spread)?,
-        policy: wire.policy.as_ref().map(placement::policy).transpose()?,
+        policy: wire.policy.as_deref().map(placement::policy).transpose()?,
         no_xattrs: wire.no_xattrs,
     })
 }

@@ -42,15 +42,17 @@ pub(crate) fn attributes(row: &row::Attributes, classes: &ClassTable) -> v1::Att
             bytes: usage.bytes,
             raw_bytes: usage.raw_bytes,
         }),
-        quota: row.quota.map(|row::Quota { raw_bytes, inodes }| v1::Quota { raw_bytes, inodes }),
+        quota: row.quota.map(|row::Quota { raw_bytes, inodes }| Box::new(v1::Quota { raw_bytes, inodes })),
         device: row.device.unwrap_or(0),
         target: row.target.clone().unwrap_or_default(),
         ttl: row.ttl_nanos,
         spread: spread_of(row.spread).into(),
-        policy: row.policy.map(|policy| v1::DirectoryPolicy {
-            replication: policy.replication.map(u32::from),
-            spread: spread_of(policy.spread).into(),
-            storage_class: class_name(policy.class, classes),
+        policy: row.policy.map(|policy| {
+            Box::new(v1::DirectoryPolicy {
+                replication: policy.replication.map(u32::from),
+                spread: spread_of(policy.spread).into(),
+                storage_class: class_name(policy.class, classes),
+            })
         }),
         access_acl: matches!(row.lists, Some(row::Lists::Access | row::Lists::Both)),
         default_acl: matches!(row.lists, Some(row::Lists::Default | row::Lists::Both)),
