@@ -11,8 +11,8 @@ use fuser::{
     Errno, Generation, INodeNo, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty,
     ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request,
 };
-use futures::FutureExt as _;
 use futures::future::Either;
+use futures::{FutureExt as _, TryFutureExt as _};
 use tracing::debug;
 use types::Code;
 use write_back::{AttributeCache as _, Outage};
@@ -224,12 +224,10 @@ impl Mounted {
         if coherence.is_absent(&slot) {
             return tell_absent(&coherence, ticket, &slot, reply);
         }
-        let found = async move {
-            match found.await {
-                Err(Failure::Cluster(error)) if error.code() == Code::NotFound => Ok(None),
-                found => found.map(Some),
-            }
-        };
+        let found = found.map(|found| match found {
+            Err(Failure::Cluster(error)) if error.code() == Code::NotFound => Ok(None),
+            found => found.map(Some),
+        });
         self.answer(("lookup", request), reply, found, move |reply, found| match found {
             Some(attributes) => tell_entry(&coherence, numbers, ticket, &slot, &attributes, reply),
             None => tell_absent(&coherence, ticket, &slot, reply),
@@ -266,7 +264,8 @@ impl Mounted {
         let coherence = self.coherence.clone();
         coherence.making(&slot);
         let making = Making { coherence, slot: Some(slot) };
-        async move { Ok((made.await?, making)) }
+        // An async block would hold two copies of the large future.
+        made.map_ok(|made| (made, making))
     }
 
     pub(crate) fn attributes(
