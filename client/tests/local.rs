@@ -239,6 +239,7 @@ async fn a_replica_on_this_machine_is_read_without_its_datanode() {
         let mut buffer = vec![0; length];
         assert_eq!(reader.read_at(offset as u64, &mut buffer).await.expect("reads"), length);
         assert!(buffer == content[offset..offset + length], "{offset}+{length}");
+        assert!(reader.bytes_at(offset as u64, length).await.expect("reads") == buffer, "{offset}+{length}");
     }
     let (handed_out, asked) = cluster.counts();
     assert!((2..10).contains(&handed_out), "once for each open file, or a few times when parts begin at once");

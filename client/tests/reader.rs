@@ -264,6 +264,7 @@ async fn any_place_can_be_read() {
         let read = reader.read_at(offset as u64, &mut buffer).await.expect("reads");
         let end = content.len().min(offset + length);
         assert_eq!(buffer[..read], content[offset.min(end)..end], "{offset}+{length}");
+        assert_eq!(reader.bytes_at(offset as u64, length).await.expect("reads"), buffer[..read], "{offset}+{length}");
     }
     reader.seek(BLOCK as u64 - 1);
     let mut two = [0; 2];
@@ -295,6 +296,7 @@ async fn holes_read_as_zeros_and_extents_from_inside_their_blocks() {
         let mut buffer = vec![1; length];
         let read = reader.read_at(offset as u64, &mut buffer).await.expect("reads");
         assert_eq!(buffer[..read], expected[offset..content.len().min(offset + length)], "{offset}+{length}");
+        assert_eq!(reader.bytes_at(offset as u64, length).await.expect("reads"), buffer[..read], "{offset}+{length}");
     }
     assert_eq!(cluster.opens(), 1, "a hole that is known is not asked for");
 }

@@ -285,9 +285,9 @@ impl Pool {
         (outlook, records.hedge_after(addresses.iter().copied(), class))
     }
 
-    /// For pieces of replicas on this machine.
-    pub(crate) fn near_buffers(&self) -> &Buffers {
-        &self.near
+    /// Returns the buffers for a piece of a replica on this machine.
+    pub(crate) fn buffers_for(&self, length: u64) -> &Buffers {
+        if length <= PIECE as u64 { &self.near } else { &self.large }
     }
 
     /// Whether a second request may go out now, which it then does.

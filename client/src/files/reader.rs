@@ -171,6 +171,18 @@ impl FileReader {
         Ok(buffer.len())
     }
 
+    /// Returns the `length` bytes at `offset`, or fewer if the file ends first.
+    ///
+    /// It works like [`Self::read_at`], but avoids a copy if the bytes arrive in one piece, as up to 1 MiB of one block usually do.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::read`].
+    pub async fn bytes_at(&self, offset: u64, length: usize) -> Result<Bytes, Error> {
+        let end = self.file.length().min(offset.saturating_add(length as u64));
+        gather::read_bytes(&self.file, offset.min(end), end).await.map_err(|fault| self.failed(fault))
+    }
+
     pub(crate) fn inline_content(&self) -> Option<&Bytes> {
         self.file.inline()
     }

@@ -167,16 +167,14 @@ impl Files {
         Ok((Attributes { links: 0, ..attributes }, handle))
     }
 
-    pub(crate) async fn read(&self, handle: FileHandle, offset: u64, size: u32) -> Result<Vec<u8>, Failure> {
+    pub(crate) async fn read(&self, handle: FileHandle, offset: u64, size: u32) -> Result<Bytes, Failure> {
         let open = self.handle(handle)?;
         self.locks.check(open.file.inode, handle.0).await?;
-        let mut buffer = vec![0; size as usize];
-        let filled = open.file.read(offset, &mut buffer).await?;
-        buffer.truncate(filled);
+        let data = open.file.read(offset, size).await?;
         if open.notes && size > 0 {
             open.file.update_access_time(|attributes, reader| self.accesses.note(attributes, reader));
         }
-        Ok(buffer)
+        Ok(data)
     }
 
     /// Tells how many bytes were taken in: fewer only at the end of the longest file.
@@ -385,7 +383,7 @@ impl Files {
         if from.file.length() <= self.client.defaults().inline_max.get() && !to.synchronous {
             let data = self.read(from_handle, offset, copied).await?;
             let terms = WriteTerms { flags: Flags(0), from_pages: false, clear_suid };
-            return self.write(to_handle, to_offset, &data.into(), terms).await;
+            return self.write(to_handle, to_offset, &data, terms).await;
         }
         to.file.clone_from(&from.file, (offset, length), to_offset, clear_suid).await?;
         Ok(copied)

@@ -126,9 +126,9 @@ impl Disk {
         lease.check().await.map_err(|error| RequestError::new(ErrorCode::Io, error))
     }
 
-    pub(crate) async fn read(&self, offset: u64, length: u32) -> Result<Vec<u8>, RequestError> {
-        let mut data = vec![0; length as usize];
-        if self.file.read(offset, &mut data).await.map_err(|error| self.failed(&error))? < data.len() {
+    pub(crate) async fn read(&self, offset: u64, length: u32) -> Result<Bytes, RequestError> {
+        let data = self.file.read(offset, length).await.map_err(|error| self.failed(&error))?;
+        if data.len() < length as usize {
             return Err(RequestError::new(ErrorCode::Io, "the file was truncated while it was served"));
         }
         Ok(data)

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tracing::debug;
 
@@ -81,12 +82,35 @@ impl MergedRead<'_> {
 
 /// Fills `buffer` with the bytes at `offset`. The range must be within the file.
 pub(super) async fn read(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {
-    let end = offset + buffer.len() as u64;
-    if buffer.is_empty() || file.inline().is_some() || file.locate_for(offset, end).await?.end() >= end {
+    if !is_fragmented(file, offset, offset + buffer.len() as u64).await? {
         return read_in_order(file, offset, buffer).await;
     }
     // Boxed, so that the future of an unfragmented read stays small.
     Box::pin(read_fragments(file, offset, buffer)).await
+}
+
+/// Returns the bytes `offset..end`. The range must be within the file.
+pub(super) async fn read_bytes(file: &Arc<OpenFile>, offset: u64, end: u64) -> Result<Bytes, Fault> {
+    let length = (end - offset) as usize;
+    if is_fragmented(file, offset, end).await? {
+        let mut buffer = vec![0; length];
+        Box::pin(read_fragments(file, offset, &mut buffer)).await?;
+        return Ok(buffer.into());
+    }
+    let mut range = Range::new(Arc::clone(file), offset, end).with_large_pieces();
+    let mut joined = Vec::new();
+    while let Some(bytes) = range.next().await? {
+        if bytes.len() == length {
+            return Ok(bytes);
+        }
+        joined.reserve_exact(length - joined.len());
+        joined.extend_from_slice(&bytes);
+    }
+    Ok(joined.into())
+}
+
+async fn is_fragmented(file: &OpenFile, offset: u64, end: u64) -> Result<bool, Fault> {
+    Ok(offset < end && file.inline().is_none() && file.locate_for(offset, end).await?.end() < end)
 }
 
 async fn read_in_order(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {

@@ -7,10 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 use transfer::OpenLocal;
+use types::checksum::CHUNK;
 use types::{BlockId, GenStamp, StorageId};
 
 use super::attempt::ReadRange;
-use crate::blocks::local::{self, LocalError, LocalReplica, PIECE};
+use crate::blocks::local::{self, LocalError, LocalReplica};
 use crate::client::Client;
 use crate::model::wire::{LocatedBlock, Replica};
 
@@ -135,13 +136,12 @@ impl NearRead {
         Self { file, wanted, replica, block }
     }
 
-    /// The next bytes, verified. There are some.
-    pub(super) async fn next(&mut self, client: &Client) -> Result<Bytes, LocalError> {
+    /// Returns the next verified bytes, at most `piece` of them. The read must not be done.
+    pub(super) async fn next(&mut self, client: &Client, piece: usize) -> Result<Bytes, LocalError> {
         let ReadRange { offset, length } = self.wanted;
-        // Pieces end where pieces of the block do: no chunk is read twice.
-        let piece = PIECE as u64;
-        let end = (offset + length).min((offset / piece + 1) * piece);
-        let bytes = self.file.read(offset, end - offset, client.0.datanodes.near_buffers()).await?;
+        // Pieces end where chunks do, so no chunk is read twice.
+        let end = (offset + length).min(offset - offset % CHUNK as u64 + piece as u64);
+        let bytes = self.file.read(offset, end - offset, client.0.datanodes.buffers_for(end - offset)).await?;
         self.wanted = ReadRange { offset: end, length: offset + length - end };
         Ok(bytes)
     }

@@ -20,7 +20,7 @@ use super::map::Piece;
 use super::near::NearRead;
 use super::race::{Input, Output, Race};
 use crate::blocks::datanode::Class;
-use crate::blocks::local::LocalError;
+use crate::blocks::local::{LocalError, PIECE};
 use crate::model::error::Fault;
 use crate::model::wire::{LocatedBlock, Replica};
 
@@ -48,6 +48,8 @@ pub(super) struct Range {
     tried: Vec<(StorageId, String)>,
     refreshed: usize,
     damaged: bool,
+    /// The maximum length of one read from a local replica.
+    local_piece: usize,
 }
 
 /// The read of the block at `position`.
@@ -72,7 +74,13 @@ impl Range {
             tried: Vec::new(),
             refreshed: 0,
             damaged: false,
+            local_piece: PIECE,
         }
+    }
+
+    /// Reads local replicas in pieces as long as a packet, for a caller that would otherwise have to join them.
+    pub(super) fn with_large_pieces(self) -> Self {
+        Self { local_piece: MAX_DATA, ..self }
     }
 
     /// Returns a range of the block of `extent`. It fails after trying each replica once, and never refreshes the block map.
@@ -105,7 +113,7 @@ impl Range {
                         None
                     }
                 },
-                Some(Current::LocalReplicas(read)) => match read.next(&self.file.client).await {
+                Some(Current::LocalReplicas(read)) => match read.next(&self.file.client, self.local_piece).await {
                     Ok(bytes) => Some(bytes),
                     Err(error) => {
                         let (block, replica) = (Arc::clone(&read.block), read.replica.clone());

@@ -1,6 +1,6 @@
 //! Replies to requests.
 
-use bytes::BufMut as _;
+use bytes::{BufMut as _, Bytes};
 
 use super::allocation::{self, AllocationExtent};
 use super::failure::RequestError;
@@ -20,7 +20,7 @@ const CHUNK_ERROR: u16 = 1 << 15 | 1;
 #[derive(Debug)]
 pub(crate) enum Response {
     Done,
-    Data(Vec<u8>),
+    Data(Bytes),
     Extents(Vec<AllocationExtent>),
 }
 
@@ -28,7 +28,7 @@ pub(crate) enum Response {
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) head: Vec<u8>,
-    pub(crate) data: Vec<u8>,
+    pub(crate) data: Bytes,
 }
 
 impl Reply {
@@ -41,7 +41,7 @@ impl Reply {
         head.put_u32(SIMPLE_MAGIC);
         head.put_u32(result.as_ref().map_or_else(|error| error.code as u32, |_| 0));
         head.put_u64(request.cookie);
-        Self { head, data: if let Ok(Response::Data(data)) = result { data } else { Vec::new() } }
+        Self { head, data: if let Ok(Response::Data(data)) = result { data } else { Bytes::new() } }
     }
 
     fn structured(request: &RequestHeader, result: Result<Response, RequestError>) -> Self {
@@ -51,21 +51,21 @@ impl Reply {
                 fields.put_u64(request.offset);
                 (CHUNK_DATA, data)
             }
-            Ok(Response::Done | Response::Data(_)) => (CHUNK_NONE, Vec::new()),
+            Ok(Response::Done | Response::Data(_)) => (CHUNK_NONE, Bytes::new()),
             Ok(Response::Extents(extents)) => {
                 fields.put_u32(allocation::CONTEXT_ID);
                 for extent in extents {
                     fields.put_u32(extent.length);
                     fields.put_u32(extent.flags());
                 }
-                (CHUNK_BLOCK_STATUS, Vec::new())
+                (CHUNK_BLOCK_STATUS, Bytes::new())
             }
             Err(error) => {
                 let message = limited(&error.message);
                 fields.put_u32(error.code as u32);
                 fields.put_u16(u16::try_from(message.len()).expect("messages are limited"));
                 fields.put_slice(message);
-                (CHUNK_ERROR, Vec::new())
+                (CHUNK_ERROR, Bytes::new())
             }
         };
         let mut head = Vec::with_capacity(20 + fields.len());

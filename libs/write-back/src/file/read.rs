@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::{Bytes, BytesMut};
 use client::{Attributes, Client, FileReader};
 use types::{Code, Timestamp};
 
@@ -29,37 +30,39 @@ impl BufferedFile {
         }
     }
 
-    /// Reads into `buffer`, and returns the number of bytes. It is smaller than the buffer only at the end of the file.
-    pub async fn read(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, Error> {
+    /// Returns the `length` bytes at `offset`, or fewer at the end of the file.
+    pub async fn read(&self, offset: u64, length: u32) -> Result<Bytes, Error> {
         self.flush_appends().await?;
         let (pieces, is_covered, dirty_end) = {
-            let (state, length) = (self.lock(), buffer.len() as u64);
+            let (state, length) = (self.lock(), length.into());
             (state.dirty.pieces(offset, length), state.dirty.covers(offset, length), state.dirty.end())
         };
-        if is_covered {
-            dirty::overlay(&pieces, offset, buffer);
-            return Ok(buffer.len());
+        let stored = if is_covered { Bytes::new() } else { self.read_stored(offset, length).await? };
+        let length = stored.len().max(dirty_end.saturating_sub(offset).min(length.into()) as usize);
+        if pieces.is_empty() && stored.len() == length {
+            return Ok(stored);
         }
-        let mut map = self.block_map(false).await?;
-        let (length, filled) = loop {
-            let length = map.reader.attributes().length.get().max(dirty_end).saturating_sub(offset);
-            let length = usize::try_from(length).map_or(buffer.len(), |length| length.min(buffer.len()));
-            match map.reader.read_at(offset, &mut buffer[..length]).await {
-                Ok(filled) => break (length, filled),
-                Err(error) => {
-                    // The file may have changed since the map was fetched.
-                    let refreshed = self.block_map(true).await?;
-                    if refreshed.ticket == map.ticket && !map.is_derived {
-                        return Err(error.into());
-                    }
-                    map = refreshed;
-                }
-            }
-        };
+        let mut buffer = BytesMut::from(stored);
         // The range between the committed end and the dirty data is a hole.
-        buffer[filled..length].fill(0);
-        dirty::overlay(&pieces, offset, &mut buffer[..length]);
-        Ok(length)
+        buffer.resize(length, 0);
+        dirty::overlay(&pieces, offset, &mut buffer);
+        Ok(buffer.freeze())
+    }
+
+    async fn read_stored(&self, offset: u64, length: u32) -> Result<Bytes, Error> {
+        let mut map = self.block_map(false).await?;
+        loop {
+            let error = match map.reader.bytes_at(offset, length as usize).await {
+                Ok(bytes) => return Ok(bytes),
+                Err(error) => error,
+            };
+            // The file may have changed since the map was fetched.
+            let refreshed = self.block_map(true).await?;
+            if refreshed.ticket == map.ticket && !map.is_derived {
+                return Err(error.into());
+            }
+            map = refreshed;
+        }
     }
 
     /// Sets the cached access time to the one that `access_time` returns for the attributes and the reader, if any.
