@@ -4,6 +4,7 @@
 Needs root and a network namespace of its own. Prints one JSON object per line, and a table on standard error."""
 
 import argparse
+import math
 import os
 import statistics
 import sys
@@ -41,8 +42,15 @@ def benchmarks(driver: str) -> dict[str, Callable[[Suites], list[Measurement]]]:
         "mount": lambda suites: suites.bench("mount --files=3000 --runs=1"),
         "compare-1": lambda suites: compare(suites, driver, 1),
         "compare-3": lambda suites: compare(suites, driver, 3),
-        "growth": lambda suites: suites.growth("10000"),
+        "growth": lambda suites: suites.growth("5000"),
     }
+
+
+def mean_and_interval(ratios: list[float]) -> tuple[str, str]:
+    """Formats the geometric mean, and the interval of two standard errors around it."""
+    mean = statistics.geometric_mean(ratios)
+    factor = math.exp(2 * statistics.stdev(map(math.log, ratios)) / math.sqrt(len(ratios)))
+    return f"{mean:.2f}", f"{mean / factor:.2f} .. {mean * factor:.2f}"
 
 
 def measure(benchmark: Callable[[Suites], list[Measurement]], programs: tuple[str, str], rounds: int) -> list[list[str]]:
@@ -59,9 +67,9 @@ def measure(benchmark: Callable[[Suites], list[Measurement]], programs: tuple[st
     for (metric, unit), (before, after) in samples.items():
         if before and after and not metric.startswith("limit."):
             ratios = [old / new if unit in TIME_UNITS else new / old for old, new in zip(before, after, strict=True)]
-            speed = report(metric, "ratio", ratios, before=before, after=after)
+            report(metric, "ratio", ratios, before=before, after=after)
             medians = [tables.number(statistics.median(values)) for values in (before, after)]
-            rows.append([f"`{metric}`", unit, *medians, f"{speed['value']:.2f}", f"{speed['min']:.2f} .. {speed['max']:.2f}"])
+            rows.append([f"`{metric}`", unit, *medians, *mean_and_interval(ratios)])
     return rows
 
 
@@ -70,11 +78,13 @@ def main() -> None:
     parser.add_argument("before", help="the earlier program")
     parser.add_argument("after", help="the later program")
     parser.add_argument("--only", nargs="+", choices=list(benchmarks("")), help="default: all")
-    parser.add_argument("--rounds", type=int, default=4, help="default: %(default)s")
+    parser.add_argument("--rounds", type=int, default=8, help="default: %(default)s")
     arguments = parser.parse_args()
+    if arguments.rounds < 2:
+        parser.error("--rounds must be at least 2")
     programs, known = (arguments.before, arguments.after), benchmarks(arguments.after)
     rows = [row for name in arguments.only or known for row in measure(known[name], programs, arguments.rounds)]
-    print(tables.table(["metric", "unit", "before", "after", "speed", "range"], rows), end="", file=sys.stderr)
+    print(tables.table(["metric", "unit", "before", "after", "speed", "interval"], rows), end="", file=sys.stderr)
 
 
 if __name__ == "__main__":
