@@ -142,6 +142,11 @@ impl Admission {
             // Concurrent writes go on with the old budget.
             sample.taken = Some(Instant::now());
         }
+        // Boxed, so that the future of every write stays small.
+        Box::pin(self.replace_sample(limit, copies)).await
+    }
+
+    async fn replace_sample(&self, limit: Limit, copies: u64) -> bool {
         // Read first: data that is stored meanwhile counts twice, rather than not at all.
         let unstored = self.write_back.dirty_bytes().saturating_mul(copies);
         let budget = tokio::select! {

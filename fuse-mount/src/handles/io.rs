@@ -218,7 +218,7 @@ impl Files {
         }
         // What a program may not keep it loses with the write, on every machine, as on a local disk.
         if self.synchronous || terms.flags.sync() || (terms.clear_suid && open.file.has_privileges()) {
-            self.sync(handle).await
+            Box::pin(self.sync(handle)).await
         } else if self.admission.may_buffer(&open.bounds, data.len() as u64, open.file.replication().into()).await {
             Ok(())
         } else {

@@ -127,7 +127,8 @@ impl Locks {
                 session => return Ok(session),
             }
         };
-        self.confirm(session).await?;
+        // Boxed, so that the futures of reads and writes stay small.
+        Box::pin(self.confirm(session)).await?;
         Ok(Some(session))
     }
 
@@ -376,7 +377,8 @@ impl Locks {
     }
 
     async fn release(&self, inode: InodeId, owner: u64) {
-        if let Err(error) = self.patient.release_locks(inode, owner).await {
+        // Boxed, so that the future of every close stays small.
+        if let Err(error) = Box::pin(self.patient.release_locks(inode, owner)).await {
             // The session has expired, and the locks with it.
             debug!(%inode, owner, %error, "cannot release locks");
         }
