@@ -14,9 +14,10 @@ pub(crate) mod snapshots;
 pub(crate) mod watching;
 
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use nonpoison::Mutex;
 use proto::v1;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -197,7 +198,7 @@ impl Metadata {
             // The task must not keep itself alive.
             let own = Self { tasks: Arc::default(), principal: None, reads: None, ..self.clone() };
             let task = AbortOnDropHandle::new(tokio::spawn(deferral.clone().run(own)));
-            self.tasks.lock().expect("nothing panics while it holds the tasks").push(task);
+            self.tasks.lock().push(task);
             deferral
         });
     }
@@ -440,7 +441,7 @@ impl Metadata {
             Err(Fault::NoAnswer { after, reason: "the session was not closed and will expire".to_owned() })
         });
         self.stop.cancel();
-        let tasks = std::mem::take(&mut *self.tasks.lock().expect("nothing panics while it holds the tasks"));
+        let tasks = std::mem::take(&mut *self.tasks.lock());
         for task in tasks {
             // Only a panic of the task is an error here; it has been reported by the runtime.
             task.await.ok();

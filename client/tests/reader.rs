@@ -3,11 +3,12 @@
 mod cluster;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::{Client, Config, FileReader};
+use nonpoison::Mutex;
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Answer;
@@ -56,7 +57,7 @@ impl Seen {
     }
 
     fn asked(&self) -> Vec<Read> {
-        self.asked.lock().expect("not poisoned").clone()
+        self.asked.lock().clone()
     }
 }
 
@@ -71,7 +72,7 @@ async fn replica(content: Bytes, flaw: Flaw, seen: Arc<Seen>, places: Arc<Places
 async fn serve(mut peer: Peer, content: Bytes, flaw: Flaw, seen: Arc<Seen>, places: Arc<Places>) {
     while let Some(Frame::Control(Control::Read(read))) = peer.receive().await {
         assert_eq!(read.token.as_bytes(), b"to read", "what the namenode gave");
-        seen.asked.lock().expect("not poisoned").push(read.clone());
+        seen.asked.lock().push(read.clone());
         let start = read.block.number() as usize * BLOCK;
         let block = content.slice(start..content.len().min(start + BLOCK));
         let total = if let Flaw::Short(length) = flaw { length } else { block.len() };

@@ -3,12 +3,13 @@
 mod cluster;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::{AppendOptions, Client, Config, CreateOptions};
+use nonpoison::Mutex;
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Answer;
@@ -66,7 +67,7 @@ async fn serve(mut peer: Peer, fate: Fate, stored: Arc<Mutex<HopState>>) {
         assert_eq!(token.as_bytes(), to_write(generation).bytes, "the one of an earlier generation may have expired");
     }
     {
-        let mut stored = stored.lock().expect("not poisoned");
+        let mut stored = stored.lock();
         stored.setups.push(setup.clone());
         let bytes = stored.blocks.entry(block).or_default();
         bytes.truncate(setup.resume.map_or(0, |resume| resume.offset.get() as usize));
@@ -114,7 +115,7 @@ async fn serve(mut peer: Peer, fate: Fate, stored: Arc<Mutex<HopState>>) {
             | Fate::Healthy => {}
         }
         {
-            let mut stored = stored.lock().expect("not poisoned");
+            let mut stored = stored.lock();
             let bytes = stored.blocks.entry(block).or_default();
             let start = packet.offset.get() as usize;
             assert!(start <= bytes.len(), "no gap");
@@ -172,7 +173,7 @@ impl Cluster {
         let next_block = Mutex::new(0);
         let hops = targets.clone();
         let new_block = move |exclude: &[u64]| {
-            let mut next = next_block.lock().expect("not poisoned");
+            let mut next = next_block.lock();
             *next += 1;
             let mut chosen: Vec<_> = targets.iter().filter(|target| !exclude.contains(&target.node)).cloned().collect();
             if chosen.len() < 2 {
@@ -200,9 +201,7 @@ impl Cluster {
             Op::AllocateBlocks(ask) => Act::Answer(Answer::Blocks(v1::NewBlocks {
                 blocks: (0..ask.count).map(|_| new_block(&ask.exclude)).collect(),
             })),
-            Op::Complete(_) | Op::Extend(_) if !(copied.lock().expect("not poisoned"))() => {
-                Act::Refuse(Code::NoDatanodes)
-            }
+            Op::Complete(_) | Op::Extend(_) if !(copied.lock())() => Act::Refuse(Code::NoDatanodes),
             Op::Append(append) if append.place.as_ref().is_some_and(|place| place.path == b"/slow") => {
                 slow.fetch_add(1, Ordering::Relaxed);
                 match slow.load(Ordering::Relaxed) {
@@ -250,7 +249,7 @@ impl Cluster {
 
     /// What stands in the blocks, in order.
     fn bytes(&self) -> Vec<u8> {
-        self.stored.lock().expect("not poisoned").blocks.values().flatten().copied().collect()
+        self.stored.lock().blocks.values().flatten().copied().collect()
     }
 }
 
@@ -304,7 +303,7 @@ async fn a_lost_hop_is_left_behind_and_the_application_sees_no_error() {
         let early = ops.iter().find_map(|op| if let Op::AddBlock(add) = op { add.previous.clone() } else { None });
         let done = early.unwrap_or_else(|| last_done(&ops));
         assert_eq!((done.generation, done.replicas), (2, replicas(&left)));
-        let setups = cluster.stored.lock().expect("not poisoned").setups.clone();
+        let setups = cluster.stored.lock().setups.clone();
         assert!(setups[1].resume.is_some_and(|resume| resume.offset.get() <= 2 << 20));
     }
 }
@@ -474,7 +473,7 @@ async fn a_flush_is_told_to_the_namenode_and_a_sync_reaches_the_disks() {
     writer.write_all(b"two").await.expect("written");
     writer.sync().await.expect("synced");
     assert_eq!(cluster.bytes(), b"onetwo");
-    assert_eq!(cluster.stored.lock().expect("not poisoned").synced, 1);
+    assert_eq!(cluster.stored.lock().synced, 1);
     assert_eq!(writer.position(), 6);
     writer.close().await.expect("closed");
     let lengths: Vec<_> = cluster

@@ -249,7 +249,7 @@ mod tests {
     #[test]
     fn new_entries_are_visible_at_once_and_replace_old_ones() {
         let log = Arc::new(List::default());
-        *log.0.lock().expect("free") = vec![entry(1, 1), entry(2, 1)];
+        *log.0.lock() = vec![entry(1, 1), entry(2, 1)];
         let mut storage = Storage::new(log, HardState::default(), Group::of(&[1]), (0, 0), 2, Arc::new(NoSnapshots));
         storage.show(&[entry(3, 1), entry(4, 1)]);
         assert_eq!(read(&storage, 1, 5, u64::MAX), [(1, 1), (2, 1), (3, 1), (4, 1)]);

@@ -1,8 +1,8 @@
 //! What the tests of the core stand on: a log in a list, and no snapshots.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
+use nonpoison::Mutex;
 use protobuf::Message as _;
 use raft::eraftpb::Entry;
 
@@ -36,7 +36,7 @@ impl LogStore for List {
 
     fn entries(&self, low: u64, high: u64, budget: u64) -> Result<Vec<Entry>, LogError> {
         let mut left = budget;
-        let all = self.0.lock().expect("no test panics with it");
+        let all = self.0.lock();
         let range = all[low as usize - 1..high as usize - 1].iter().enumerate();
         let fitting = range.take_while(|(at, entry)| {
             let size = u64::from(entry.compute_size());
@@ -56,7 +56,7 @@ impl LogStore for List {
     }
 
     fn reset(&self, _: u64, _: u64) -> Result<(), LogError> {
-        self.0.lock().expect("no test panics with it").clear();
+        self.0.lock().clear();
         Ok(())
     }
 }

@@ -332,7 +332,7 @@ pub(crate) struct Peers {
     connector: Connector,
     cluster: ClusterId,
     buffers: Buffers,
-    idle: Arc<std::sync::Mutex<Vec<Idle>>>,
+    idle: Arc<nonpoison::Mutex<Vec<Idle>>>,
     /// Those whose machine did not answer, until it does again.
     unreachable: Unreachable,
 }
@@ -394,8 +394,8 @@ impl Peers {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Idle>> {
-        self.idle.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    fn lock(&self) -> nonpoison::MutexGuard<'_, Vec<Idle>> {
+        self.idle.lock()
     }
 }
 

@@ -5,10 +5,11 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use nonpoison::{Condvar, Mutex, MutexGuard};
 use telemetry::Waiting as Waits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -129,7 +130,7 @@ impl Disk {
     /// Lets the threads finish what is queued and not idle, takes nothing new, and waits for them.
     pub(crate) fn stop(&self) {
         self.close();
-        let threads = std::mem::take(&mut *self.threads.lock().unwrap_or_else(PoisonError::into_inner));
+        let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
             thread.join().expect("a disk thread catches the panics of its jobs");
         }
@@ -162,7 +163,7 @@ impl Jobs {
 
 impl Queue {
     fn jobs(&self) -> MutexGuard<'_, Jobs> {
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.jobs.lock()
     }
 
     fn work(&self) {
@@ -172,7 +173,7 @@ impl Queue {
                 match jobs.next() {
                     Some(job) => break job,
                     None if jobs.closed => return,
-                    None => jobs = self.changed.wait(jobs).unwrap_or_else(PoisonError::into_inner),
+                    None => jobs = self.changed.wait(jobs),
                 }
             };
             drop(jobs);

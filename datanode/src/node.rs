@@ -5,9 +5,10 @@ use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use tokio::sync::watch;
 use transfer::Buffers;
@@ -196,11 +197,11 @@ impl Node {
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
-        *self.address.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.address.lock()
     }
 
     pub(crate) fn set_address(&self, address: SocketAddr) {
-        *self.address.lock().unwrap_or_else(PoisonError::into_inner) = address;
+        *self.address.lock() = address;
     }
 
     /// Waits until so many bytes may be copied.
@@ -210,7 +211,7 @@ impl Node {
             disks.max().unwrap_or_default().max(self.stores.take())
         };
         let rate = {
-            let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut throttle = self.throttle.lock();
             throttle.rate(self.started.elapsed(), longest_wait)
         };
         self.copies.wait(bytes, rate).await;
@@ -393,7 +394,7 @@ impl Node {
     }
 
     fn said(&self) -> MutexGuard<'_, LeaderContact> {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner)
+        self.said.lock()
     }
 }
 

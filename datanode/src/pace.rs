@@ -1,8 +1,8 @@
 //! A rate limit in bytes per second that concurrent transfers share.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use nonpoison::Mutex;
 use tokio::time::Instant;
 
 /// A transfer may begin this much before its turn. A sleep lasts at least one tick of the timer, a millisecond, so sleeping
@@ -24,7 +24,7 @@ impl Pace {
     fn turn(&self, now: Instant, bytes: u64, rate: u64) -> Instant {
         let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(rate.max(1));
         let took = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
-        let mut until = self.until.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut until = self.until.lock();
         let begins = (*until).max(now);
         *until = begins + took;
         begins

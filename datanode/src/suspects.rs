@@ -1,8 +1,8 @@
 //! Replicas that were missing or damaged when this datanode read them for a stripe.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use types::{BlockId, GenStamp, StorageId};
 
@@ -31,7 +31,7 @@ impl Suspects {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<(StorageId, BlockId, GenStamp)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

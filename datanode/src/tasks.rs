@@ -2,8 +2,9 @@
 //! (invariant 2 of the crate).
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use nonpoison::Mutex;
 use proto::v1;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -99,7 +100,7 @@ impl Tasks {
             }
             Key::Offer(..) | Key::End(..) => &self.takeovers,
         };
-        if !self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone()) {
+        if !self.known.lock().insert(key.clone()) {
             return true;
         }
         if let Err(refused) = queue.try_send(Queued { term, key, task }) {
@@ -111,7 +112,7 @@ impl Tasks {
 }
 
 fn forget(known: &RunningTasks, key: &Key) {
-    known.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+    known.lock().remove(key);
 }
 
 fn key(task: &v1::Task) -> Result<Key, String> {

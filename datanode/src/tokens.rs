@@ -4,9 +4,9 @@
 //! 2. Time goes on by this node's own steady clock, from what the last leader said: what people do to clocks here does not
 //!    matter.
 
-use std::sync::{PoisonError, RwLock};
 use std::time::Instant;
 
+use nonpoison::RwLock;
 use proto::v1;
 use tracing::warn;
 use transfer::Hop;
@@ -42,11 +42,11 @@ impl Tokens {
             (Err(error), _) | (_, Err(error)) => return warn!(%error, "cannot read the block token keys"),
         };
         let heard = ReceivedKeys { keys, now: Timestamp::from_nanos(reply.now), at: Instant::now() };
-        *self.heard.write().unwrap_or_else(PoisonError::into_inner) = Some(heard);
+        *self.heard.write() = Some(heard);
     }
 
     pub(crate) fn are_known(&self) -> bool {
-        self.heard.read().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.heard.read().is_some()
     }
 
     /// Whether the bearer may do one of `rights` to a block.
@@ -68,7 +68,7 @@ impl Tokens {
     }
 
     fn check_subject(&self, token: &Token, subject: &impl TokenSubject, rights: &[Right]) -> Result<(), TokenRefusal> {
-        let heard = self.heard.read().unwrap_or_else(PoisonError::into_inner);
+        let heard = self.heard.read();
         let Some(ReceivedKeys { keys, now, at }) = &*heard else { return Err(TokenError::NoKeys.into()) };
         keys.check(token, subject, rights, now.saturating_add(at.elapsed()))
     }

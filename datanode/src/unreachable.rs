@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use nonpoison::Mutex;
 use tls::reachability;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -32,7 +33,7 @@ struct SuspectedPeer {
 impl Unreachable {
     /// Tries an address to which a connection failed, until it answers.
     pub(crate) fn suspect(&self, address: SocketAddr) {
-        let mut tried = lock(&self.tried);
+        let mut tried = self.tried.lock();
         if tried.contains_key(&address) || tried.len() >= MOST {
             return;
         }
@@ -42,14 +43,14 @@ impl Unreachable {
                 && let Err(error) = reachability::check(address).await
             {
                 let Some(all) = all.upgrade() else { return };
-                if let Some(tried) = lock(&all).get_mut(&address) {
+                if let Some(tried) = all.lock().get_mut(&address) {
                     tried.reason = Some(error.to_string());
                 }
                 drop(all);
                 sleep(AGAIN_AFTER).await;
             }
             if let Some(all) = all.upgrade() {
-                lock(&all).remove(&address);
+                all.lock().remove(&address);
             }
         };
         tried.insert(address, SuspectedPeer { reason: None, _retries: AbortOnDropHandle::new(tokio::spawn(retries)) });
@@ -57,12 +58,8 @@ impl Unreachable {
 
     /// Those that do not answer, with the reasons.
     pub(crate) fn list(&self) -> Vec<(SocketAddr, String)> {
-        lock(&self.tried).iter().filter_map(|(address, tried)| Some((*address, tried.reason.clone()?))).collect()
+        self.tried.lock().iter().filter_map(|(address, tried)| Some((*address, tried.reason.clone()?))).collect()
     }
-}
-
-fn lock(tried: &Mutex<BTreeMap<SocketAddr, SuspectedPeer>>) -> MutexGuard<'_, BTreeMap<SocketAddr, SuspectedPeer>> {
-    tried.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

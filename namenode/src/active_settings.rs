@@ -1,10 +1,11 @@
 //! The settings that hold: those of this member's configuration, with the policies of the cluster over them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use namespace::policy::{self, Policy};
+use nonpoison::Mutex;
 use tracing::{info, warn};
 use types::ByteSize;
 
@@ -32,14 +33,14 @@ impl ActiveSettings {
     /// Whether nothing is to be changed now.
     pub(crate) fn is_safe(&self) -> bool {
         self.now();
-        let last = self.last.lock().expect("no holder of this lock panics");
+        let last = self.last.lock();
         last.0.get(&Policy::SafeMode).is_some_and(|on| *on != 0)
     }
 
     /// What holds now: a policy counts from the moment that it is applied.
     pub(crate) fn now(&self) -> Arc<Settings> {
         let policies = policy::all(&*self.store);
-        let mut last = self.last.lock().expect("no holder of this lock panics");
+        let mut last = self.last.lock();
         match policies {
             Ok(policies) if policies != last.0 => {
                 info!(?policies, "cluster policies changed");

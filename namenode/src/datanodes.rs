@@ -9,8 +9,8 @@ pub(crate) mod racks;
 mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::{Duration, Instant};
 
 use namespace::balance::foreground::{self, Foreground};
@@ -21,6 +21,7 @@ use namespace::repair::drain::Tally;
 use namespace::repair::stability::{Held, Stability};
 use namespace::repair::{Availability, Facts, Liveness, Member};
 use namespace::row::{BlockLocation, NodeRow, Service};
+use nonpoison::{Mutex, MutexGuard, RwLock};
 use proto::v1;
 use tls::PublicKey;
 use tracing::warn;
@@ -196,7 +197,7 @@ impl Datanodes {
     }
 
     fn known(&self) -> MutexGuard<'_, DatanodeTable> {
-        self.known.lock().expect("no holder of this lock panics")
+        self.known.lock()
     }
 
     /// Takes the rows of the state.
@@ -219,11 +220,11 @@ impl Datanodes {
 
     /// Takes the storage classes of the state.
     pub(crate) fn load_classes(&self, classes: ClassTable) {
-        *self.classes.write().expect("no holder of this lock panics") = Arc::new(classes);
+        *self.classes.write() = Arc::new(classes);
     }
 
     pub(crate) fn classes(&self) -> Arc<ClassTable> {
-        self.classes.read().expect("no holder of this lock panics").clone()
+        self.classes.read().clone()
     }
 
     /// Returns the number and the host of a datanode, for messages.

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use types::{ClusterLevel, NodeId, Timestamp};
 
@@ -78,7 +78,7 @@ impl HeartbeatDiagnostics {
     }
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<NodeId, DatanodeHistory>> {
-        self.known.lock().expect("no holder of this lock panics")
+        self.known.lock()
     }
 
     /// A datanode that is known was heard, at `now`, which is `time` by this clock.

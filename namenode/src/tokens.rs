@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use namespace::token_key::TokenKey;
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use tls::PublicKey;
 use types::token::{Key, Peer, Right, Subject, TokenSubject};
@@ -68,7 +68,7 @@ impl Tokens {
     }
 
     fn known(&self) -> MutexGuard<'_, Vec<SigningKey>> {
-        self.known.lock().expect("no holder of this lock panics")
+        self.known.lock()
     }
 
     /// Takes the keys of the state, oldest first.

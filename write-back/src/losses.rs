@@ -4,10 +4,11 @@
 //! to the leader, where `admin doctor` finds it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use client::Client;
+use nonpoison::{Mutex, MutexGuard};
 use tracing::debug;
 use types::{Code, InodeId};
 
@@ -44,7 +45,7 @@ impl LossRecord {
 
 impl Losses {
     fn record(&self) -> MutexGuard<'_, LossRecord> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn total(&self) -> usize {

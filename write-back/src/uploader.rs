@@ -5,11 +5,12 @@
 
 use std::future::Future;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::Client;
 use futures::future::BoxFuture;
+use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tracing::{debug, warn};
 use types::{Code, InodeId, SessionId};
@@ -67,7 +68,7 @@ impl Uploader {
     /// Returns the client that stores data. With a session, its requests fail once that session has expired.
     pub(crate) fn client(&self, session: Option<SessionId>) -> Client {
         let Some(session) = session else { return self.client.clone() };
-        let mut cached = self.session_client.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.session_client.lock();
         match &*cached {
             Some((of, client)) if *of == session => client.clone(),
             // Cached, because a client returns its preallocated blocks when it is dropped.
@@ -76,7 +77,7 @@ impl Uploader {
     }
 
     fn last_progress(&self) -> MutexGuard<'_, Instant> {
-        self.last_progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last_progress.lock()
     }
 
     /// Records that a batch was stored or refused.

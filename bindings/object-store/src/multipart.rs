@@ -1,10 +1,11 @@
 //! Objects that arrive in parts, which come at the same time and are put one behind the other without being copied.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use client::objects::{Completion, Properties, UploadName};
 use futures::FutureExt as _;
+use nonpoison::Mutex;
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{MultipartId, MultipartUpload, PutPayload, PutResult, Result, UploadPart};
@@ -95,14 +96,14 @@ impl MultipartUpload for Upload {
         let (number, there) = (self.begun, Arc::clone(&self.there));
         async move {
             let inode = put(&store, &name, number, payload).await.map_err(|error| told(&location, error))?;
-            there.lock().unwrap_or_else(PoisonError::into_inner).push((number, inode));
+            there.lock().push((number, inode));
             Ok(())
         }
         .boxed()
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
-        let mut parts = self.there.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut parts = self.there.lock().clone();
         parts.sort_unstable();
         if parts.len() != usize::from(self.begun) {
             return Err(generic(format!(

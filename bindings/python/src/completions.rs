@@ -5,9 +5,10 @@ use std::io::{Read as _, Write as _};
 use std::os::fd::{AsRawFd as _, RawFd};
 use std::os::unix::net::UnixStream;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::FutureExt as _;
+use nonpoison::Mutex;
 use pyo3::prelude::*;
 use tokio::task::AbortHandle;
 
@@ -25,7 +26,7 @@ struct CompletionSender {
 
 impl CompletionSender {
     fn send(&self, completion: Completion) {
-        let mut completed = self.completed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut completed = self.completed.lock();
         completed.push(completion);
         if completed.len() == 1 {
             // It fails only if the socket is readable already, or if the queue is gone.
@@ -75,13 +76,13 @@ impl CompletionQueue {
                 result.unwrap_or_else(|_| Err(OperationError::new(libc::EIO, "the client library has panicked"))),
             ));
         });
-        state.running.lock().unwrap_or_else(PoisonError::into_inner).insert(key, task.abort_handle());
+        state.running.lock().insert(key, task.abort_handle());
         Ok(())
     }
 
     /// Stops an operation, unless it has completed.
     fn cancel(&self, key: u64) -> PyResult<()> {
-        let task = self.state.get()?.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+        let task = self.state.get()?.running.lock().remove(&key);
         task.inspect(AbortHandle::abort);
         Ok(())
     }
@@ -90,9 +91,9 @@ impl CompletionQueue {
     fn drain(&self, py: Python<'_>) -> PyResult<Vec<(u64, Py<PyAny>)>> {
         let state = self.state.get()?;
         while (&self.ready).read(&mut [0; 16]).is_ok_and(|count| count > 0) {}
-        let completed = std::mem::take(&mut *state.sender.completed.lock().unwrap_or_else(PoisonError::into_inner));
+        let completed = std::mem::take(&mut *state.sender.completed.lock());
         let convert = |(key, result): Completion| {
-            state.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+            state.running.lock().remove(&key);
             let value = result.map_err(PyErr::from).and_then(|value| value(py));
             (key, value.unwrap_or_else(|error| error.into_value(py).into_any()))
         };

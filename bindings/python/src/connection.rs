@@ -1,11 +1,12 @@
 //! The connection to a cluster, and the operations on paths.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::{AppendOptions, AttrChange, Client, CreateOptions, Kind, MkdirOptions};
 use client_config::{ClientSettings, ConfigError};
+use nonpoison::Mutex;
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -51,7 +52,7 @@ impl Connection {
     }
 
     fn client_of_process(&self, py: Python<'_>) -> PyResult<LazyClient> {
-        let mut client = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut client = self.client.lock();
         if let Some(Ok(cell)) = client.as_ref().map(ProcessLocal::get) {
             return Ok(cell.clone());
         }
@@ -97,7 +98,7 @@ impl Connection {
 
     /// Ends the session of this process. A later operation starts a new one.
     fn close(&self) -> Operation {
-        let local = self.client.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let local = self.client.lock().take();
         let client = local.and_then(|local| local.get().ok()?.get().cloned());
         Operation::new(async move {
             if let Some(client) = client {

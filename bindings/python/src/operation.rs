@@ -1,10 +1,10 @@
 //! An operation that has not started yet.
 
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
+use nonpoison::Mutex;
 use pyo3::IntoPyObjectExt as _;
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
@@ -30,7 +30,7 @@ impl Operation {
     }
 
     pub(crate) fn take(&self) -> PyResult<OperationFuture> {
-        let future = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let future = self.0.lock().take();
         future.ok_or_else(|| PyRuntimeError::new_err("the operation has already started"))
     }
 }

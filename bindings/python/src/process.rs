@@ -1,8 +1,8 @@
 //! State that belongs to one process. A forked child inherits memory without threads, so it must neither use nor drop such state.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use nonpoison::Mutex;
 use pyo3::prelude::*;
 use tokio::runtime::{Builder, Runtime};
 
@@ -16,7 +16,7 @@ const SIGNAL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) fn runtime(_: Python<'_>) -> PyResult<&'static Runtime> {
     // Only locked with the GIL, so never during a fork.
     static CURRENT: Mutex<Option<(u32, &'static Runtime)>> = Mutex::new(None);
-    let mut current = CURRENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut current = CURRENT.lock();
     if let Some((_, runtime)) = current.filter(|(process, _)| *process == std::process::id()) {
         return Ok(runtime);
     }

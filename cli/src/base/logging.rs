@@ -3,7 +3,6 @@
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
-use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
 use syslog_tracing::{Facility, Syslog};
@@ -94,7 +93,9 @@ pub(crate) fn to_stderr(filter: EnvFilter, format: LogFormat) {
 
 /// Logs of all roles to a file as JSON; what a person must see also to stderr.
 pub(crate) fn to_file(file: File, filter: EnvFilter) {
-    let json = tracing_subscriber::fmt::layer().json().flatten_event(true).with_writer(Mutex::new(PrintableJson(file)));
+    #[expect(clippy::disallowed_types, reason = "tracing-subscriber takes this mutex as a writer")]
+    let writer = std::sync::Mutex::new(PrintableJson(file));
+    let json = tracing_subscriber::fmt::layer().json().flatten_event(true).with_writer(writer);
     tracing_subscriber::registry()
         .with(json.with_filter(filter))
         .with(stderr_layer(LogFormat::Human).with_filter(EnvFilter::new("error,s3s=off,fuser=off")))

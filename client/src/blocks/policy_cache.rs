@@ -1,8 +1,9 @@
 //! Caches the replication and the storage class that new files get in each directory.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use nonpoison::{Mutex, MutexGuard};
 use types::InodeId;
 
 use crate::model::place::Place;
@@ -54,7 +55,7 @@ impl<T> Default for DirectoryCache<T> {
 
 impl<T: Clone> DirectoryCache<T> {
     fn map(&self) -> MutexGuard<'_, BTreeMap<(InodeId, Vec<u8>), T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn get(&self, place: &Place) -> Option<T> {

@@ -1,8 +1,9 @@
 //! The pool of preallocated blocks, which all clones of a client share.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use nonpoison::Mutex;
 use tokio::time::Instant;
 use types::SessionId;
 

@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use proto::v1::reply::Result as Reply;
 use tokio::time::Instant;
@@ -70,7 +71,7 @@ impl ClassState {
     }
 
     fn files(&self) -> MutexGuard<'_, HashMap<InodeId, Arc<str>>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock()
     }
 }
 

@@ -1,7 +1,6 @@
 //! Who a client is to namenodes that require keys.
 
-use std::sync::{PoisonError, RwLock};
-
+use nonpoison::RwLock;
 use tls::{ConnectError, Credentials, KeyPair, RpcConnector};
 use tonic::transport::{Channel, Endpoint, Error};
 
@@ -12,14 +11,14 @@ static OF_PROCESS: RwLock<NamenodeConnector> = RwLock::new(NamenodeConnector(Non
 ///
 /// Like the uid of the process, they apply to every connection that does not specify its own.
 pub fn use_credentials(credentials: &Credentials) {
-    *OF_PROCESS.write().unwrap_or_else(PoisonError::into_inner) = NamenodeConnector::new(credentials);
+    *OF_PROCESS.write() = NamenodeConnector::new(credentials);
 }
 
 /// Adds the cluster's old key pair to the credentials of the process, for use while that key is being replaced.
 ///
 /// It has no effect unless [`use_credentials`] was called before.
 pub fn use_old_cluster_key(old: KeyPair) {
-    let NamenodeConnector(connector) = &mut *OF_PROCESS.write().unwrap_or_else(PoisonError::into_inner);
+    let NamenodeConnector(connector) = &mut *OF_PROCESS.write();
     *connector = connector.take().map(|connector| connector.with_old_key(Some(old)));
 }
 
@@ -57,7 +56,7 @@ impl NamenodeConnector {
     }
 
     pub(crate) fn of_process() -> Self {
-        OF_PROCESS.read().unwrap_or_else(PoisonError::into_inner).clone()
+        OF_PROCESS.read().clone()
     }
 
     pub(crate) async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {

@@ -1,8 +1,9 @@
 //! The files for which this client has a write journal, and the recalls of these.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1::op::Kind as Op;
 use tokio_util::sync::CancellationToken;
 use types::InodeId;
@@ -28,7 +29,7 @@ pub(crate) struct JournalRegistration {
 
 impl JournalRegistry {
     fn files(&self) -> MutexGuard<'_, HashMap<InodeId, RegisteredFile>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn register(&self, inode: InodeId) -> JournalRegistration {

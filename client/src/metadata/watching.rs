@@ -9,8 +9,9 @@
 //! before the last event of its inode was taken and arrived after it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use proto::v1::change::What;
 use tokio::sync::Notify;
@@ -79,7 +80,7 @@ pub(crate) struct LeaderRequests {
 
 impl LeaderRequests {
     fn directories(&self) -> MutexGuard<'_, BTreeSet<InodeId>> {
-        self.directories.lock().expect("no holder of this lock panics")
+        self.directories.lock()
     }
 
     fn add(&self, named: Vec<u64>) {
@@ -161,7 +162,7 @@ impl Watching {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of this lock panics")
+        self.state.lock()
     }
 
     pub(crate) fn began(&self, wake: Arc<Notify>) -> u64 {

@@ -1,8 +1,10 @@
 //! The progress of a restore, of a round of a mirror, or of its verification.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+
+use nonpoison::Mutex;
 
 /// Counters that a running transfer updates. Clones share them, so another task can display them.
 #[derive(Debug, Clone, Default)]
@@ -34,11 +36,11 @@ impl TransferProgress {
 
     /// Returns the timeout of the wait, while the transfer waits for another mirror or restore to release the directory.
     pub fn lock_wait(&self) -> Option<Duration> {
-        *self.0.lock_wait.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock_wait.lock()
     }
 
     pub(super) fn set_lock_wait(&self, timeout: Option<Duration>) {
-        *self.0.lock_wait.lock().unwrap_or_else(PoisonError::into_inner) = timeout;
+        *self.0.lock_wait.lock() = timeout;
     }
 
     pub(super) fn add_entry(&self) {

@@ -7,9 +7,9 @@
 //! in place, and to set the attributes of the directories.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use nonpoison::Mutex;
 use proto::v1::read_snapshot::Query;
 use proto::v1::reply::Result as Reply;
 use types::{Code, InodeId, Name, Path};
@@ -194,7 +194,7 @@ impl Transfer<'_> {
 
     /// Returns the directory of the target that corresponds to one of the source.
     async fn directory(&self, source: InodeId) -> Result<InodeId, Error> {
-        let cache = || self.directories.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || self.directories.lock();
         if let Some(known) = cache().get(&source) {
             return Ok(*known);
         }

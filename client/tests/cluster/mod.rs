@@ -4,12 +4,13 @@
 #![allow(unreachable_pub, reason = "shared by several test binaries")]
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use client::{Client, Config};
+use nonpoison::Mutex;
 use proto::v1;
 use proto::v1::metadata_server::{Metadata, MetadataServer};
 use proto::v1::op::Kind as Op;
@@ -111,7 +112,7 @@ impl Namenode {
 
     /// Operations that arrived so far, without the keeping of the session.
     pub fn arrived(&self) -> Vec<Arrived> {
-        let arrived = self.arrived.lock().expect("not poisoned").clone();
+        let arrived = self.arrived.lock().clone();
         arrived.into_iter().filter(|arrived| !matches!(arrived.op, Op::OpenSession(_) | Op::KeepAlive(_))).collect()
     }
 }
@@ -129,7 +130,7 @@ impl Metadata for Service {
     async fn stream(&self, request: Request<Streaming<v1::OpBatch>>) -> Result<Response<Self::StreamStream>, Status> {
         let mut batches = request.into_inner();
         let stream = {
-            let mut streams = self.streams.lock().expect("not poisoned");
+            let mut streams = self.streams.lock();
             *streams += 1;
             *streams - 1
         };
@@ -146,7 +147,7 @@ impl Metadata for Service {
                 for op in batch.ops {
                     let (tag, sequence) = (op.tag, op.sequence);
                     let op = Arrived { stream, hello_session, sequence, op: op.kind.expect("the client sends kinds") };
-                    arrived.lock().expect("not poisoned").push(op.clone());
+                    arrived.lock().push(op.clone());
                     let act = match &op.op {
                         Op::OpenSession(_) => Act::Answer(Answer::Session(v1::Session { session: SESSION })),
                         Op::KeepAlive(_) | Op::CloseSession(_) => Act::Answer(Answer::Done(v1::Done {})),

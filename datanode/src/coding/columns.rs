@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures::future::try_join_all;
+use nonpoison::{Mutex, MutexGuard};
 use tracing::debug;
 use transfer::ReadError;
 use transfer::frame::MAX_DATA;
@@ -114,7 +115,7 @@ impl ColumnReader {
     }
 
     fn failed(&self) -> MutexGuard<'_, BTreeSet<StorageId>> {
-        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failed.lock()
     }
 }
 

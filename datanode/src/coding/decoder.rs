@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use nonpoison::{Mutex, MutexGuard};
 use tokio::time::timeout;
 use tracing::error;
 use transfer::Piece;
@@ -182,6 +183,6 @@ impl MemberDecoder {
     }
 
     fn unreadable(&self) -> MutexGuard<'_, Vec<(usize, ColumnError)>> {
-        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unreadable.lock()
     }
 }

@@ -1,7 +1,6 @@
 //! How long the disks of a pipeline take to begin a replica. The writer uses it to leave out a hop whose disk hangs.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use nonpoison::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use transfer::Alive;
 use transfer::message::MAX_CHAIN;
@@ -23,7 +22,7 @@ impl SetupProgress {
     }
 
     fn times(&self) -> MutexGuard<'_, SetupTimes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn own_done(&self) {

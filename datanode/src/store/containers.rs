@@ -13,8 +13,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use nonpoison::{Mutex, MutexGuard};
 use rustix::fs::{Advice, MemfdFlags, fadvise, memfd_create};
 use tracing::{error, info};
 use types::inventory::Bucket;
@@ -67,7 +67,7 @@ impl Containers {
     }
 
     fn table(&self) -> MutexGuard<'_, RecordTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     fn clean_up(&self, table: &mut RecordTable, id: u64) {
@@ -79,7 +79,7 @@ impl Containers {
     }
 
     pub(super) fn takes_records(&self) -> bool {
-        let mut is_supported = self.is_supported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut is_supported = self.is_supported.lock();
         *is_supported = is_supported.or_else(|| probe(&self.files));
         *is_supported == Some(true) && self.is_allowed.load(Ordering::Relaxed)
     }

@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use nonpoison::{Condvar, Mutex};
 use types::BlockId;
 use types::inventory::Bucket;
 
@@ -81,14 +82,14 @@ impl Directories {
 
     /// Brings to disk every name that is in the directory by now.
     pub(super) fn sync(&self, path: &Path) -> Result<(), SyncFailed> {
-        let gate = Arc::clone(lock(&self.gates).entry(path.to_owned()).or_default());
+        let gate = Arc::clone(self.gates.lock().entry(path.to_owned()).or_default());
         let result = gate.pass(|| {
             let directory = File::open(path).map_err(|error| SyncFailed::Open(during("opening a directory")(error)))?;
             self.sync.sync(&directory, path).map_err(|error| SyncFailed::Sync(error.to_string()))
         });
-        let mut gates = lock(&self.gates);
+        let mut gates = self.gates.lock();
         // This thread and the map hold it, and nobody else: the next one may begin with a new one.
-        if Arc::strong_count(&gate) == 2 && lock(&gate.turns).failed.is_none() {
+        if Arc::strong_count(&gate) == 2 && gate.turns.lock().failed.is_none() {
             gates.remove(path);
         }
         result
@@ -100,9 +101,9 @@ impl Directories {
         let upper = lower.parent().expect("a final directory has two levels");
         let [in_final, in_upper] = Level::of(block);
         for (level, holder) in [(in_final, root.join(FINAL).as_path()), (in_upper, upper)] {
-            if !lock(&self.named).contains(&level) {
+            if !self.named.lock().contains(&level) {
                 self.sync(holder)?;
-                lock(&self.named).insert(level);
+                self.named.lock().insert(level);
             }
         }
         Ok(())
@@ -110,7 +111,7 @@ impl Directories {
 
     /// One of the directories of a block was made just now: if it was there before, somebody took it away.
     pub(super) fn made(&self, block: BlockId) {
-        let mut named = lock(&self.named);
+        let mut named = self.named.lock();
         named.retain(|level| !Level::of(block).contains(level));
     }
 }
@@ -125,7 +126,7 @@ impl Level {
 impl Gate {
     /// Returns when a sync that began after this call has ended: `sync`, or that of another thread (invariant 1).
     fn pass(&self, sync: impl FnOnce() -> Result<(), SyncFailed>) -> Result<(), SyncFailed> {
-        let mut turns = lock(&self.turns);
+        let mut turns = self.turns.lock();
         let wanted = turns.begun + 1;
         loop {
             // Invariant 3.
@@ -139,7 +140,7 @@ impl Gate {
                 break;
             }
             turns.waiting += 1;
-            turns = self.changed.wait(turns).unwrap_or_else(PoisonError::into_inner);
+            turns = self.changed.wait(turns);
             turns.waiting -= 1;
         }
         turns.running = true;
@@ -147,7 +148,7 @@ impl Gate {
         let turn = turns.begun;
         drop(turns);
         let result = sync();
-        let mut turns = lock(&self.turns);
+        let mut turns = self.turns.lock();
         turns.running = false;
         match &result {
             Ok(()) => turns.done = turn,
@@ -158,10 +159,6 @@ impl Gate {
         self.changed.notify_all();
         result
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -180,8 +177,8 @@ mod tests {
 
     impl SyncDirectory for Held {
         fn sync(&self, _: &File, path: &Path) -> io::Result<()> {
-            lock(&self.begun).send(path.to_owned()).expect("the test listens");
-            lock(&self.end).recv().expect("the test answers")
+            self.begun.lock().send(path.to_owned()).expect("the test listens");
+            self.end.lock().recv().expect("the test answers")
         }
     }
 
@@ -208,7 +205,7 @@ mod tests {
 
         fn until_waiting(&self, count: usize) {
             let until = Instant::now() + PATIENCE;
-            let waiting = || lock(&self.directories.gates).get(self.path()).map(|gate| lock(&gate.turns).waiting);
+            let waiting = || self.directories.gates.lock().get(self.path()).map(|gate| gate.turns.lock().waiting);
             while waiting() != Some(count) {
                 assert!(Instant::now() < until, "{:?} wait, not {count}", waiting());
                 std::thread::yield_now();
@@ -238,7 +235,7 @@ mod tests {
             assert!(others.into_iter().all(|other| other.join().expect("no panic")));
         });
         assert!(bench.begun.try_recv().is_err(), "two syncs were enough");
-        assert!(lock(&bench.directories.gates).is_empty(), "nothing stays of directories that nobody syncs");
+        assert!(bench.directories.gates.lock().is_empty(), "nothing stays of directories that nobody syncs");
     }
 
     /// Invariant 3.

@@ -8,8 +8,8 @@
 mod operations;
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use nonpoison::{Mutex, MutexGuard};
 use types::inventory::{BUCKETS, Bucket, Digest, ReplicaChange, Stored};
 use types::{BlockId, GenStamp};
 
@@ -90,7 +90,7 @@ impl Inventory {
     }
 
     fn sums(&self) -> MutexGuard<'_, Sums> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// To be held from before a file comes, goes or moves until it is told here.

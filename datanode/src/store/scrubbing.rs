@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tracing::warn;
 use types::{BlockId, GenStamp, StorageId, Timestamp};
@@ -75,10 +75,10 @@ impl Scrubbing {
     }
 
     fn record(&self) -> MutexGuard<'_, Record> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+        self.record.lock()
     }
 
     fn suspects(&self) -> MutexGuard<'_, VecDeque<(BlockId, GenStamp)>> {
-        self.suspects.lock().unwrap_or_else(PoisonError::into_inner)
+        self.suspects.lock()
     }
 }

@@ -6,8 +6,9 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use nonpoison::Mutex;
 use rustix::fs::StatVfsMountFlags;
 use tokio::sync::Notify;
 use tracing::{error, warn};
@@ -278,7 +279,7 @@ impl Volume {
 
     /// Refuses a writer that a recovery has overtaken. Asked under the lock of the block.
     pub(super) fn check_fence(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
-        let fences = self.fences.lock().unwrap_or_else(PoisonError::into_inner);
+        let fences = self.fences.lock();
         match fences.get(&block) {
             Some(have) if *have > generation => Err(StoreError::Stale { have: *have }),
             Some(_) | None => Ok(()),
@@ -286,12 +287,12 @@ impl Volume {
     }
 
     pub(super) fn raise_fence(&self, block: BlockId, generation: GenStamp) {
-        self.fences.lock().unwrap_or_else(PoisonError::into_inner).insert(block, generation);
+        self.fences.lock().insert(block, generation);
     }
 
     /// Forgets a fence at or below a generation: the replica itself says it now, or nobody asks any more.
     pub(super) fn lift_fence(&self, block: BlockId, generation: GenStamp) {
-        let mut fences = self.fences.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fences = self.fences.lock();
         if fences.get(&block).is_some_and(|fence| *fence <= generation) {
             fences.remove(&block);
         }
@@ -299,19 +300,19 @@ impl Volume {
 
     /// Refuses a writer whose replica was deleted before it began. Asked under the lock of the block.
     pub(super) fn check_not_deleted(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
-        match self.deleted.lock().unwrap_or_else(PoisonError::into_inner).has(block, generation) {
+        match self.deleted.lock().has(block, generation) {
             true => Err(StoreError::NoSuchReplica { reason: "it was already deleted" }),
             false => Ok(()),
         }
     }
 
     pub(super) fn note_deleted(&self, block: BlockId, generation: GenStamp) {
-        self.deleted.lock().unwrap_or_else(PoisonError::into_inner).note(block, generation);
+        self.deleted.lock().note(block, generation);
     }
 
     /// A leader wants a replica of the block here, whatever was deleted before.
     pub(crate) fn forget_deleted(&self, block: BlockId) {
-        self.deleted.lock().unwrap_or_else(PoisonError::into_inner).forget(block);
+        self.deleted.lock().forget(block);
     }
 
     /// Works on what is being written of a block, alone. What is left as `None` is forgotten.
@@ -327,8 +328,8 @@ impl Volume {
     /// The same for work that can deal with a replica whose file is deferred.
     pub(super) fn with_slot<T>(&self, block: BlockId, work: impl FnOnce(&mut Option<Writing>) -> T) -> T {
         loop {
-            let slot = Arc::clone(self.blocks.lock().unwrap_or_else(PoisonError::into_inner).entry(block).or_default());
-            let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+            let slot = Arc::clone(self.blocks.lock().entry(block).or_default());
+            let mut slot = slot.lock();
             if slot.removed {
                 continue;
             }
@@ -351,7 +352,7 @@ impl Volume {
                 Some(writing) => slot.writing = SlotState::Writing(writing),
                 None => {
                     slot.removed = true;
-                    self.blocks.lock().unwrap_or_else(PoisonError::into_inner).remove(&block);
+                    self.blocks.lock().remove(&block);
                 }
             }
             return result;
@@ -368,13 +369,13 @@ impl Volume {
     /// Replicas in a bucket that are not complete, and that nobody writes at this moment.
     pub(super) fn left(&self, bucket: Bucket) -> Vec<(BlockId, GenStamp)> {
         let slots: Vec<(BlockId, Arc<Mutex<Slot>>)> = {
-            let blocks = self.blocks.lock().unwrap_or_else(PoisonError::into_inner);
+            let blocks = self.blocks.lock();
             let of_bucket = blocks.iter().filter(|(block, _)| Bucket::of(**block) == bucket);
             of_bucket.map(|(block, slot)| (*block, Arc::clone(slot))).collect()
         };
         let left = |(block, slot): (BlockId, Arc<Mutex<Slot>>)| {
             // One that is locked is being worked on.
-            let slot = slot.try_lock().ok()?;
+            let slot = slot.try_lock()?;
             match &slot.writing {
                 SlotState::Empty => None,
                 SlotState::Unread(generation) => Some((block, *generation)),

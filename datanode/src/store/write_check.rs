@@ -5,8 +5,9 @@ mod operations;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use nonpoison::{Mutex, MutexGuard};
 
 const INTERVAL: Duration = Duration::from_secs(60);
 /// A volume counts as stalled while a test write takes longer.
@@ -30,7 +31,7 @@ impl WriteCheck {
     }
 
     fn state(&self) -> MutexGuard<'_, CheckState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn is_stalled(&self) -> bool {

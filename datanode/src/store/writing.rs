@@ -1,8 +1,9 @@
 //! The state of a replica that is being written.
 
 use std::fs::File;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use nonpoison::Mutex;
 use transfer::{Extent, Level};
 use types::{ByteSize, GenStamp};
 
@@ -82,10 +83,10 @@ impl Acked {
     }
 
     pub(crate) fn get(&self) -> Extent {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     pub(crate) fn set(&self, extent: Extent) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = extent;
+        *self.0.lock() = extent;
     }
 }

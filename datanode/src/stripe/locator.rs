@@ -1,10 +1,11 @@
 //! Gets the layouts of stripes from the namenodes, and caches them.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use nonpoison::Mutex;
 use proto::v1;
 use proto::v1::datanodes_client::DatanodesClient;
 use tls::NodeAddress;
@@ -68,14 +69,14 @@ impl StripeLocator {
 
     /// Returns the newest cached stripe that has this member, and its age.
     pub(crate) fn cached(&self, block: BlockId) -> Option<(Arc<LocatedStripe>, Duration)> {
-        let cache = lock(&self.cache);
+        let cache = self.cache.lock();
         let stripe = cache.iter().find(|stripe| stripe.layout.member(block).is_some())?;
         Some((Arc::clone(stripe), stripe.requested.elapsed()))
     }
 
     /// Queries one namenode after the other until one returns a stripe that has this member.
     pub(crate) async fn locate(&self, node: NodeId, block: BlockId) -> Result<Arc<LocatedStripe>, LocateError> {
-        let preferred = lock(&self.preferred).clone();
+        let preferred = self.preferred.lock().clone();
         let mut others = self.namenodes.contacts(&self.namenodes.members().borrow());
         others.retain(|address| preferred.as_ref().is_none_or(|(preferred, _)| preferred != address));
         let mut reasons = Vec::new();
@@ -83,7 +84,7 @@ impl StripeLocator {
             let requested = Instant::now();
             match self.call(channel.clone(), node, block).await {
                 Ok(layout) => {
-                    *lock(&self.preferred) = Some((address, channel));
+                    *self.preferred.lock() = Some((address, channel));
                     return Ok(self.insert(layout, requested));
                 }
                 Err(reason) => reasons.push(format!("namenode {address}: {reason}")),
@@ -116,14 +117,10 @@ impl StripeLocator {
 
     fn insert(&self, layout: StripeLayout, requested: Instant) -> Arc<LocatedStripe> {
         let stripe = Arc::new(LocatedStripe { layout: Arc::new(layout), requested, demoted: AtomicU32::new(0) });
-        let mut cache = lock(&self.cache);
+        let mut cache = self.cache.lock();
         cache.retain(|cached| cached.layout.id != stripe.layout.id);
         cache.truncate(MAX_CACHED - 1);
         cache.push_front(Arc::clone(&stripe));
         stripe
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use nonpoison::Mutex;
 use proto::v1;
 use proto::v1::datanodes_server::{Datanodes, DatanodesServer};
 use tls::{Acceptor, Credentials, KeyPair, Refusal};
@@ -64,7 +65,7 @@ impl Namenode {
         let address = listener.local_addr().expect("an address");
         let state = State::default();
         {
-            let mut seen = state.0.lock().expect("not poisoned");
+            let mut seen = state.0.lock();
             seen.term = 5;
             seen.first = if keys.is_some() { bench::FIRST_KEYED } else { 1 };
             seen.keys = vec![bench::key(1)];
@@ -91,7 +92,7 @@ impl Namenode {
     }
 
     pub(crate) fn seen<T>(&self, look: impl FnOnce(&mut Seen) -> T) -> T {
-        look(&mut self.state.0.lock().expect("not poisoned"))
+        look(&mut self.state.0.lock())
     }
 }
 
@@ -109,7 +110,7 @@ impl Datanodes for State {
 
     async fn register(&self, request: Request<v1::RegisterRequest>) -> Result<Response<v1::RegisterReply>, Status> {
         let request = request.into_inner();
-        let mut seen = self.0.lock().expect("not poisoned");
+        let mut seen = self.0.lock();
         let next = seen.ids.len() as u64 + seen.first;
         let id = *seen.ids.entry(request.storages[0].clone()).or_insert(next);
         Ok(Response::new(v1::RegisterReply {
@@ -122,7 +123,7 @@ impl Datanodes for State {
         &self,
         _: Request<v1::LocateStripeRequest>,
     ) -> Result<Response<v1::LocateStripeReply>, Status> {
-        let mut seen = self.0.lock().expect("not poisoned");
+        let mut seen = self.0.lock();
         seen.locates += 1;
         let result = match &seen.stripe {
             Some(layout) => v1::locate_stripe_reply::Result::Layout(layout.clone()),
@@ -133,7 +134,7 @@ impl Datanodes for State {
 
     async fn heartbeat(&self, request: Request<v1::HeartbeatRequest>) -> Result<Response<v1::HeartbeatReply>, Status> {
         let request = request.into_inner();
-        let mut seen = self.0.lock().expect("not poisoned");
+        let mut seen = self.0.lock();
         seen.results.extend(request.results);
         seen.suspects.extend(request.suspects);
         seen.volumes = request.volumes;

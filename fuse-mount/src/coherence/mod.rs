@@ -23,11 +23,12 @@ mod recent;
 mod slot;
 mod watches;
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use client::{Attributes, Client, Event, Kind, Watcher};
 use fuser::{INodeNo, Notifier};
+use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
@@ -149,7 +150,7 @@ impl Coherence {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn actor_for(&self, directory: InodeId) -> Actor {
@@ -295,7 +296,7 @@ impl Coherence {
     /// more.
     pub(crate) fn probe(&self) {
         let now = Instant::now();
-        let mut probed = self.probed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut probed = self.probed.lock();
         if now.duration_since(*probed) >= PROBED {
             *probed = now;
             let client = self.client.clone();

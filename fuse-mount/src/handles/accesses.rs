@@ -7,10 +7,11 @@
 //! 2. What is gathered is bounded: past that, reads are not noted. They are hints, and nothing waits for them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use client::{Attributes, Client};
+use nonpoison::{Mutex, MutexGuard};
 use tracing::debug;
 use types::{InodeId, Timestamp};
 use write_back::Actor;
@@ -41,7 +42,7 @@ impl Accesses {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<InodeId, (Timestamp, Actor)>> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.noted.lock()
     }
 
     /// Something with these attributes is read now. Gives the new access time, if it changes.

@@ -4,11 +4,12 @@
 //! Otherwise it is stored at once, and write(2) itself returns the error. In safe mode, files cannot be opened for writing.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::{Attributes, Client, Writable};
 use fuser::Errno;
+use nonpoison::{Mutex, MutexGuard};
 use types::InodeId;
 use write_back::{Outage, WriteBack};
 
@@ -85,7 +86,7 @@ impl Admission {
     }
 
     fn samples(&self) -> MutexGuard<'_, HashMap<Limit, Sample>> {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+        self.samples.lock()
     }
 
     /// Fails with `EROFS` in safe mode.

@@ -4,9 +4,9 @@
 //! [`Coherence::is_unchanged`]: crate::coherence::Coherence::is_unchanged
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use client::Attributes;
+use nonpoison::{Mutex, MutexGuard};
 use types::InodeId;
 
 use crate::coherence::Ticket;
@@ -20,7 +20,7 @@ pub(crate) struct ClosedFiles(Mutex<HashMap<InodeId, (Attributes, Ticket)>>);
 
 impl ClosedFiles {
     fn files(&self) -> MutexGuard<'_, HashMap<InodeId, (Attributes, Ticket)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn note(&self, attributes: Attributes, ticket: Ticket) {

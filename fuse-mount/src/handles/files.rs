@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use client::{Attributes, Client, FileReader};
 use fuser::{Errno, FileHandle};
+use nonpoison::{Mutex, MutexGuard};
 use types::{InodeId, WATCHED_NAMES};
 use write_back::{Actor, BufferedFile, FOREVER, Outage, WriteBack};
 
@@ -121,7 +122,7 @@ impl Files {
 
     /// The file, if a handle of it is open here.
     pub(crate) fn of_inode(&self, inode: InodeId) -> Option<Arc<BufferedFile>> {
-        self.by_inode.lock().unwrap_or_else(PoisonError::into_inner).get(&inode)?.file.upgrade()
+        self.by_inode.lock().get(&inode)?.file.upgrade()
     }
 
     /// Whether a file can have a mapping with pages that the kernel has not sent yet. A mapping keeps its handle open.
@@ -131,7 +132,7 @@ impl Files {
 
     /// Returns whether a process runs the file through this mount. Visits every open handle.
     pub(crate) fn is_executing(&self, inode: InodeId) -> bool {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.lock();
         open.values().any(|open| open.executes && open.file.inode == inode)
     }
 
@@ -140,7 +141,7 @@ impl Files {
     }
 
     fn mappable(&self) -> MutexGuard<'_, HashMap<InodeId, usize>> {
-        self.mappable.lock().unwrap_or_else(PoisonError::into_inner)
+        self.mappable.lock()
     }
 
     /// `attributes` as the cluster told them, with what is dirty here on top.
@@ -183,7 +184,7 @@ impl Files {
     ) -> FileHandle {
         let inode = attributes.inode;
         let file = {
-            let mut by_inode = self.by_inode.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut by_inode = self.by_inode.lock();
             if by_inode.len() == by_inode.capacity() && !by_inode.contains_key(&inode) {
                 by_inode.retain(|_, known| known.file.strong_count() > 0);
             }
@@ -219,12 +220,12 @@ impl Files {
         }
         let executes = flags.executes();
         let open = Arc::new(OpenFile { file, actor, direct, synchronous, notes, mappable, executes, bounds });
-        self.open.lock().unwrap_or_else(PoisonError::into_inner).insert(handle, open);
+        self.open.lock().insert(handle, open);
         FileHandle(handle)
     }
 
     pub(crate) fn handle(&self, handle: FileHandle) -> Result<Arc<OpenFile>, Failure> {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.lock();
         open.get(&handle.0).cloned().ok_or_else(|| Errno::EBADF.into())
     }
 
@@ -236,8 +237,8 @@ impl Files {
     /// A handle is gone.
     pub(crate) fn close(&self, handle: FileHandle) {
         // Held until the handle is counted out.
-        let mut by_inode = self.by_inode.lock().unwrap_or_else(PoisonError::into_inner);
-        let closed = self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&handle.0);
+        let mut by_inode = self.by_inode.lock();
+        let closed = self.open.lock().remove(&handle.0);
         let Some(closed) = closed else { return };
         let (inode, stored) = (closed.file.inode, closed.file.stored_attributes());
         if closed.mappable

@@ -7,12 +7,13 @@
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::{Client, HandleOptions};
 use futures::FutureExt as _;
 use futures::future::join_all;
+use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore, watch};
 use tracing::debug;
 use types::{Code, InodeId, SessionId};
@@ -88,7 +89,7 @@ impl Holds {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// A file is opened here; `known` if the cluster has been told by what opened it.

@@ -6,12 +6,13 @@
 
 use std::collections::{HashMap, HashSet};
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Client, LockFamily, LockKind, LockRequest};
 use fuser::Errno;
 use futures::FutureExt as _;
+use nonpoison::{Mutex, MutexGuard};
 use rustix::time::{ClockId, clock_gettime};
 use tracing::{debug, warn};
 use types::{Code, InodeId, SessionId};
@@ -103,7 +104,7 @@ impl Locks {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn is_certain(&self, state: &State, session: SessionId) -> bool {

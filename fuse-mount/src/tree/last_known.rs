@@ -1,8 +1,9 @@
 //! The last known value of something that the cluster returns. `df` and `ls` of the directory above a mount must not hang while no
 //! namenode answers.
 
+use nonpoison::{Mutex, MutexGuard};
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use write_back::Outage;
 
@@ -28,7 +29,7 @@ impl Freshness {
     }
 
     fn late(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.late.lock().unwrap_or_else(PoisonError::into_inner)
+        self.late.lock()
     }
 
     fn patience(&self) -> Duration {
@@ -72,7 +73,7 @@ impl<T: Clone> LastKnown<T> {
     }
 
     fn known(&self) -> MutexGuard<'_, T> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     /// The value that `asked` returns, or the last known one if no namenode answers.

@@ -1,14 +1,15 @@
 //! The tree: names, attributes, directories.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use client::{
     AttrChange, Attributes, Client, ContentOptions, CreateOptions, HandleOptions, Kind, MkdirOptions, NewHandleFile,
     NodeOptions, User,
 };
 use fuser::{Errno, FileHandle, INodeNo, RenameFlags, Request, TimeOrNow};
+use nonpoison::Mutex;
 use types::{Code, InodeId, Name};
 
 use crate::coherence::{Coherence, Slot};
@@ -429,7 +430,7 @@ impl Names {
             RenameFlags::RENAME_NOREPLACE => client.rename(from.clone(), to, false).await?,
             flags if flags.is_empty() => {
                 // Only a directory replaces another, which programs may have open.
-                let has_open = !self.directories.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+                let has_open = !self.directories.lock().is_empty();
                 let replaced = if has_open { client.lstat(to.clone()).await.ok() } else { None };
                 client.rename(from.clone(), to, true).await?;
                 replaced
@@ -474,12 +475,12 @@ impl Names {
         let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
         let directory = Directory::new(self.numbers.of_kernel(inode));
         let open = OpenDirectory { directory, client: self.of(&user) };
-        self.directories.lock().unwrap_or_else(PoisonError::into_inner).insert(handle, Arc::new(open));
+        self.directories.lock().insert(handle, Arc::new(open));
         FileHandle(handle)
     }
 
     pub(crate) fn close_directory(&self, handle: FileHandle) {
-        let closed = self.directories.lock().unwrap_or_else(PoisonError::into_inner).remove(&handle.0);
+        let closed = self.directories.lock().remove(&handle.0);
         drop(closed);
     }
 
@@ -495,7 +496,7 @@ impl Names {
         from: u64,
         plus: bool,
     ) -> Result<Part, Failure> {
-        let open = self.directories.lock().unwrap_or_else(PoisonError::into_inner).get(&handle.0).cloned();
+        let open = self.directories.lock().get(&handle.0).cloned();
         let open = open.ok_or(Errno::EBADF)?;
         open.directory.read(&open.client, coherence, from, plus).await
     }

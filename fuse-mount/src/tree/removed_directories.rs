@@ -3,11 +3,11 @@
 //! The cluster has forgotten them, so their attributes live here until the kernel drops the inode.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use client::{AttrChange, Attributes, XattrMode};
 use fuser::Errno;
+use nonpoison::{Mutex, MutexGuard};
 use types::{InodeId, Timestamp};
 
 /// The limit on the names and values of the extended attributes of one directory.
@@ -43,7 +43,7 @@ impl RemovedDirectories {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<InodeId, RemovedDirectory>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -4,8 +4,9 @@
 //! repeats the system call only once, so the second lookup must return a file that cannot disappear.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use nonpoison::{Mutex, MutexGuard};
 
 /// An upper bound on the duration of a repeated system call.
 pub(crate) const RETRY_WINDOW: Duration = Duration::from_secs(3);
@@ -26,6 +27,6 @@ impl StaleRetries {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<u32, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

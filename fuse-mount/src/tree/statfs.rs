@@ -1,11 +1,12 @@
 //! The space that `df` shows: that of the cluster, limited by the quotas of the directories above.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::{Attributes, Client, Quota, Usage};
 use futures::future::try_join_all;
+use nonpoison::{Mutex, MutexGuard};
 use types::InodeId;
 use write_back::Outage;
 
@@ -63,7 +64,7 @@ impl RoomCache {
     }
 
     fn known(&self) -> MutexGuard<'_, HashMap<InodeId, (Instant, FreeSpace)>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     /// The space of a directory, given with those above it, the nearest first. If no namenode answers, it is the last known one of the nearest

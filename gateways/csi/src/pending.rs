@@ -1,8 +1,9 @@
 //! Admits one operation at a time for each volume, snapshot or path.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use nonpoison::Mutex;
 use tonic::Status;
 
 /// The subjects of the operations in progress.
@@ -19,7 +20,7 @@ pub(crate) struct PendingOperation {
 impl PendingOperations {
     /// Fails with `ABORTED`, which callers retry, if the subject is busy.
     pub(crate) fn begin(&self, subject: String) -> Result<PendingOperation, Status> {
-        if !self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(subject.clone()) {
+        if !self.0.lock().insert(subject.clone()) {
             return Err(Status::aborted(format!("another operation on {subject} is in progress")));
         }
         Ok(PendingOperation { all: self.clone(), subject })
@@ -28,6 +29,6 @@ impl PendingOperations {
 
 impl Drop for PendingOperation {
     fn drop(&mut self) {
-        self.all.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.subject);
+        self.all.0.lock().remove(&self.subject);
     }
 }

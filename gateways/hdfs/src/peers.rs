@@ -1,10 +1,10 @@
 //! The other gateways, which are listed as further locations of blocks while they reply.
 
 use std::net::SocketAddr;
-use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use futures::future::join_all;
+use nonpoison::RwLock;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -49,7 +49,7 @@ impl Peers {
     /// Returns this gateway, at the address that a client has reached it at, and then its live peers.
     pub(crate) fn all(&self, own_address: SocketAddr) -> Vec<GatewayAddress> {
         let address = SocketAddr::new(own_address.ip().to_canonical(), own_address.port());
-        let alive = self.alive.read().unwrap_or_else(PoisonError::into_inner);
+        let alive = self.alive.read();
         [GatewayAddress { address, host: self.own.host.clone() }].into_iter().chain(alive.iter().cloned()).collect()
     }
 
@@ -67,7 +67,7 @@ impl Peers {
                 Some((address, found)) => alive.push(GatewayAddress { address, host: found.host }),
             }
         }
-        *self.alive.write().unwrap_or_else(PoisonError::into_inner) = alive;
+        *self.alive.write() = alive;
         unusable
     }
 }

@@ -1,11 +1,12 @@
 //! A file that is open as a disk. All connections to an export share it, so a flush on one covers the writes of all.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Client, HandleOptions, LockFamily, LockKind, LockRequest};
+use nonpoison::Mutex;
 use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -117,7 +118,7 @@ impl Disk {
     /// Accepts writes again after a failure. No connection may exist. A loss that no flush has reported yet is kept.
     pub(crate) fn clear_failure(&self) {
         self.file.clear_failure();
-        *self.loss.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.loss.lock() = None;
     }
 
     /// Fails unless this server may acknowledge a request that has just completed.
@@ -165,7 +166,7 @@ impl Disk {
     /// Makes all completed writes durable.
     pub(crate) async fn flush(&self) -> Result<(), RequestError> {
         let synced = self.file.sync().await.map_err(|error| self.failed(&error));
-        let mut loss = self.loss.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loss = self.loss.lock();
         if let Err(error) = self.engine.losses().barrier() {
             *loss = Some(self.failed(&error));
         }

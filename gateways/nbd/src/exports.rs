@@ -3,10 +3,11 @@
 //! A single file is locked for as long as the server runs. A file of a directory is locked while a client is connected to it.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use client::{Attributes, Kind};
+use nonpoison::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 use types::{InodeId, Name, Path};
 
@@ -181,6 +182,6 @@ impl Exports {
     }
 
     fn slots(&self) -> MutexGuard<'_, HashMap<InodeId, DiskSlot>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.slots.lock()
     }
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use client::Error;
 use integration_tests::thrasher::{Ledger, Task};
+use nonpoison::{Mutex, MutexGuard};
 
 /// Done of each kind in every minute, at least. One file takes some ten milliseconds when all is well.
 const LEAST: u64 = 4;
@@ -38,11 +38,11 @@ impl Default for World {
 
 impl World {
     pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 
     fn told(&self) -> MutexGuard<'_, Tally> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+        self.told.lock()
     }
 
     pub(crate) fn is_over(&self) -> bool {

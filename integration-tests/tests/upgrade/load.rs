@@ -5,13 +5,14 @@ use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use client::{AppendOptions, Client, CreateOptions};
 use integration_tests::{Cluster, Mounted, Pattern, no_mounts_here, until};
+use nonpoison::Mutex;
 use tokio::task::JoinSet;
 
 const DIRECTORY: &str = "/load";
@@ -107,7 +108,7 @@ struct LoadState {
 
 impl LoadState {
     fn stored(&self) -> Vec<StoredFile> {
-        self.stored.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.stored.lock().clone()
     }
 }
 
@@ -141,7 +142,7 @@ impl Worker {
         let (pattern, length) = (Pattern(number), SIZES[number as usize % SIZES.len()]);
         self.access.write(&name, &pattern.bytes(0, length)).await.with_context(|| format!("writing {name}"))?;
         let other = {
-            let mut stored = self.shared.stored.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut stored = self.shared.stored.lock();
             stored.push(StoredFile { name, pattern, length });
             // Another one every time, new and old.
             stored[(number as usize).wrapping_mul(7919) % stored.len()].clone()

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use nonpoison::Mutex;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -168,8 +169,8 @@ impl ResolvesServerCert for ServerKeys {
 struct ClientKey(Mutex<(Option<PublicKey>, Option<Refusal>)>);
 
 impl ClientKey {
-    fn lock(&self) -> std::sync::MutexGuard<'_, (Option<PublicKey>, Option<Refusal>)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> nonpoison::MutexGuard<'_, (Option<PublicKey>, Option<Refusal>)> {
+        self.0.lock()
     }
 }
 

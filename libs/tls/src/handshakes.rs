@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 /// Handshakes at a time. Without room, a new one takes the place of the oldest.
@@ -58,7 +59,7 @@ impl Handshakes {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

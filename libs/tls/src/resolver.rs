@@ -6,9 +6,10 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use nonpoison::Mutex;
 use tokio::sync::watch;
 
 /// How long a caller waits for a lookup if the name has addresses from an earlier one.
@@ -98,7 +99,7 @@ impl Resolver {
 
     /// Starts a lookup unless one is in progress.
     fn start_lookup(&self, name: &str) -> io::Result<watch::Receiver<NameState>> {
-        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.names.lock();
         if names.len() >= MAX_NAMES && !names.contains_key(name) {
             names.retain(|_, state| state.borrow().is_resolving);
             if names.len() >= MAX_NAMES {
@@ -144,7 +145,7 @@ mod tests {
     fn scripted() -> (Resolver, mpsc::Sender<io::Result<Vec<SocketAddr>>>) {
         let (sender, results) = mpsc::channel();
         let results = Mutex::new(results);
-        let lookup = move |_: &str| results.lock().expect("not poisoned").recv().unwrap_or(Ok(Vec::new()));
+        let lookup = move |_: &str| results.lock().recv().unwrap_or(Ok(Vec::new()));
         (Resolver::new(lookup), sender)
     }
 

@@ -1,8 +1,9 @@
 //! Buffers for packets, used again and again: fresh memory for every packet costs more than filling it.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use nonpoison::Mutex;
 
 /// A store of buffers of one size. Clones share it.
 #[derive(Debug, Clone)]
@@ -46,7 +47,7 @@ impl Buffers {
     }
 
     fn take_used(&self) -> Buffer {
-        let kept = self.store.free.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let kept = self.store.free.lock().pop();
         let bytes = kept.unwrap_or_else(|| Vec::with_capacity(self.store.capacity));
         Buffer { bytes, home: Arc::clone(&self.store) }
     }
@@ -94,7 +95,7 @@ impl AsMut<[u8]> for Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         let bytes = std::mem::take(&mut self.bytes);
-        let mut free = self.home.free.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free = self.home.free.lock();
         if free.len() < self.home.keep && bytes.capacity() == self.home.capacity {
             free.push(bytes);
         }
@@ -114,7 +115,7 @@ mod tests {
         let bytes = buffer.freeze();
         let part = bytes.slice(1..);
         drop(bytes);
-        assert!(buffers.store.free.lock().expect("not poisoned").is_empty());
+        assert!(buffers.store.free.lock().is_empty());
         assert_eq!(&part[..], b"bc");
         drop(part);
         let again = buffers.take();

@@ -1,8 +1,8 @@
 //! The newest entries, for those who look at a page rather than at a file.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 
 use super::line;
@@ -20,7 +20,7 @@ impl Recent {
     }
 
     fn entries(&self) -> MutexGuard<'_, VecDeque<v1::AuditEntry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn push(&self, entry: v1::AuditEntry) {

@@ -9,11 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use namespace::command::{Command, Request, SetLock};
 use namespace::lock::{LockFamily, LockKind, LockOwner, LockRequest, LockTable};
 use namespace::view::{View, ViewError};
+use nonpoison::{Mutex, MutexGuard};
 use types::{Code, InodeId, SessionId};
 
 use crate::queue::{self, Receiver, Sender};
@@ -157,11 +158,11 @@ impl LockQueue {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().expect("no holder of this lock panics")
+        self.queue.lock()
     }
 
     fn interest(&self) -> MutexGuard<'_, Interest> {
-        self.interest.lock().expect("no holder of this lock panics")
+        self.interest.lock()
     }
 
     /// A session is on this stream from now on (invariant 3).

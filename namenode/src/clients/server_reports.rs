@@ -1,9 +1,9 @@
 //! The periodic reports of other servers on their certificates or their function, kept for `admin doctor`.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 
 /// A warning that its server does not repeat within this time is over.
@@ -20,7 +20,7 @@ pub(crate) struct ServerReports(Mutex<Warnings>);
 
 impl ServerReports {
     fn unexpired(&self, now: Instant) -> MutexGuard<'_, Warnings> {
-        let mut warnings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warnings = self.0.lock();
         warnings.retain(|_, (_, reported)| now.duration_since(*reported) < LIFETIME);
         warnings
     }

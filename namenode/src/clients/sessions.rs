@@ -2,9 +2,9 @@
 //! and gives every session its whole time again.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use nonpoison::{Mutex, MutexGuard};
 use types::SessionId;
 
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub(crate) struct Sessions {
 
 impl Sessions {
     fn heard(&self) -> MutexGuard<'_, HashMap<SessionId, Instant>> {
-        self.heard.lock().expect("no holder of this lock panics")
+        self.heard.lock()
     }
 
     pub(crate) fn touch(&self, session: SessionId) {

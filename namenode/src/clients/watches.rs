@@ -7,10 +7,11 @@
 //! 4. While nobody watches, a command costs one look at a number.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use namespace::changes::InodeChange;
+use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use types::{InodeId, SessionId};
 
@@ -58,7 +59,7 @@ pub(crate) struct Watches {
 
 impl Watches {
     fn registry(&self) -> MutexGuard<'_, Registry> {
-        self.registry.lock().expect("no holder of this lock panics")
+        self.registry.lock()
     }
 
     /// Whether a change is of interest to anybody.

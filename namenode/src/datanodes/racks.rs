@@ -11,9 +11,10 @@ use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use nonpoison::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
@@ -87,7 +88,7 @@ impl Racks {
     }
 
     fn known(&self) -> MutexGuard<'_, RackTable> {
-        self.known.lock().expect("no holder of this lock panics")
+        self.known.lock()
     }
 
     /// The rack of a machine with this name and, if it is known, this IP address; none if only it itself can say.

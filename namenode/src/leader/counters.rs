@@ -1,10 +1,10 @@
 //! What each background task has done since the term began. Nothing is decided by these
 //! numbers, and none is stored.
 
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use namespace::background_task::BackgroundTask;
+use nonpoison::Mutex;
 
 /// What is counted of a task, for people.
 pub(crate) const fn unit(task: BackgroundTask) -> &'static str {
@@ -43,19 +43,18 @@ pub(crate) struct TaskCounters(Mutex<Counts>);
 
 impl TaskCounters {
     fn change(&self, task: BackgroundTask, change: impl FnOnce(&mut TaskCount)) {
-        let mut counts = self.0.lock().expect("no holder of this lock panics");
+        let mut counts = self.0.lock();
         change(&mut counts.counts[task as usize]);
     }
 
     /// A term begins.
     pub(super) fn begin(&self) {
-        *self.0.lock().expect("no holder of this lock panics") =
-            Counts { since: Some(Instant::now()), ..Counts::default() };
+        *self.0.lock() = Counts { since: Some(Instant::now()), ..Counts::default() };
     }
 
     /// This member does not lead.
     pub(super) fn clear(&self) {
-        *self.0.lock().expect("no holder of this lock panics") = Counts::default();
+        *self.0.lock() = Counts::default();
     }
 
     pub(super) fn done(&self, task: BackgroundTask, count: usize) {
@@ -72,7 +71,7 @@ impl TaskCounters {
 
     /// Each task with its count, and how long the term lasts. None on a member that does not lead.
     pub(crate) fn read(&self) -> Option<(Duration, Vec<(BackgroundTask, TaskCount)>)> {
-        let counts = self.0.lock().expect("no holder of this lock panics");
+        let counts = self.0.lock();
         let since = counts.since?.elapsed();
         Some((since, BackgroundTask::ALL.into_iter().map(|task| (task, counts.counts[task as usize])).collect()))
     }

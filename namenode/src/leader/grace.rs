@@ -11,13 +11,13 @@
 //! Replicas that are [retained for a backup](namespace::backup) have a time in the far future. They leave when a newer backup is
 //! complete, after `MAX_RETENTION`, or in case 2.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use namespace::backup::{BackupsRow, MAX_RETENTION, RETAINED};
 use namespace::command::DeletedReplica;
 use namespace::query;
 use namespace::view::{View, ViewError};
+use nonpoison::{Mutex, MutexGuard};
 use types::{BlockId, GenStamp, InodeId, StorageId, Timestamp};
 
 use crate::clock::wall_clock;
@@ -76,7 +76,7 @@ impl State {
 
 impl Grace {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 
     /// A term begins, in which nothing is deleted before `begins`.

@@ -5,11 +5,11 @@
 //! 2. Nothing here grows with the number of blocks: a storage has its digests, and a few pages are asked for at a time.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use namespace::inventory::Page;
 use namespace::row::BlockLocation;
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use types::inventory::{Bucket, Digest, ReplicaChange};
 use types::{BlockId, NodeId, StorageId};
@@ -53,7 +53,7 @@ pub(crate) struct Inventories(Mutex<InventoryState>);
 
 impl Inventories {
     fn known(&self) -> MutexGuard<'_, InventoryState> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 
     /// A new term: nobody has told anything.

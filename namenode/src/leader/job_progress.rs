@@ -1,9 +1,9 @@
 //! The progress of running jobs, which only the leader knows.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use nonpoison::{Mutex, MutexGuard};
 use types::JobId;
 
 /// The progress of a job.
@@ -22,7 +22,7 @@ pub(crate) struct RunningJobs(Mutex<BTreeMap<JobId, JobProgress>>);
 
 impl RunningJobs {
     pub(super) fn known(&self) -> MutexGuard<'_, BTreeMap<JobId, JobProgress>> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 
     pub(in crate::leader) fn clear(&self) {

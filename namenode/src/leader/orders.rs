@@ -6,13 +6,13 @@
 mod assignment;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::Sender;
 use namespace::command::DeletedReplica;
 use namespace::repair::Urgency;
 use namespace::row::{BlockLocation, BlockRow};
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use types::{BlockId, ByteSize, Code, GenStamp, NodeId, StorageId};
 
@@ -130,7 +130,7 @@ pub(crate) struct DatanodeOrders {
 
 impl DatanodeOrders {
     fn tasks(&self) -> MutexGuard<'_, Tasks> {
-        self.tasks.lock().expect("no holder of this lock panics")
+        self.tasks.lock()
     }
 
     pub(crate) fn clear(&self) {

@@ -1,10 +1,11 @@
 //! Delegations that this leader has asked back. Not replicated: a waiting client repeats its request, and with it the recall.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use namespace::delegation::Delegation;
+use nonpoison::{Mutex, MutexGuard};
 use types::{InodeId, SessionId};
 
 use crate::clients::watches::Watches;
@@ -34,7 +35,7 @@ impl Recalls {
     }
 
     fn recalls(&self) -> MutexGuard<'_, HashMap<Delegation, Recall>> {
-        self.recalls.lock().expect("no holder of this lock panics")
+        self.recalls.lock()
     }
 
     pub(crate) fn recall(&self, delegations: &[Delegation], now: Instant) {

@@ -1,7 +1,6 @@
 //! How redundant the blocks are, as the last whole scan found them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Instant;
 
 use namespace::availability;
@@ -10,6 +9,7 @@ use namespace::repair::{self, Facts};
 use namespace::row::{BlockRow, BlockState};
 use namespace::stripe::Stripe;
 use namespace::stripes::{self, Erasures};
+use nonpoison::Mutex;
 use proto::v1;
 use types::{BlockId, NodeId, StorageId};
 
@@ -65,7 +65,7 @@ struct ScanResult {
 
 impl Redundancy {
     pub(super) fn clear(&self) {
-        *self.0.lock().expect("no holder of this lock panics") = None;
+        *self.0.lock() = None;
     }
 
     pub(super) fn set(
@@ -75,7 +75,7 @@ impl Redundancy {
         copies: usize,
         (leaving, volumes): (BTreeSet<NodeId>, BTreeSet<StorageId>),
     ) {
-        let mut last = self.0.lock().expect("no holder of this lock panics");
+        let mut last = self.0.lock();
         let clear_scans = |volume| {
             let before = last.as_ref().and_then(|last| last.volumes.get(&volume)).copied().unwrap_or(0);
             let is_clear = counts.volumes.get(&volume).is_none_or(|tally| tally.left() == 0);
@@ -87,7 +87,7 @@ impl Redundancy {
 
     /// Discards the progress of a drain that has ended.
     pub(crate) fn forget_drain(&self, volume: StorageId) {
-        if let Some(found) = self.0.lock().expect("no holder of this lock panics").as_mut() {
+        if let Some(found) = self.0.lock().as_mut() {
             found.volumes.remove(&volume);
         }
     }
@@ -95,7 +95,7 @@ impl Redundancy {
     /// Returns the progress of a drain. It is complete after two clear scans: a writer that got its targets earlier may allocate a block
     /// behind the first one.
     pub(crate) fn drain(&self, volume: StorageId) -> Option<v1::VolumeDrain> {
-        let found = self.0.lock().expect("no holder of this lock panics");
+        let found = self.0.lock();
         let (found, clear_scans) = found.as_ref().and_then(|found| Some((found, *found.volumes.get(&volume)?)))?;
         let tally = found.counts.volumes.get(&volume).copied().unwrap_or_default();
         Some(v1::VolumeDrain {
@@ -107,32 +107,32 @@ impl Redundancy {
 
     /// What was counted of a node, if a whole scan was made in this term.
     pub(crate) fn tally(&self, node: NodeId) -> Option<Tally> {
-        let found = self.0.lock().expect("no holder of this lock panics");
+        let found = self.0.lock();
         Some(found.as_ref()?.counts.tallies.get(&node).copied().unwrap_or_default())
     }
 
     /// The same of a node that is to leave, if a whole scan was made since then.
     pub(crate) fn drain_tally(&self, node: NodeId) -> Option<Tally> {
         let is_counted = |found: &ScanResult| found.leaving.contains(&node);
-        let counted = self.0.lock().expect("no holder of this lock panics").as_ref().is_some_and(is_counted);
+        let counted = self.0.lock().as_ref().is_some_and(is_counted);
         if counted { self.tally(node) } else { None }
     }
 
     /// Some of the blocks that held back a node that is to leave, what does not end by itself first.
     pub(crate) fn held(&self, node: NodeId) -> Vec<BlockId> {
-        let found = self.0.lock().expect("no holder of this lock panics");
+        let found = self.0.lock();
         let held = found.as_ref().and_then(|found| found.counts.held.get(&node));
         held.into_iter().flatten().map(|held| held.block).collect()
     }
 
     /// Returns the numbers of blocks that are in too few racks, and that maintenance has exposed. Both are 0 before the first scan.
     pub(crate) fn crowded_and_exposed(&self) -> [u64; 2] {
-        let found = self.0.lock().expect("no holder of this lock panics");
+        let found = self.0.lock();
         found.as_ref().map_or([0; 2], |found| [found.counted.crowded, found.counted.exposed])
     }
 
     pub(crate) fn wire(&self) -> Option<v1::Redundancy> {
-        let found = self.0.lock().expect("no holder of this lock panics");
+        let found = self.0.lock();
         let found = found.as_ref()?;
         Some(v1::Redundancy {
             scanned_blocks: found.counted.blocks,

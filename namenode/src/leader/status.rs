@@ -1,9 +1,10 @@
 //! What the leader's tasks know, for the services that report it. Empty on every other member.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use namespace::stripes::{RetirementLimits, StripeFacts};
+use nonpoison::Mutex;
 use proto::v1;
 use types::InodeId;
 
@@ -90,10 +91,10 @@ impl StalledRecoveries {
     }
 
     pub(super) fn set(&self, files: Vec<(InodeId, v1::StuckFile)>) {
-        *self.0.lock().expect("no holder of this lock panics") = files;
+        *self.0.lock() = files;
     }
 
     pub(crate) fn read(&self) -> Vec<(InodeId, v1::StuckFile)> {
-        self.0.lock().expect("no holder of this lock panics").clone()
+        self.0.lock().clone()
     }
 }

@@ -1,13 +1,13 @@
 //! The leader's knowledge of erasure coding beyond the state: counts for operators, and the stripes with wrong parity.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard};
 
 use namespace::class::ClassTable;
 use namespace::repair::Facts;
 use namespace::row::{BlockRow, BlockState};
 use namespace::stripe::{Column, Stripe};
 use namespace::stripes::{self, CodingObstacle, StripeWork};
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use proto::v1::coding_backlog::Reason;
 use types::StripeId;
@@ -97,7 +97,7 @@ struct State {
 
 impl StripeStatus {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 
     pub(super) fn clear(&self) {

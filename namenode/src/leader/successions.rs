@@ -1,9 +1,10 @@
 //! The handover of retiring stripes between repair, which finds them, and the coding task, which replaces them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use nonpoison::{Mutex, MutexGuard};
 use types::{BlockId, StripeId};
 
 /// Stripes that wait for the coding task. More are found again by the next scan.
@@ -31,7 +32,7 @@ struct State {
 
 impl Successions {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 
     pub(super) fn clear(&self) {

@@ -1,7 +1,9 @@
 //! How a running member leaves the cluster for good, when it learns that it must.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use nonpoison::Mutex;
 
 use crate::member::failure::Failures;
 use crate::member::identity::{self, WAY_OUT};
@@ -22,7 +24,7 @@ impl Quarantine {
 
     /// The note is on disk before anything stops: the next start finds it.
     pub(crate) fn enter(&self, reason: &str) {
-        let mut entered = self.entered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entered = self.entered.lock();
         if std::mem::replace(&mut *entered, true) {
             return;
         }

@@ -10,10 +10,10 @@
 //!    and may have forgotten a vote: it is refused for good.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use consensus::Group;
+use nonpoison::{Mutex, MutexGuard};
 use tls::NodeAddress;
 use tokio::sync::watch;
 use types::{ClusterId, ClusterLevel, DiskId};
@@ -134,7 +134,7 @@ impl Roster {
 
     fn known(&self) -> MutexGuard<'_, MemberTable> {
         // Each change is one assignment, so a panic leaves nothing half done.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     pub(crate) fn group(&self) -> Group {

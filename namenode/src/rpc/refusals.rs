@@ -2,10 +2,11 @@
 
 use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use namespace::audit::AuditedOperation;
+use nonpoison::Mutex;
 use tracing::info;
 use types::Code;
 
@@ -27,7 +28,7 @@ impl RefusalLog {
     }
 
     pub(super) async fn record(&self, address: SocketAddr, reason: String) {
-        if !self.limit.lock().unwrap_or_else(PoisonError::into_inner).admit(address.ip(), Instant::now()) {
+        if !self.limit.lock().admit(address.ip(), Instant::now()) {
             return;
         }
         info!(%address, reason, "connection rejected");

@@ -15,10 +15,10 @@ mod tests;
 mod view;
 
 use std::path::{Path, PathBuf};
-use std::sync::{RwLock, RwLockReadGuard};
 
 use consensus::AppliedState;
 use namespace::view::Write;
+use nonpoison::{RwLock, RwLockReadGuard};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::perf::{PerfStatsLevel, set_perf_stats};
 use rocksdb::{
@@ -101,12 +101,12 @@ impl Store {
     pub(crate) fn state(&self) -> State<'_> {
         // This is a setting of the calling thread. By default, RocksDB counts every key comparison.
         set_perf_stats(PerfStatsLevel::Disable);
-        State(self.db.read().expect("no holder of this lock panics"))
+        State(self.db.read())
     }
 
     /// Closes the database, has `replace` exchange its directory, and opens what is there then (invariant 4).
     pub(crate) fn replace<E: From<StoreError>>(&self, replace: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
-        let mut db = self.db.write().expect("no holder of this lock panics");
+        let mut db = self.db.write();
         if let Some(old) = db.take() {
             old.cancel_all_background_work(true);
         }

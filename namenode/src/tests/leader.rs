@@ -76,17 +76,17 @@ async fn replicas_of_a_removed_file_are_deleted_and_confirmed() {
     assert_eq!(block.targets.len(), 3);
     assert_eq!(client::code(&client.update(3, client::delete("/file")).await), None);
     let (again, all) = (&cluster, &nodes);
-    let deleted = std::sync::Mutex::new(std::collections::BTreeSet::new());
+    let deleted = nonpoison::Mutex::new(std::collections::BTreeSet::new());
     let seen = &deleted;
     eventually("each datanode deletes its replica", || async move {
         for node in all {
             for task in node.serve(again).await {
                 let Some(TaskKind::Delete(delete)) = &task.kind else { panic!("{task:?}") };
                 assert_eq!(delete.block, block.block);
-                seen.lock().expect("free").insert(delete.storage.clone());
+                seen.lock().insert(delete.storage.clone());
             }
         }
-        seen.lock().expect("free").len() == 3
+        seen.lock().len() == 3
     })
     .await;
     eventually("no block is left", || async move { again.status(1).await.blocks == 0 }).await;

@@ -1,8 +1,7 @@
 //! The log of a member on its disk: what is written and not synced may be there after a crash, or not, or in part.
 
-use std::sync::{Mutex, MutexGuard};
-
 use consensus::{Append, Contents, LogError, LogStore};
+use nonpoison::{Mutex, MutexGuard};
 use raft::eraftpb::{Entry, HardState};
 
 use crate::seeded_rng::SeededRng;
@@ -82,7 +81,7 @@ pub(crate) struct Device(Mutex<Inner>);
 
 impl Device {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().expect("no holder of this lock panics and goes on")
+        self.0.lock()
     }
 
     pub(crate) fn write(&self, record: Record) {

@@ -1,9 +1,10 @@
 //! The snapshots that a member has for others, as its core asks for them.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{Manifest, Snapshots};
+use nonpoison::{Mutex, MutexGuard};
 
 use crate::state::Files;
 
@@ -30,7 +31,7 @@ pub(crate) struct Exports(Mutex<Inner>);
 
 impl Exports {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().expect("no holder of this lock panics and goes on")
+        self.0.lock()
     }
 
     /// Tells the time, and lets go of what nobody has used for long.

@@ -15,12 +15,13 @@ mod journal;
 mod read;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use client::{Attributes, Client, ContentOptions};
 use futures::FutureExt as _;
+use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tracing::warn;
 use types::journal::MAX_PER_SESSION;
@@ -69,7 +70,7 @@ impl FileContext {
     }
 
     pub(crate) fn dirty(&self) -> MutexGuard<'_, HashMap<InodeId, Arc<BufferedFile>>> {
-        self.dirty.lock().unwrap_or_else(PoisonError::into_inner)
+        self.dirty.lock()
     }
 
     pub(crate) fn dirty_files(&self) -> Vec<Arc<BufferedFile>> {
@@ -77,7 +78,7 @@ impl FileContext {
     }
 
     pub(crate) fn journals(&self) -> MutexGuard<'_, HashMap<InodeId, Arc<BufferedFile>>> {
-        self.journals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.journals.lock()
     }
 
     /// Returns whether the caller is to open a journal: the file has none, and the limit is not reached.
@@ -148,7 +149,7 @@ impl BufferedFile {
     }
 
     fn lock(&self) -> MutexGuard<'_, FileState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Sets the user whose rights are used for reads.

@@ -8,8 +8,8 @@ use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use fuser::{
@@ -17,6 +17,7 @@ use fuser::{
     LockOwner, MountOption, OpenFlags, Owner, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus,
     ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite, Request, Session, WriteFlags,
 };
+use nonpoison::Mutex;
 
 /// As the mount has it.
 const KEPT: Duration = Duration::from_secs(60);
@@ -57,10 +58,6 @@ struct KernelInode {
     lookups: u64,
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Passthrough {
     fn new(root: &Path) -> Self {
         let (known, files, directories) = (Mutex::default(), Mutex::default(), Mutex::default());
@@ -71,7 +68,7 @@ impl Passthrough {
         if inode == INodeNo::ROOT {
             return Ok(self.root.as_path().into());
         }
-        lock(&self.known).get(&inode.0).map(|known| known.path.clone()).ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.known.lock().get(&inode.0).map(|known| known.path.clone()).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn child(&self, parent: INodeNo, name: &OsStr) -> io::Result<PathBuf> {
@@ -81,7 +78,7 @@ impl Passthrough {
     /// What the kernel is told of a path, which it holds from then on.
     fn entry(&self, path: &Path) -> io::Result<FileAttr> {
         let metadata = fs::symlink_metadata(path)?;
-        let mut known = lock(&self.known);
+        let mut known = self.known.lock();
         let known = known.entry(metadata.ino()).or_insert_with(|| KernelInode { path: path.into(), lookups: 0 });
         known.lookups += 1;
         Ok(attributes(&metadata))
@@ -89,16 +86,16 @@ impl Passthrough {
 
     fn open(&self, file: File) -> FileHandle {
         let handle = self.next.fetch_add(1, Ordering::Relaxed);
-        lock(&self.files).insert(handle, Arc::new(file));
+        self.files.lock().insert(handle, Arc::new(file));
         FileHandle(handle)
     }
 
     fn file(&self, handle: FileHandle) -> io::Result<Arc<File>> {
-        lock(&self.files).get(&handle.0).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.files.lock().get(&handle.0).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn listing(&self, handle: FileHandle) -> io::Result<Arc<Vec<(OsString, u64, FileType)>>> {
-        lock(&self.directories).get(&handle.0).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.directories.lock().get(&handle.0).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }
 
@@ -165,7 +162,7 @@ impl Filesystem for Passthrough {
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, lookups: u64) {
-        let mut known = lock(&self.known);
+        let mut known = self.known.lock();
         if let Some(of_inode) = known.get_mut(&inode.0) {
             of_inode.lookups = of_inode.lookups.saturating_sub(lookups);
             if of_inode.lookups == 0 {
@@ -288,7 +285,7 @@ impl Filesystem for Passthrough {
         _: bool,
         reply: ReplyEmpty,
     ) {
-        lock(&self.files).remove(&handle.0);
+        self.files.lock().remove(&handle.0);
         reply.ok();
     }
 
@@ -301,7 +298,7 @@ impl Filesystem for Passthrough {
                 entries.push((entry.file_name(), std::os::unix::fs::DirEntryExt::ino(&entry), kind));
             }
             let handle = self.next.fetch_add(1, Ordering::Relaxed);
-            lock(&self.directories).insert(handle, Arc::new(entries));
+            self.directories.lock().insert(handle, Arc::new(entries));
             Ok(FileHandle(handle))
         };
         answer!(reply, listed(), |handle| reply.opened(handle, FopenFlags::empty()));
@@ -330,7 +327,7 @@ impl Filesystem for Passthrough {
             // What is gone meanwhile is left out.
             let Ok(attr) = self.entry(&path.join(name)) else { continue };
             if reply.add(attr.ino, index as u64 + 1, name, &KEPT, &attr, Generation(0)) {
-                if let Some(known) = lock(&self.known).get_mut(&attr.ino.0) {
+                if let Some(known) = self.known.lock().get_mut(&attr.ino.0) {
                     known.lookups -= 1;
                 }
                 break;
@@ -340,7 +337,7 @@ impl Filesystem for Passthrough {
     }
 
     fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
-        lock(&self.directories).remove(&handle.0);
+        self.directories.lock().remove(&handle.0);
         reply.ok();
     }
 }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 
 use super::map::{ContentVersion, ExtentCache, MAX_PAGE, MapPage, Piece};
@@ -152,7 +153,7 @@ impl OpenFile {
     }
 
     fn extents(&self) -> MutexGuard<'_, ExtentCache> {
-        self.extents.lock().unwrap_or_else(PoisonError::into_inner)
+        self.extents.lock()
     }
 }
 

@@ -1,10 +1,11 @@
 //! A read of one block from the file of a replica on this machine.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use nonpoison::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use transfer::OpenLocal;
 use types::checksum::CHUNK;
@@ -118,7 +119,7 @@ impl LocalReplicas {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,10 +3,10 @@
 //! 1. A record is acknowledged when every hop has synced it. The journal ends with its first lost hop.
 //! 2. The leader replays the records behind the checkpoint unless the journal is closed with [`FileJournal::close`].
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Answer;
@@ -189,7 +189,7 @@ async fn send_records(
 
 impl FileJournal {
     fn sender(&self) -> MutexGuard<'_, RecordSender> {
-        self.sender.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sender.lock()
     }
 
     /// Returns the session that holds the journal.

@@ -5,9 +5,10 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use nonpoison::MutexGuard;
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use tokio::sync::oneshot;
@@ -76,7 +77,7 @@ impl Drop for AllocatedBlock {
 
 impl Spares {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// A block for a file that wants these copies, on none of the nodes in `exclude`.

@@ -4,8 +4,8 @@
 //! bits of the inode. Slots are never reused, so a number cannot come to mean another file.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
+use nonpoison::Mutex;
 use proto::v1;
 use types::{Code, InodeId};
 
@@ -32,7 +32,7 @@ struct SlotTable {
 impl SnapshotInodes {
     pub(crate) fn encode(&self, snapshot: v1::SnapshotRef, inode: InodeId) -> Result<InodeId, Fault> {
         let key = (snapshot.directory, snapshot.snapshot, inode.get() >> LOW_BITS);
-        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.0.lock();
         let SlotTable { keys, slots } = &mut *table;
         if keys.len() == SLOTS && !slots.contains_key(&key) {
             return Err(Fault::Broken("this client has read too many snapshots; connect again".to_owned()));
@@ -46,7 +46,7 @@ impl SnapshotInodes {
 
     /// Returns the snapshot and the real inode of a number that [`Self::encode`] returned.
     pub(crate) fn decode(&self, number: InodeId) -> Result<(v1::SnapshotRef, InodeId), Fault> {
-        let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let table = self.0.lock();
         let slot = (number.get() ^ SNAPSHOT_BIT) >> LOW_BITS;
         let unknown = || Fault::Refused {
             code: Code::NotFound,

@@ -2,7 +2,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+
+use nonpoison::Mutex;
 
 use super::*;
 use crate::replica::{FINAL, final_directory};
@@ -14,7 +15,7 @@ struct Recorded(Arc<Mutex<Vec<PathBuf>>>);
 
 impl SyncDirectory for Recorded {
     fn sync(&self, directory: &File, path: &Path) -> io::Result<()> {
-        self.0.lock().expect("no panic").push(path.to_owned());
+        self.0.lock().push(path.to_owned());
         directory.sync_all()
     }
 }
@@ -55,7 +56,7 @@ impl Watched {
     }
 
     fn told(&self) -> Vec<String> {
-        let synced = std::mem::take(&mut *self.synced.0.lock().expect("no panic"));
+        let synced = std::mem::take(&mut *self.synced.0.lock());
         let below = |path: &PathBuf| path.strip_prefix(self.directory.path()).expect("of the volume").to_owned();
         synced.iter().map(|path| below(path).display().to_string()).collect()
     }

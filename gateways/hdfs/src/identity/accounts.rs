@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::ffi::CString;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::{Client, User};
 use nix::unistd::{self, Gid, Group, Uid};
+use nonpoison::Mutex;
 use tracing::debug;
 
 use crate::protocol::exception::{ExceptionClass, Result};
@@ -159,7 +160,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     }
 
     async fn get(&self, key: K, lookup: impl Future<Output = Result<V>>) -> Result<V> {
-        let entries = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = || self.0.lock();
         if let Some((_, value)) = entries().get(&key).filter(|(since, _)| since.elapsed() < CACHE_TIME) {
             return Ok(value.clone());
         }

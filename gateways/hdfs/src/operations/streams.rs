@@ -1,9 +1,10 @@
 //! Allows one stream for each file in this gateway. All streams share a session, so the cluster cannot keep them apart.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use client::InodeId;
+use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio_util::sync::CancellationToken;
 
@@ -31,7 +32,7 @@ pub(crate) struct StreamTurn<'a> {
 
 impl Streams {
     fn entries(&self) -> MutexGuard<'_, HashMap<InodeId, NewestStream>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Asks the present stream of a file to end, and waits until it has.

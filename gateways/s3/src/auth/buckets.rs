@@ -3,12 +3,13 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::objects::lifecycle::LifecycleRule;
 use client::objects::{BucketDetails, BucketSetting, Objects};
 use client::{ClassCache, Client, User};
+use nonpoison::{Mutex, MutexGuard};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::InodeId;
 
@@ -174,7 +175,7 @@ impl Buckets {
     }
 
     fn known(&self) -> MutexGuard<'_, BucketCache> {
-        self.0.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.known.lock()
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use access_keys::SealingKey;
 use client::objects::Objects;
 use client::{Client, User};
+use nonpoison::Mutex;
 use s3s::auth::{S3Auth, SecretKey};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::Code;
@@ -85,7 +86,7 @@ impl Identities {
         let secret = SecretKey::from(secret.as_str());
         let objects = self.0.client.as_user(key.user.clone()).objects();
         let identity = Identity { user: key.user, name: key.name, objects };
-        let mut known = self.0.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.known.lock();
         if known.len() >= MANY {
             known.clear();
         }
@@ -96,7 +97,7 @@ impl Identities {
     }
 
     fn remembered(&self, id: &str) -> Option<(SecretKey, Identity)> {
-        let known = self.0.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.known.lock();
         let found = known.get(id).filter(|known| Instant::now() < known.until)?;
         Some((found.secret.clone(), found.identity.clone()))
     }

@@ -5,7 +5,7 @@
 //! arrives quickly. A client that has stalled gets its answer within seconds.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use http::header::{CONNECTION, EXPECT};
 use http::{HeaderValue, Request, Response, Version};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, SizeHint};
+use nonpoison::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 /// Of one body. A part has as much with most clients.
@@ -57,7 +58,7 @@ pub(crate) fn lend<B: Body<Data = Bytes> + Unpin>(request: Request<B>) -> (Reque
 impl<B: Body<Data = Bytes> + Unpin> Leftover<B> {
     /// Returns whether reading the body has failed.
     pub(crate) fn is_broken(&self) -> bool {
-        self.back.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_some_and(|left| left.broken)
+        self.back.lock().as_ref().is_some_and(|left| left.broken)
     }
 
     /// Takes in what is left. If it does not come to the end, the connection cannot be used again, and the answer says so:
@@ -72,7 +73,7 @@ impl<B: Body<Data = Bytes> + Unpin> Leftover<B> {
     /// Takes in what is left, up to a bound, and says whether that was all. A client that waits to be asked for the body, and
     /// was not, sends none.
     async fn drain(self) -> bool {
-        let left = self.back.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let left = self.back.lock().take();
         let Some(Left { mut body, asked, broken }) = left else { return true };
         if broken || body.is_end_stream() || (self.waits && !asked) {
             return !broken && body.is_end_stream();
@@ -121,7 +122,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Lent<B> {
 impl<B> Drop for Lent<B> {
     fn drop(&mut self) {
         if let Some(left) = self.left.take() {
-            *self.back.lock().unwrap_or_else(PoisonError::into_inner) = Some(left);
+            *self.back.lock() = Some(left);
         }
     }
 }
@@ -189,7 +190,7 @@ mod tests {
         let (request, _) = pieces(2, false);
         let (request, leftover) = lend(request);
         assert_eq!(request.into_body().collect().await.expect("never fails").to_bytes().len(), 2 << 20);
-        assert!(leftover.back.lock().expect("alive").is_none());
+        assert!(leftover.back.lock().is_none());
         assert!(leftover.drain().await);
     }
 

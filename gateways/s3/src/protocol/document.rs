@@ -2,12 +2,13 @@
 //! The S3 library reads them, and looks at no digest but the signed one.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http::{HeaderMap, Method};
 use hyper::body::{Body, Frame, SizeHint};
+use nonpoison::Mutex;
 use s3s::{S3Error, S3Result, StdError};
 
 use crate::protocol::digest::Digests;
@@ -56,7 +57,7 @@ pub(crate) struct Verdict(Arc<Mutex<Option<S3Error>>>);
 
 impl Verdict {
     pub(crate) fn take(&self) -> Option<S3Error> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }
 
@@ -103,7 +104,7 @@ where
                 match expected.check(&digests.finish(), None) {
                     Ok(()) => Poll::Ready(None),
                     Err(error) => {
-                        *this.verdict.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+                        *this.verdict.0.lock() = Some(error);
                         Poll::Ready(Some(Err(Mismatch.into())))
                     }
                 }

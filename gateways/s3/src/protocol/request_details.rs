@@ -1,7 +1,8 @@
 //! The properties of a request that are collected for logs and metrics while it is served.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use nonpoison::{Mutex, MutexGuard};
 use s3s::path::S3Path;
 
 /// What a request turned out to be.
@@ -30,6 +31,6 @@ impl RequestDetails {
     }
 
     pub(crate) fn known(&self) -> MutexGuard<'_, RequestFacts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use nonpoison::{Mutex, MutexGuard};
 
 /// Failures that are forgiven at once, and how long it takes until one more is.
 const FREE: f64 = 10.0;
@@ -35,7 +36,7 @@ pub(super) struct Attempts(Mutex<HashMap<Who, Failures>>);
 
 impl Attempts {
     fn known(&self) -> MutexGuard<'_, HashMap<Who, Failures>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Counts an attempt as a failure until it is [`forgive`](Self::forgive)n: many at once are no way around the limit.

@@ -22,7 +22,7 @@ struct Log(Arc<Mutex<Vec<Proposed>>>);
 
 impl Propose for Log {
     fn propose(&self, request: Request, answered: Box<dyn FnOnce(Result<Answers, Refusal>) + Send>) {
-        self.0.lock().expect("no panic").push((request, answered));
+        self.0.lock().push((request, answered));
     }
 }
 
@@ -118,7 +118,7 @@ impl Fixture {
     /// Applies what is proposed and hands over what comes out, until nothing happens. Who is answered, in order.
     fn settle(&mut self) -> Vec<EndedWait> {
         loop {
-            let proposed = std::mem::take(&mut *self.log.0.lock().expect("no panic"));
+            let proposed = std::mem::take(&mut *self.log.0.lock());
             let idle = proposed.is_empty();
             for (request, answered) in proposed {
                 let outcomes = vec![self.run(&request)];
@@ -182,7 +182,7 @@ fn a_release_that_overtakes_the_refusal_is_not_missed() {
     let mut queue = Fixture::new();
     queue.set(ONE, 2, wish(1, (0, 9), WRITE));
     queue.ask(1, (TWO, 20), 2, wish(1, (0, 9), WRITE));
-    let (request, answered) = queue.log.0.lock().expect("no panic").pop().expect("proposed");
+    let (request, answered) = queue.log.0.lock().pop().expect("proposed");
     let outcomes = vec![queue.run(&request)];
     assert!(outcomes[0].is_err());
     queue.set(ONE, 2, wish(1, (0, 9), None));

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use types::NodeId;
 
@@ -30,7 +30,7 @@ struct LastRefusal {
 
 impl RefusedHosts {
     fn recent(&self, now: Instant) -> MutexGuard<'_, BTreeMap<Source, LastRefusal>> {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         entries.retain(|_, refusal| now.saturating_duration_since(refusal.at) < FORGOTTEN_AFTER);
         entries
     }

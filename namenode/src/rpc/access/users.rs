@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::ffi::CString;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use namespace::command::{Command, Principal};
 use namespace::identity::{PublicKey, SessionOwner, UidRange};
 use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
+use nonpoison::{Mutex, MutexGuard};
 
 /// The group without rights.
 pub(super) const NOGROUP: u32 = 65_534;
@@ -93,7 +94,7 @@ impl LocalUsers {
     }
 
     fn known(&self) -> MutexGuard<'_, HashMap<u32, (Instant, Arc<AuthenticatedUser>)>> {
-        self.known.lock().expect("no holder of this lock panics")
+        self.known.lock()
     }
 }
 

@@ -5,9 +5,9 @@
 //! 2. The entries are contiguous, from the one after the truncated to the last.
 
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
 
 use consensus::{Append, Contents, LogError, LogStore};
+use nonpoison::{Mutex, MutexGuard};
 use raft::eraftpb::{Entry, HardState};
 use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 
@@ -67,7 +67,7 @@ impl EngineLog {
     }
 
     fn watermark(&self) -> MutexGuard<'_, WatermarkFile> {
-        self.watermark.lock().expect("no holder of this lock panics")
+        self.watermark.lock()
     }
 
     fn truncated(&self) -> Result<(u64, u64), LogError> {

@@ -1,9 +1,10 @@
 //! Messages on their way to the other members.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use nonpoison::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use protobuf::Message as _;
 use raft::eraftpb::Message;
@@ -71,7 +72,7 @@ impl Outbox {
     }
 
     fn peers(&self) -> MutexGuard<'_, BTreeMap<u64, Peer>> {
-        self.peers.lock().expect("no holder of this lock panics")
+        self.peers.lock()
     }
 
     fn open(&self, node: u64) -> Peer {

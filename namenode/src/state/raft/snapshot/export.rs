@@ -3,11 +3,12 @@
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use consensus::{Manifest, ManifestFile, Snapshots};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use nonpoison::{Mutex, MutexGuard};
 use tracing::{info, warn};
 
 use crate::state::store::{self, Store, StoreError};
@@ -33,11 +34,11 @@ impl Export {
 
     /// Notes that somebody still pulls it.
     pub(crate) fn touch(&self) {
-        *self.used.lock().expect("no holder of this lock panics") = Instant::now();
+        *self.used.lock() = Instant::now();
     }
 
     pub(crate) fn idle(&self) -> Duration {
-        self.used.lock().expect("no holder of this lock panics").elapsed()
+        self.used.lock().elapsed()
     }
 }
 
@@ -76,11 +77,11 @@ impl Exports {
 
     /// Takes no orders any more: the exporter ends.
     pub(crate) fn close(&self) {
-        self.orders.lock().expect("no holder of this lock panics").take();
+        self.orders.lock().take();
     }
 
     fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().expect("no holder of this lock panics")
+        self.current.lock()
     }
 
     /// The checkpoint, if it is at `least` or later; else one is ordered.
@@ -94,7 +95,7 @@ impl Exports {
             Current::Making => return None,
             Current::Made(_) | Current::None => {}
         }
-        let orders = self.orders.lock().expect("no holder of this lock panics");
+        let orders = self.orders.lock();
         let ordered = orders.as_ref().is_some_and(|orders| orders.try_send(()).is_ok());
         // One that is replaced may still be pulled by another member, which keeps its files.
         let before = if ordered { std::mem::replace(&mut *current, Current::Making) } else { Current::None };

@@ -1,9 +1,9 @@
 //! A disk that a test holds still.
 
 use std::process::{Command, Stdio};
-use std::sync::{Condvar, Mutex};
 
 use consensus::{Append, Contents, LogError, LogStore, Write as LogWrite};
+use nonpoison::{Condvar, Mutex};
 use raft::eraftpb::Entry;
 
 use super::*;
@@ -24,7 +24,7 @@ struct Gated {
 
 impl Gated {
     fn open(&self) {
-        *self.open.lock().expect("no holder panics") = true;
+        *self.open.lock() = true;
         self.opened.notify_all();
     }
 }
@@ -42,8 +42,10 @@ impl LogStore for Gated {
         if self.fails {
             return Err(LogError::Engine { action: "write", reason: "Input/output error".to_owned() });
         }
-        let open = self.open.lock().expect("no holder panics");
-        drop(self.opened.wait_while(open, |open| !*open).expect("no holder panics"));
+        let mut open = self.open.lock();
+        while !*open {
+            open = self.opened.wait(open);
+        }
         Ok(1)
     }
 
