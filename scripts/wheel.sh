@@ -6,5 +6,5 @@ cd "$(dirname "$0")/.."
 
 directory=${1:?DIRECTORY is missing}
 scripts/tools.sh maturin
-rm -f "$directory"/ashlar-*.whl
+rm -f "$directory"/ashlar*.whl
 "$ashlar_cache/tools/maturin/bin/maturin" build --quiet --out "$directory" "${@:2}"

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.."
 . scripts/cluster.sh
 need_tool python/bin/pytest python "THE PYTHON PACKAGE WAS NOT TRIED"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check --no-index --no-deps --target "$dir/site" \
-    "${ASHLAR_WHEELS:-$(dirname "$ashlar")/wheel}"/ashlar-*.whl
+    "${ASHLAR_WHEELS:-$(dirname "$ashlar")/wheel}"/ashlar_fs-*.whl
 checkout=$PWD
 cd "$dir"
 ASHLAR=$ashlar PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$dir/site:$checkout/testing/bench \

@@ -6,4 +6,4 @@ from ._files import FileReader, FileWriter
 from ._filesystem import AshlarFileSystem
 
 __all__ = ["AshlarFileSystem", "FileReader", "FileWriter"]
-__version__ = version("ashlar")
+__version__ = version("ashlar-fs")
