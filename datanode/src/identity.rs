@@ -14,13 +14,14 @@ use tracing::{info, warn};
 use types::{ClusterId, NodeId, StorageId};
 
 use crate::replica::{FINAL, WRITING};
-use crate::store::{SCRUB_FILE, Usage};
 
 const VOLUME_FILE: &str = "volume.toml";
 const NODE_FILE: &str = "node.toml";
 const USAGE_FILE: &str = "usage.toml";
 const NAMENODES_FILE: &str = "namenodes.toml";
 /// Of a new volume, and of one that has had a container.
+/// Holds the progress of the scrub.
+pub(crate) const SCRUB_FILE: &str = "scrub";
 const FORMAT: u32 = 1;
 const CONTAINER_FORMAT: u32 = 2;
 /// Of a volume: other users pass through it to the socket for readers, and see no names.
@@ -103,6 +104,13 @@ struct UsageFile {
 #[serde(deny_unknown_fields)]
 struct NamenodesFile {
     addresses: BTreeSet<NodeAddress>,
+}
+
+/// Complete replicas and the space that they take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Usage {
+    pub(crate) replicas: u64,
+    pub(crate) bytes: u64,
 }
 
 /// A volume's identity, and the lock that keeps other processes off it.

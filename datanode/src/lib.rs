@@ -9,6 +9,7 @@
 //! 5. A result or a damaged replica is told until a leader has heard it.
 
 mod advertise;
+mod boot;
 mod coding;
 mod connection;
 mod copy;

@@ -16,6 +16,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tracing::warn;
 
 use crate::StartError;
+use crate::boot::boot_id;
 use crate::settings::Settings;
 use crate::volumes::Volumes;
 
@@ -85,15 +86,6 @@ async fn bind(path: &Path) -> io::Result<UnixListener> {
     // Whoever gets here may ask; what is handed out is decided by tokens.
     fs::set_permissions(&short, fs::Permissions::from_mode(0o666))?;
     Ok(listener)
-}
-
-/// Drawn by the kernel when it starts: no two machines have the same.
-pub(crate) fn boot_id() -> io::Result<[u8; 16]> {
-    let text = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-    let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
-    let digits = std::str::from_utf8(&digits).expect("hexadecimal digits");
-    let number = u128::from_str_radix(digits, 16).map_err(|_| io::ErrorKind::InvalidData)?;
-    Ok(number.to_be_bytes())
 }
 
 /// Sends a frame, and with its first byte an open file.

@@ -13,17 +13,12 @@ use nonpoison::{Mutex, MutexGuard};
 use types::inventory::{BUCKETS, Bucket, Digest, ReplicaChange, Stored};
 use types::{BlockId, GenStamp};
 
+use crate::identity::Usage;
+
 /// Changes that wait to be heard. Whoever missed more compares the whole volume.
 const MAX_LOG: usize = 1 << 16;
 /// How often a count is tried while others change the bucket.
 const ATTEMPTS: usize = 8;
-
-/// Complete replicas and the space that they take.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Usage {
-    pub(crate) replicas: u64,
-    pub(crate) bytes: u64,
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Sum {

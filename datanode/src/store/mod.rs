@@ -30,9 +30,9 @@ mod writing;
 mod zeros_ahead;
 
 pub(crate) use error::StoreError;
-pub(crate) use inventory::{Counted, Usage};
+pub(crate) use inventory::Counted;
 pub(crate) use read::Readable;
-pub(crate) use scrub::{Record as ScrubRecord, SCRUB_FILE, UnderWay};
+pub(crate) use scrub::{Record as ScrubRecord, UnderWay};
 pub(crate) use scrubbing::Pass;
 pub(crate) use takeover::Offered;
 pub(crate) use verify::Verifying;

@@ -8,9 +8,6 @@
 use types::inventory::{BUCKETS, Bucket};
 use types::{BlockId, InodeId, StorageId, Timestamp};
 
-/// The file of a volume that holds its record.
-pub(crate) const SCRUB_FILE: &str = "scrub";
-
 const MAGIC: [u8; 8] = *b"AshlarSc";
 const VERSION: u32 = 1;
 const HEAD: usize = 96;

@@ -13,8 +13,8 @@ use tokio::sync::Notify;
 use tracing::warn;
 use types::{BlockId, GenStamp, StorageId, Timestamp};
 
-use super::scrub::{Record, SCRUB_FILE};
-use crate::identity;
+use super::scrub::Record;
+use crate::identity::{self, SCRUB_FILE};
 
 /// Replicas whose turn comes first. More are reached in their order.
 const SUSPECTS: usize = 1024;

@@ -20,11 +20,11 @@ use super::containers::Containers;
 use super::deleted::Deleted;
 use super::directories::{Directories, Fsync, SyncDirectory};
 use super::error::{during, is_failing};
-use super::inventory::{Inventory, Usage};
+use super::inventory::Inventory;
 use super::scrubbing::{Progress, Scrubbing, recorded};
 use super::write_check::WriteCheck;
 use crate::disk::Disk;
-use crate::identity::{self, Identity, IdentityError};
+use crate::identity::{self, Identity, IdentityError, Usage};
 use crate::replica::{WRITING, final_directory, parse_name, writing_path};
 use crate::store::writing::Writing;
 
@@ -405,7 +405,7 @@ const MIN_INODES: u64 = 8;
 
 /// Identifies a file system among those of all machines.
 fn disk_id(root: &Path) -> io::Result<u64> {
-    let boot = u128::from_be_bytes(crate::local::boot_id()?);
+    let boot = u128::from_be_bytes(crate::boot::boot_id()?);
     Ok((boot >> 64) as u64 ^ boot as u64 ^ fs::metadata(root)?.dev())
 }
 

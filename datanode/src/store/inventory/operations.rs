@@ -8,10 +8,11 @@ use std::os::unix::fs::MetadataExt as _;
 use types::inventory::{Bucket, Digest, ReplicaChange, Stored};
 use types::{BlockId, GenStamp};
 
+use crate::identity::Usage;
 use crate::replica::{FINAL, Layout, State, directory_path, final_path, parse_name};
 use crate::store::StoreError;
 use crate::store::error::during;
-use crate::store::inventory::{ATTEMPTS, BucketState, Counted, Sum, Usage};
+use crate::store::inventory::{ATTEMPTS, BucketState, Counted, Sum};
 use crate::store::volume::Volume;
 
 impl Volume {

@@ -7,8 +7,8 @@ use tracing::info;
 use types::inventory::Bucket;
 use types::{BlockId, GenStamp};
 
-use crate::identity;
-use crate::store::scrub::{SCRUB_FILE, UnderWay};
+use crate::identity::{self, SCRUB_FILE};
+use crate::store::scrub::UnderWay;
 use crate::store::scrubbing::{Pass, Progress, SUSPECTS, timestamp};
 use crate::store::volume::Volume;
 

@@ -126,7 +126,7 @@ fn an_unreadable_note_of_the_size_does_not_stop_a_volume() {
     let bench = holding(&[1]);
     fs::write(bench.directory.path().join("usage.toml"), b"\xff").expect("writes");
     let bench = bench.restart();
-    assert_eq!(bench.volume.usage(), Usage::default());
+    assert_eq!(bench.volume.usage(), crate::identity::Usage::default());
     count_all(&bench.volume);
     assert_eq!(bench.volume.usage().replicas, 1);
 }

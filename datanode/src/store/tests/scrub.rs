@@ -1,7 +1,7 @@
 //! Replicas are read and checked piece by piece, and how far that is outlives the process.
 
 use super::*;
-use crate::store::scrub::SCRUB_FILE;
+use crate::identity::SCRUB_FILE;
 
 const LENGTH: usize = (1 << 20) + 5;
 
