@@ -13,21 +13,21 @@ mod file;
 mod line;
 mod recent;
 
+use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
-use std::{io, path::PathBuf};
 
 use namespace::audit::{AuditClass, AuditedOperation};
 use namespace::command::Principal;
-use prometheus_client::metrics::counter::Counter;
 use proto::v1;
-use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tracing::{error, warn};
-use types::{ByteSize, Code, ErrorKind, SessionId};
+use types::{Code, SessionId};
 
 use crate::member::failure::Failures;
+use crate::metrics::AuditCounters;
+use crate::settings::audit::{Audit, AuditTarget};
 use crate::state::store::Store;
 use file::Rotating;
 use recent::Recent;
@@ -36,21 +36,6 @@ use recent::Recent;
 const WAITING: usize = 1024;
 /// How long a stream waits for room.
 const PATIENCE: Duration = Duration::from_secs(1);
-
-/// What has a line. What is refused for want of a right has one in any case, but `off`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Audit {
-    /// Nothing.
-    Off,
-    /// What was refused for want of a right.
-    Denied,
-    /// What changes names, contents or rights, well done or not.
-    #[default]
-    Changes,
-    /// Every question too.
-    All,
-}
 
 /// Where a request comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,38 +59,6 @@ pub(crate) struct Entry {
     pub(crate) refused: Option<Code>,
 }
 
-impl Audit {
-    /// Whether something has a line.
-    pub(crate) fn takes(self, class: AuditClass, refused: Option<Code>) -> bool {
-        let denied = refused.is_some_and(|code| code.kind() == ErrorKind::Denied && code != Code::Deadlock);
-        match self {
-            Self::Off => false,
-            // Invariant 1.
-            _ if denied => true,
-            Self::Denied => false,
-            Self::Changes => class == AuditClass::Change,
-            Self::All => class != AuditClass::Internal,
-        }
-    }
-}
-
-/// What is counted.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Counted {
-    pub(crate) lines: Counter,
-    pub(crate) lost: Counter,
-}
-
-/// Where the log goes.
-#[derive(Debug, Clone)]
-pub(crate) struct Target {
-    pub(crate) path: PathBuf,
-    /// A file that has grown beyond this is set aside.
-    pub(crate) size: ByteSize,
-    /// Files that are kept beside the one that is written.
-    pub(crate) keep: u32,
-}
-
 /// What the thread is told.
 #[derive(Debug)]
 enum Message {
@@ -119,16 +72,16 @@ pub(crate) struct AuditLog {
     takes: Audit,
     messages: mpsc::Sender<Message>,
     recent: Arc<Recent>,
-    counted: Counted,
+    counted: AuditCounters,
 }
 
 impl AuditLog {
     /// Starts the thread.
     pub(crate) fn start(
         takes: Audit,
-        target: Target,
+        target: AuditTarget,
         store: &Arc<Store>,
-        counted: Counted,
+        counted: AuditCounters,
         failures: &Failures,
     ) -> io::Result<(Self, JoinHandle<()>)> {
         let file = if takes == Audit::Off { None } else { Some(Rotating::open(target)?) };
@@ -182,7 +135,7 @@ struct Writer {
     file: Option<Rotating>,
     store: Arc<Store>,
     recent: Arc<Recent>,
-    counted: Counted,
+    counted: AuditCounters,
 }
 
 impl Writer {

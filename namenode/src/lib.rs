@@ -24,7 +24,6 @@ mod diagnostics;
 mod leader;
 mod member;
 mod metrics;
-mod parts;
 mod probe;
 mod queries;
 mod queue;
@@ -55,14 +54,14 @@ use tracing::{info, warn};
 use crate::datanodes::racks;
 use crate::member::failure::Failures;
 use crate::metrics::Metrics;
-use crate::parts::Lifetime;
+use crate::rpc::parts::Lifetime;
 use crate::start::Threads;
 use crate::state::raft::Handle;
 
-pub use audit::Audit;
 pub use member::failure::Failure;
 pub use member::identity::{Founder, IdentityError, found, join};
 pub use probe::Probe;
+pub use settings::audit::Audit;
 pub use settings::{Config, Durability, LocalAccess, Settings};
 pub use state::backup::{RestoreError, RestoredBackup, restore};
 pub use state::raft::{InstallError, LogError, RaftError};
@@ -72,6 +71,8 @@ pub use state::store::StoreError;
 pub(crate) const VERSION: &str = concat!("ashlar-", env!("CARGO_PKG_VERSION"));
 /// The longest version of another node that is kept.
 pub(crate) const MAX_VERSION: usize = 64;
+/// The longest host name, rack or address, in bytes.
+pub(crate) const MAX_LABEL: usize = 255;
 /// How long a stopping leader waits for another to take over.
 const HANDOVER: Duration = Duration::from_secs(1);
 /// How long streams and connections may take to end.

@@ -23,7 +23,6 @@ use telemetry::{Queue, Queues};
 use types::Code;
 
 use self::observed::ObservedGauges;
-use crate::audit::Counted;
 use crate::member::progress::Counters;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -54,12 +53,19 @@ pub(crate) struct ThreadQueues {
     pub(crate) locks: Arc<Queue>,
 }
 
+/// The lines of the audit log that were written, and those that were dropped.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct AuditCounters {
+    pub(crate) lines: Counter,
+    pub(crate) lost: Counter,
+}
+
 /// The numbers.
 #[derive(Default)]
 pub(crate) struct Metrics {
     pub(crate) log: Counters,
     pub(crate) queues: ThreadQueues,
-    pub(crate) audit: Counted,
+    pub(crate) audit: AuditCounters,
     pub(crate) leader_changes: Counter,
     pub(crate) installed_snapshots: Counter,
     pub(crate) losses: LossCounters,

@@ -18,6 +18,7 @@ mod incoming;
 mod jobs;
 mod membership;
 mod metadata;
+pub(crate) mod parts;
 mod peer;
 mod peers;
 mod policies;
@@ -50,12 +51,12 @@ use crate::datanodes::Datanodes;
 use crate::leader::{Event, LeaderStatus};
 use crate::member::failure::Failures;
 use crate::metrics::Metrics;
-use crate::parts::{Clients, Lifetime, Member, ReplicatedState};
 use crate::queue::Sender;
 use crate::state::raft::{Answers, Fetch, Opened, Refusal};
 
 pub(crate) use access::{AccessControl, trusted_users};
 pub(crate) use admin::{space, status};
+use parts::{Clients, Lifetime, Member, ReplicatedState};
 
 /// How much a peer may send before it must wait, for a stream and for a connection.
 const STREAM_WINDOW: u32 = 4 << 20;

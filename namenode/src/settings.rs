@@ -1,5 +1,6 @@
 //! Settings of one namenode: one section of its configuration file, every field with a default.
 
+pub(crate) mod audit;
 mod section;
 
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tls::{Credentials, KeyPair, NodeAddress, PublicKey};
 use types::{ByteSize, ClusterId};
 
-use crate::audit::{Audit, Target};
+use audit::{Audit, AuditTarget};
 use section::section;
 
 /// Everything that a namenode needs to start.
@@ -380,9 +381,9 @@ impl Config {
 
 impl Settings {
     /// Where the audit log goes.
-    pub(crate) fn audit_target(&self) -> Target {
+    pub(crate) fn audit_target(&self) -> AuditTarget {
         let path = self.audit.audit_log.clone().unwrap_or_else(|| self.member.dir.join("audit.log"));
-        Target { path, size: self.audit.audit_size, keep: self.audit.audit_keep }
+        AuditTarget { path, size: self.audit.audit_size, keep: self.audit.audit_keep }
     }
 
     /// Returns the length up to which clients store files in the metadata.

@@ -34,7 +34,7 @@ use proto::{WireError, v1};
 use types::storage_class::ClassId;
 use types::{Code, InodeId, MAX_PATH, Timestamp};
 
-use crate::queries::Query;
+use crate::MAX_LABEL;
 use crate::settings::Settings;
 
 pub(crate) use attributes::spread_of;
@@ -43,7 +43,6 @@ pub(crate) use datanodes::{
     Offered, Replica, StripeFailure, TaskOutcome, bad_replica, heartbeat, node_row, service, suspect, task_outcome,
 };
 pub(crate) use delegations::{AuditedChange, commit_deferred};
-pub(crate) use fields::MAX_LABEL;
 use fields::{
     FEW, MAX_STORAGES, block_done, destination, few, generation, inline_content, inode, layout, ownership, place,
     replication, spread_rule, storages, wrong, xattr_name,
@@ -68,7 +67,7 @@ const MAX_GROUPS: usize = 1024;
 
 type Answer = v1::reply::Result;
 
-/// What an operation asks for.
+/// An operation of a client that is not a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "most requests are commands, the largest variant")]
 pub(crate) enum ClientRequest {
@@ -91,7 +90,6 @@ pub(crate) enum ClientRequest {
     Doubt(Replica),
     /// A command, and the targets that it still lacks, if any.
     Command(Command, Option<Targets>),
-    Query(Query),
 }
 
 /// A wish for the targets of a new block.
@@ -118,7 +116,7 @@ impl From<WireError> for Refused {
     }
 }
 
-/// Reads one operation.
+/// Reads one operation that is not a query.
 pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result<ClientRequest, Refused> {
     use v1::op::Kind;
     let command = match kind.ok_or(wrong("Op.kind", "is missing or unknown"))? {
@@ -317,7 +315,7 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
                 storage: proto::storage_id(&report.storage, "ReportBadReplica.storage")?,
             }));
         }
-        query => return Ok(ClientRequest::Query(Query::read(query)?)),
+        _ => return Err(wrong("Op.kind", "is not served").into()),
     };
     Ok(ClientRequest::Command(command, None))
 }
@@ -392,30 +390,10 @@ mod tests {
         request(kind, &Settings::default()).expect_err("must be refused").code
     }
 
-    /// Each with nothing in it: whether that is refused or means something, there is somebody who reads it.
-    #[test]
-    fn every_kind_of_operation_is_read() {
-        let mut read = 0;
-        for field in 4..1000_u32 {
-            let mut empty = Vec::new();
-            prost::encoding::encode_key(field, prost::encoding::WireType::LengthDelimited, &mut empty);
-            empty.push(0);
-            let Ok(v1::Op { kind: Some(kind), .. }) = prost::Message::decode(empty.as_slice()) else { continue };
-            if let Err(refused) = request(Some(kind), &Settings::default()) {
-                assert!(!refused.message.contains("is not served"), "field {field}: {}", refused.message);
-            }
-            read += 1;
-        }
-        assert!(read > 70, "{read} kinds");
-    }
-
     #[test]
     fn rubbish_is_refused_and_defaults_are_filled_in() {
         let root = || Some(v1::Where { base: 0, path: b"/a".to_vec() });
         assert_eq!(code(None), Code::InvalidArgument);
-        assert_eq!(code(Some(Kind::Stat(v1::Stat { place: None }))), Code::InvalidArgument);
-        let place = Some(v1::Where { base: 1, path: Vec::new() });
-        assert_eq!(code(Some(Kind::Access(v1::Access { place, mask: 8 }))), Code::InvalidArgument);
         assert_eq!(code(Some(Kind::Abandon(v1::Abandon { inode: 0 }))), Code::InvalidArgument);
         let mut put = v1::PutInline {
             destination: Some(v1::Destination { place: root(), overwrite: false, parents: false }),

@@ -6,19 +6,19 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use super::Target;
+use crate::settings::audit::AuditTarget;
 
 /// How much of the end of a file is read for its newest lines.
 const TAIL: u64 = 2 << 20;
 
 pub(super) struct Rotating {
-    target: Target,
+    target: AuditTarget,
     file: File,
     length: u64,
 }
 
 impl Rotating {
-    pub(super) fn open(target: Target) -> io::Result<Self> {
+    pub(super) fn open(target: AuditTarget) -> io::Result<Self> {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", target.path.display()));
         let file = open(&target.path).map_err(named)?;
         let length = file.metadata().map_err(named)?.len();
@@ -61,7 +61,7 @@ impl Rotating {
     }
 
     fn rotate(&mut self) -> io::Result<()> {
-        let Target { path, keep, .. } = &self.target;
+        let AuditTarget { path, keep, .. } = &self.target;
         for number in (0..*keep).rev() {
             match std::fs::rename(numbered(path, number), numbered(path, number + 1)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -109,7 +109,7 @@ mod tests {
     fn a_large_file_is_set_aside_and_the_oldest_goes() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("audit.log");
-        let target = Target { path: path.clone(), size: ByteSize::new(10), keep: 2 };
+        let target = AuditTarget { path: path.clone(), size: ByteSize::new(10), keep: 2 };
         let mut file = Rotating::open(target.clone()).expect("made");
         for line in ["first\n", "second\n", "third\n", "fourth\n"] {
             file.write(line.as_bytes()).expect("written");
@@ -126,7 +126,8 @@ mod tests {
         // What a crash cut short stays a line of its own.
         file.write(b"sh").expect("written");
         drop(file);
-        let mut file = Rotating::open(Target { path: path.clone(), size: ByteSize::new(10), keep: 2 }).expect("there");
+        let mut file =
+            Rotating::open(AuditTarget { path: path.clone(), size: ByteSize::new(10), keep: 2 }).expect("there");
         file.write(b"y\n").expect("written");
         assert_eq!(read(0), text("sh\ny\n"));
         // A line that is longer than a file may be is written nevertheless.

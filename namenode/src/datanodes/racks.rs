@@ -18,9 +18,9 @@ use nonpoison::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
+use crate::MAX_LABEL;
 use crate::member::identity;
 use crate::settings::Settings;
-use crate::wire::MAX_LABEL;
 
 /// A script that runs for longer is killed.
 const SCRIPT_DEADLINE: Duration = Duration::from_secs(10);

@@ -53,6 +53,11 @@ macro_rules! queries {
         }
 
         impl Query {
+            /// Returns whether a message is that of a query.
+            pub(crate) fn accepts(kind: &proto::v1::op::Kind) -> bool {
+                matches!(kind, $(proto::v1::op::Kind::$name(_))|+)
+            }
+
             /// Reads the message of a query.
             pub(crate) fn read(kind: proto::v1::op::Kind) -> Result<Self, proto::WireError> {
                 match kind {

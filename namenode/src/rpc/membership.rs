@@ -10,7 +10,7 @@ use tonic::transport::Endpoint;
 use types::{ClusterLevel, DiskId};
 
 use super::Service;
-use crate::parts;
+use crate::rpc::parts;
 use crate::state::raft::{Change, ChangeError, ChangeFailure, Member};
 
 /// How long the namenode that is to be added may take to say who it is.

@@ -6,6 +6,7 @@
 //! One task owns a stream. It proposes the updates of a batch together and asks for its reads together, and sends every
 //! reply as soon as it is there. What a client may have under way is bounded; past that its stream is not read.
 
+mod decode;
 mod delegations;
 mod replies;
 mod requests;

@@ -1,4 +1,4 @@
-//! What the audit log and the metrics record of a client's request. A command or query has it in its own file.
+//! What the audit log and the metrics record of a client's request. A command has it in its own file.
 
 use namespace::audit::AuditedOperation;
 
@@ -9,7 +9,6 @@ impl ClientRequest {
         use AuditedOperation as A;
         match self {
             Self::Command(command, _) => command.audit(),
-            Self::Query(query) => query.audit(),
             Self::OpenSession { .. } => A::internal("OpenSession"),
             Self::CloseSession => A::internal("CloseSession"),
             Self::Doubt(_) => A::internal("ReportBadReplica"),

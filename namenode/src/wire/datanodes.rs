@@ -7,7 +7,8 @@ use proto::{WireError, v1};
 use types::{BlockId, ByteSize, Code, GenStamp, NodeId, StorageId, Timestamp};
 
 use super::journals::{self, JournalTail};
-use super::{MAX_LABEL, MAX_STORAGES, generation, storages, wrong};
+use super::{MAX_STORAGES, generation, storages, wrong};
+use crate::MAX_LABEL;
 use crate::datanodes::{Heartbeat, StorageReport};
 
 /// Sources of one gathering.

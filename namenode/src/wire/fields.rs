@@ -7,12 +7,11 @@ use proto::{WireError, v1};
 use types::{ByteSize, Code, GenStamp, InodeId, MAX_PATH, StorageId, TrashId};
 
 use super::Refused;
+use crate::MAX_LABEL;
 use crate::settings::Settings;
 
 /// Items that one message may name where only a few make sense.
 pub(super) const FEW: usize = 64;
-/// The longest host name, rack or address.
-pub(crate) const MAX_LABEL: usize = 255;
 pub(super) const MAX_STORAGES: usize = 256;
 /// Names in one page of a listing, whatever the client asks for.
 const PAGE: u32 = 1000;

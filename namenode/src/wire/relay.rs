@@ -5,7 +5,8 @@ use namespace::relay::{CallId, Relay};
 use proto::{WireError, v1};
 use types::Timestamp;
 
-use super::fields::{MAX_LABEL, wrong};
+use super::fields::wrong;
+use crate::MAX_LABEL;
 
 /// Reads the relay of a command.
 pub(crate) fn relay(wire: v1::Relay, command: &Command) -> Result<Relay, WireError> {

@@ -8,7 +8,8 @@ use proto::{WireError, v1};
 use types::{InodeId, SnapshotId, Timestamp};
 
 use super::attributes::attributes;
-use super::fields::{MAX_LABEL, inode, place, wrong};
+use super::fields::{inode, place, wrong};
+use crate::MAX_LABEL;
 
 pub(super) fn allow(wire: v1::AllowSnapshots) -> Result<Command, WireError> {
     Ok(AllowSnapshots { place: place(wire.place, "AllowSnapshots.place")?, limit: wire.limit }.into())

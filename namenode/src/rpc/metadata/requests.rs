@@ -17,6 +17,7 @@ use tracing::warn;
 use types::storage_class::ClassId;
 use types::{Code, InodeId, Sequence, SessionId, Timestamp};
 
+use super::decode::DecodedOp;
 use super::{Client, Done, End, PendingRequest};
 use crate::clients::locks::{self, Ended, Wait};
 use crate::clients::watches::WATCHES;
@@ -73,10 +74,12 @@ impl Client {
                 wire::inherit(kind, policy);
             }
             let result = self.decode(tag, kind, &settings).and_then(|mut request| {
-                if let (ClientRequest::Command(command, _), Some(policy)) = (&mut request, inherited) {
-                    wire::spread(command, policy.spread);
+                if let DecodedOp::Request(request) = &mut request {
+                    if let (ClientRequest::Command(command, _), Some(policy)) = (&mut *request, inherited) {
+                        wire::spread(command, policy.spread);
+                    }
+                    wire::classes::assign(request, class, inherited.and_then(|policy| policy.class));
                 }
-                wire::classes::assign(&mut request, class, inherited.and_then(|policy| policy.class));
                 let (operation, principal) = (request.audit(), self.identity.principal.clone());
                 self.work.pending.insert(tag, PendingRequest { operation, since: Instant::now(), principal });
                 let principal = self.speaks_for(op.principal)?;
@@ -105,12 +108,12 @@ impl Client {
         self.reply(sorted.answered).await
     }
 
-    fn decode(&mut self, tag: u64, kind: Option<Kind>, settings: &Settings) -> Result<ClientRequest, Refused> {
-        let Some(Kind::CommitDeferred(deferred)) = kind else { return wire::request(kind, settings) };
+    fn decode(&mut self, tag: u64, kind: Option<Kind>, settings: &Settings) -> Result<DecodedOp, Refused> {
+        let Some(Kind::CommitDeferred(deferred)) = kind else { return DecodedOp::new(kind, settings) };
         let authorize = |named| self.speaks_for(named)?.ok_or_else(|| self.no_principal());
         let (command, changes) = wire::commit_deferred(deferred, settings, authorize)?;
         self.work.deferred.insert(tag, changes);
-        Ok(ClientRequest::Command(command, None))
+        Ok(DecodedOp::Request(ClientRequest::Command(command, None)))
     }
 
     /// Returns the storage class that an operation names, if it names one.
@@ -159,37 +162,49 @@ impl Client {
         self.identity.requester.acting_for(named).map(Arc::new).map(Some)
     }
 
+    fn sort_query(
+        &self,
+        tag: u64,
+        query: Query,
+        principal: Option<Arc<Principal>>,
+        sorted: &mut RequestBatch,
+    ) -> Result<(), Refused> {
+        match &query {
+            Query::KeepAlive(_) => drop(self.needed_session()?),
+            _ => drop(self.needed(principal.as_ref())?),
+        }
+        if let Query::RenewLeases(renew) = &query {
+            self.renew(self.needed(principal.as_ref())?.uid, &renew.writer);
+        }
+        // Before the read: what it does not see yet is told.
+        if let Query::Watch(watch) = &query
+            && !self.service.clients.watches.watch(self.number, watch.inode)
+        {
+            let message = format!("{WATCHES} inodes are already watched; unwatch some");
+            return Err(refused(Code::NoSpace, message));
+        }
+        sorted.reads.push((tag, query, principal));
+        Ok(())
+    }
+
     fn sort(
         &self,
         tag: u64,
         (sequence, relay): (u64, Option<v1::Relay>),
-        request: ClientRequest,
+        op: DecodedOp,
         principal: Option<Arc<Principal>>,
         sorted: &mut RequestBatch,
     ) -> Result<(), Refused> {
-        if self.reads_only && !matches!(&request, ClientRequest::Query(query) if !query.is_for_leader()) {
+        if self.reads_only && !matches!(&op, DecodedOp::Query(query) if !query.is_for_leader()) {
             let message = "a read-only stream accepts only queries; send updates to the leader on another stream";
             return Err(refused(Code::NotSupported, message));
         }
+        let request = match op {
+            DecodedOp::Query(query) => return self.sort_query(tag, query, principal, sorted),
+            DecodedOp::Request(request) => request,
+        };
         let time = wall_clock();
         match request {
-            ClientRequest::Query(query) => {
-                match &query {
-                    Query::KeepAlive(_) => drop(self.needed_session()?),
-                    _ => drop(self.needed(principal.as_ref())?),
-                }
-                if let Query::RenewLeases(renew) = &query {
-                    self.renew(self.needed(principal.as_ref())?.uid, &renew.writer);
-                }
-                // Before the read: what it does not see yet is told.
-                if let Query::Watch(watch) = &query
-                    && !self.service.clients.watches.watch(self.number, watch.inode)
-                {
-                    let message = format!("{WATCHES} inodes are already watched; unwatch some");
-                    return Err(refused(Code::NoSpace, message));
-                }
-                sorted.reads.push((tag, query, principal));
-            }
             ClientRequest::Unwatch(inode) => {
                 self.service.clients.watches.unwatch(self.number, inode);
                 let applied = self.service.state.progress.applied.get();

@@ -1,0 +1,67 @@
+//! Decodes an operation of a client as a query or as another request.
+
+use namespace::audit::AuditedOperation;
+use proto::v1::op::Kind;
+
+use crate::queries::Query;
+use crate::settings::Settings;
+use crate::wire::{self, ClientRequest, Refused};
+
+/// An operation whose fields are valid.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a box would cost each command an allocation")]
+pub(super) enum DecodedOp {
+    Query(Query),
+    Request(ClientRequest),
+}
+
+impl DecodedOp {
+    pub(super) fn new(kind: Option<Kind>, settings: &Settings) -> Result<Self, Refused> {
+        match kind {
+            Some(kind) if Query::accepts(&kind) => Ok(Self::Query(Query::read(kind)?)),
+            other => wire::request(other, settings).map(Self::Request),
+        }
+    }
+
+    /// Returns the operation as the audit log and the metrics record it.
+    pub(super) fn audit(&self) -> AuditedOperation {
+        match self {
+            Self::Query(query) => query.audit(),
+            Self::Request(request) => request.audit(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::v1;
+    use types::Code;
+
+    use super::*;
+
+    /// An empty message may be refused, but only by the decoder of its kind.
+    #[test]
+    fn every_kind_of_operation_has_a_decoder() {
+        let mut kinds = 0;
+        for field in 4..1000_u32 {
+            let mut empty = Vec::new();
+            prost::encoding::encode_key(field, prost::encoding::WireType::LengthDelimited, &mut empty);
+            empty.push(0);
+            let Ok(v1::Op { kind: Some(kind), .. }) = prost::Message::decode(empty.as_slice()) else { continue };
+            if let Err(refused) = DecodedOp::new(Some(kind), &Settings::default()) {
+                assert!(!refused.message.contains("is not served"), "field {field}: {}", refused.message);
+            }
+            kinds += 1;
+        }
+        assert!(kinds > 70, "{kinds} kinds");
+    }
+
+    #[test]
+    fn invalid_queries_are_refused() {
+        let place = Some(v1::Where { base: 1, path: Vec::new() });
+        for kind in [Kind::Stat(v1::Stat { place: None }), Kind::Access(v1::Access { place, mask: 8 })] {
+            let refused = DecodedOp::new(Some(kind), &Settings::default()).expect_err("an invalid query");
+            assert_eq!(refused.code, Code::InvalidArgument);
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! The settings of the audit log.
+
+use std::path::PathBuf;
+
+use namespace::audit::AuditClass;
+use serde::{Deserialize, Serialize};
+use types::{ByteSize, Code, ErrorKind};
+
+/// The operations that the audit log records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Audit {
+    /// None.
+    Off,
+    /// Those that were refused for lack of permission.
+    Denied,
+    /// Also those that change names, contents or permissions, whether or not they succeed.
+    #[default]
+    Changes,
+    /// Also queries.
+    All,
+}
+
+impl Audit {
+    /// Returns whether an operation with this result is recorded.
+    pub(crate) fn takes(self, class: AuditClass, refused: Option<Code>) -> bool {
+        let denied = refused.is_some_and(|code| code.kind() == ErrorKind::Denied && code != Code::Deadlock);
+        match self {
+            Self::Off => false,
+            // Invariant 1 of the audit log.
+            _ if denied => true,
+            Self::Denied => false,
+            Self::Changes => class == AuditClass::Change,
+            Self::All => class != AuditClass::Internal,
+        }
+    }
+}
+
+/// The file of the audit log, and its rotation.
+#[derive(Debug, Clone)]
+pub(crate) struct AuditTarget {
+    pub(crate) path: PathBuf,
+    /// The size above which the file is rotated.
+    pub(crate) size: ByteSize,
+    /// The number of rotated files that are kept.
+    pub(crate) keep: u32,
+}
