@@ -1,4 +1,5 @@
-//! Checks the modules of every crate: no import points to a higher layer, and imports form no cycle.
+//! Checks the modules of every crate: no import points to a higher layer, and imports form no cycle. Checks that the crates in
+//! `libs/` use no crate outside it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -89,13 +90,19 @@ type Sources = BTreeMap<String, String>;
 /// An import: the module, and the line.
 type Import = (String, usize);
 
+fn workspace() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace")
+}
+
+fn manifest(directory: &Path) -> toml::Table {
+    std::fs::read_to_string(directory.join("Cargo.toml")).expect("readable").parse().expect("TOML")
+}
+
 /// Returns the directories of all crates of the workspace.
 fn crates() -> Vec<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
-    let manifest: toml::Table =
-        std::fs::read_to_string(root.join("Cargo.toml")).expect("readable").parse().expect("TOML");
-    let members = manifest["workspace"]["members"].as_array().expect("a list");
-    members.iter().map(|member| root.join(member.as_str().expect("a path"))).collect()
+    let root = manifest(workspace());
+    let members = root["workspace"]["members"].as_array().expect("a list");
+    members.iter().map(|member| workspace().join(member.as_str().expect("a path"))).collect()
 }
 
 fn sources(crate_dir: &Path) -> Sources {
@@ -198,7 +205,7 @@ fn violations(layers: Layers, sources: &Sources) -> Vec<String> {
         layer(layers, module).is_some_and(|(own, _)| own == module) && !code(&sources[module]).contains("fn ")
     };
     let mut found = Vec::new();
-    let mut graph: BTreeMap<&str, BTreeSet<Import>> =
+    let graph: BTreeMap<&str, BTreeSet<Import>> =
         sources.keys().map(|module| (module.as_str(), imports(module, sources))).collect();
     for (module, imports) in &graph {
         let Some((own, below)) = layer(layers, module).filter(|_| !is_index(module)) else { continue };
@@ -211,26 +218,69 @@ fn violations(layers: Layers, sources: &Sources) -> Vec<String> {
             }
         }
     }
-    graph.retain(|module, _| !is_index(module));
-    // What uses none of the modules that are left is in no circle.
+    let imports = graph.iter().flat_map(|(module, imports)| imports.iter().map(move |import| (*module, import)));
+    let between_files = imports.clone().filter(|(module, _)| !is_index(module)).collect();
+    // A module reaches its children without `crate::` or `super::`, so a cycle through them shows only between top-level modules.
+    found.extend(cycle(between_files, |module| module).or_else(|| cycle(imports.collect(), top_level)));
+    found
+}
+
+/// Describes a cycle in the graph of imports, in which `node` maps each module to its node.
+fn cycle(mut imports: Vec<(&str, &Import)>, node: fn(&str) -> &str) -> Option<String> {
+    imports.retain(|(module, (name, _))| node(module) != node(name));
+    // An import of a node that has no imports left is in no cycle.
     loop {
-        let left: BTreeSet<&str> = graph.keys().copied().collect();
-        graph.retain(|_, imports| imports.iter().any(|(name, _)| left.contains(name.as_str())));
-        if graph.len() == left.len() {
+        let importers: BTreeSet<&str> = imports.iter().map(|(module, _)| node(module)).collect();
+        let before = imports.len();
+        imports.retain(|(_, (name, _))| importers.contains(node(name)));
+        if imports.len() == before {
             break;
         }
     }
-    if let Some(first) = graph.keys().next() {
-        let (mut at, mut way) = (*first, Vec::new());
-        while !way.iter().any(|(module, _)| *module == at) {
-            let next = graph[at].iter().find(|(name, _)| graph.contains_key(name.as_str())).expect("kept above");
-            way.push((at, next));
-            at = &next.0;
-        }
-        let circle = way.iter().skip_while(|(module, _)| *module != at).map(|(module, import)| show(module, import));
-        found.push(format!("a circle: {}", circle.collect::<Vec<_>>().join(", ")));
+    let mut at = node(imports.first()?.0);
+    let mut path: Vec<(&str, &Import)> = Vec::new();
+    while !path.iter().any(|(module, _)| node(module) == at) {
+        let (module, import) = *imports.iter().find(|(module, _)| node(module) == at).expect("kept above");
+        path.push((module, import));
+        at = node(&import.0);
     }
-    found
+    let steps = path.iter().skip_while(|(module, _)| node(module) != at).map(|(module, import)| show(module, import));
+    Some(format!("a cycle: {}", steps.collect::<Vec<_>>().join(", ")))
+}
+
+#[test]
+fn libraries_use_no_crate_above_them() {
+    let root = manifest(workspace());
+    let is_library = |path: &str| path.starts_with("libs/");
+    let mut problems = Vec::new();
+    for library in crates().into_iter().filter(|path| path.starts_with(workspace().join("libs"))) {
+        let library_manifest = manifest(&library);
+        let tables = ["dependencies", "dev-dependencies", "build-dependencies"];
+        let tables = tables.into_iter().filter_map(|table| library_manifest.get(table)?.as_table());
+        for (name, own) in tables.flatten() {
+            let shared = root["workspace"]["dependencies"].get(name);
+            let path = shared.unwrap_or(own).get("path").and_then(toml::Value::as_str);
+            if path.is_some_and(|path| !is_library(path)) {
+                problems.push(format!("{} uses {name}", library.display()));
+            }
+        }
+    }
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+#[test]
+fn cycle_through_a_child_module_is_found() {
+    let texts = [
+        ("datanodes", "mod racks;\nuse racks::Racks;"),
+        ("datanodes/racks", "use crate::wire::MAX_LABEL;"),
+        ("wire", "mod reply;"),
+        ("wire/reply", "use crate::datanodes::Datanodes;"),
+    ];
+    let sources = texts.map(|(module, text)| (module.to_owned(), text.to_owned())).into();
+    assert_eq!(
+        violations(&[], &sources),
+        ["a cycle: src/datanodes/racks.rs:1 uses wire, src/wire/reply.rs:1 uses datanodes"]
+    );
 }
 
 #[test]
@@ -247,7 +297,7 @@ fn crates_follow_their_layers_and_have_no_cycles() {
 }
 
 #[test]
-fn an_import_that_points_up_and_a_circle_are_found() {
+fn upward_import_and_cycle_are_found() {
     let found = |texts: &[(&str, &str)]| {
         violations(NAMESPACE, &texts.iter().map(|(module, text)| ((*module).to_owned(), (*text).to_owned())).collect())
     };
@@ -263,12 +313,12 @@ fn an_import_that_points_up_and_a_circle_are_found() {
         [
             "src/model/key.rs:2 uses rules/home, which is above it",
             "src/model/key.rs:2 uses rules/tree, which is above it",
-            "a circle: src/model/key.rs:2 uses rules/tree, src/rules/tree.rs:1 uses model/key",
+            "a cycle: src/model/key.rs:2 uses rules/tree, src/rules/tree.rs:1 uses model/key",
         ]
     );
     let back = ("rules/home", "\nuse super::tree;");
     assert_eq!(
         found(&[model, key, tree, back]),
-        ["a circle: src/rules/home.rs:2 uses rules/tree, src/rules/tree.rs:5 uses rules/home"]
+        ["a cycle: src/rules/home.rs:2 uses rules/tree, src/rules/tree.rs:5 uses rules/home"]
     );
 }
