@@ -6,12 +6,11 @@
 //! hold nothing that signs a request.
 
 use std::fmt;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use chacha20poly1305::aead::{Aead as _, KeyInit as _, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
+use tls::{KeyFileError, key_file};
 use zeroize::Zeroizing;
 
 const KEY: usize = 32;
@@ -28,10 +27,8 @@ const SECRET_LETTERS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuv
 
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    #[error("{path}: {error}")]
-    File { path: String, error: std::io::Error },
-    #[error("{path}: others can read it; `chmod 600` it")]
-    Exposed { path: String },
+    #[error(transparent)]
+    File(#[from] KeyFileError),
     #[error("{path}: is not a secrets key: expected 64 hexadecimal digits; `ashlar init` creates one")]
     NotAKey { path: String },
     #[error("the secret of {id} was sealed with another key; use the secrets.key that it was created with")]
@@ -53,28 +50,18 @@ impl fmt::Debug for SealingKey {
 impl SealingKey {
     /// Draws a key and writes it to a file that is not there yet, readable by its owner only.
     pub fn create(path: &Path) -> Result<Self, SecretError> {
-        let failed = |error| SecretError::File { path: path.display().to_string(), error };
         let mut key = Zeroizing::new([0; KEY]);
         fill(key.as_mut())?;
         let text = Zeroizing::new(hex::encode(key.as_ref()) + "\n");
-        let mut file =
-            std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(failed)?;
-        file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
+        key_file::write_new_text(path, &text)?;
         Ok(Self(key))
     }
 
     /// Reads the key of a file that is as private as any other key file must be.
     pub fn load(path: &Path) -> Result<Self, SecretError> {
-        let shown = || path.display().to_string();
-        let failed = |error| SecretError::File { path: shown(), error };
-        if tls::key_file::check_private(path, &std::fs::metadata(path).map_err(failed)?).is_err() {
-            return Err(SecretError::Exposed { path: shown() });
-        }
-        let text = Zeroizing::new(std::fs::read(path).map_err(failed)?);
-        // Some editors begin a file with a byte-order mark.
-        let digits = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&text).trim_ascii();
+        let text = key_file::read_text(path)?;
         let mut key = Zeroizing::new([0; KEY]);
-        hex::decode_to_slice(digits, key.as_mut()).map_err(|_| SecretError::NotAKey { path: shown() })?;
+        hex::decode_to_slice(text.trim_ascii(), key.as_mut()).map_err(|_| SecretError::NotAKey { path: path.display().to_string() })?;
         Ok(Self(key))
     }
 
@@ -153,7 +140,7 @@ mod tests {
         let sealed = SealingKey::load(&path).expect("private").seal("k", "s").expect("sealed");
         assert_eq!(key.open("k", &sealed).expect("the same key").as_str(), "s");
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o660)).expect("changed");
-        assert!(matches!(SealingKey::load(&path), Err(SecretError::Exposed { .. })));
+        assert!(matches!(SealingKey::load(&path), Err(SecretError::File(KeyFileError::Exposed { .. }))));
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).expect("changed");
         std::fs::write(&path, "rubbish").expect("written");
         assert!(matches!(SealingKey::load(&path), Err(SecretError::NotAKey { .. })));

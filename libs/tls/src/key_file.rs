@@ -1,5 +1,5 @@
-//! Files with secret keys: PEM, readable by their owner only, or by one group if they belong to root (as in `/etc` or a
-//! Kubernetes secret).
+//! Reads and writes all files with secret keys. They are readable by their owner only, or by one group if they belong to root (as
+//! in `/etc` or a Kubernetes secret).
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read as _, Write as _};
@@ -11,8 +11,8 @@ use zeroize::Zeroizing;
 
 use crate::key_pair::{KeyPair, ParseKeyPairError};
 
-/// More than any file with a key has.
-const MAX_SIZE: u64 = 64 << 10;
+/// The size of the largest file that is read, in bytes.
+const MAX_SIZE: usize = 64 << 10;
 
 /// Why a file with a secret key cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -25,30 +25,48 @@ pub enum KeyFileError {
     Exists { path: PathBuf },
     #[error("{} holds a secret, and other users can read or change it: chmod 600 {}", path.display(), path.display())]
     Exposed { path: PathBuf },
+    #[error("cannot use the key {}: the file is larger than {} KiB", path.display(), MAX_SIZE >> 10)]
+    TooLarge { path: PathBuf },
     #[error("cannot use the key {}: {reason}", path.display())]
     Text { path: PathBuf, reason: TextError },
     #[error("cannot use the key {}: {reason}", path.display())]
     Parse { path: PathBuf, reason: ParseKeyPairError },
 }
 
-/// Reads a key pair from a PEM file. Refuses a file that others can read.
-pub fn read(path: &Path) -> Result<KeyPair, KeyFileError> {
+/// Reads a secret. Refuses a file that others can read.
+pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, KeyFileError> {
     let unreadable = |reason| KeyFileError::Read { path: path.to_owned(), reason };
     let file = File::open(path).map_err(unreadable)?;
     check_private(path, &file.metadata().map_err(unreadable)?)?;
-    let mut bytes = Zeroizing::new(Vec::new());
-    file.take(MAX_SIZE).read_to_end(&mut bytes).map_err(unreadable)?;
-    let text = text::decode(&bytes).map_err(|reason| KeyFileError::Text { path: path.to_owned(), reason })?;
-    Zeroizing::new(text).parse().map_err(|reason| KeyFileError::Parse { path: path.to_owned(), reason })
+    // A buffer that grew would leave copies of the secret in freed memory.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_SIZE + 1));
+    file.take(MAX_SIZE as u64 + 1).read_to_end(&mut bytes).map_err(unreadable)?;
+    if bytes.len() > MAX_SIZE { Err(KeyFileError::TooLarge { path: path.to_owned() }) } else { Ok(bytes) }
 }
 
-/// Writes a key pair to a new file, which is complete and on the disk when this returns.
+/// Reads a secret that is text, in any encoding that [`text::decode`] accepts.
+pub fn read_text(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
+    let text = text::decode(&read_bytes(path)?);
+    text.map(Zeroizing::new).map_err(|reason| KeyFileError::Text { path: path.to_owned(), reason })
+}
+
+/// Reads a key pair from a PEM file.
+pub fn read(path: &Path) -> Result<KeyPair, KeyFileError> {
+    read_text(path)?.parse().map_err(|reason| KeyFileError::Parse { path: path.to_owned(), reason })
+}
+
+/// Writes a key pair to a new PEM file.
 pub fn write_new(path: &Path, pair: &KeyPair) -> Result<(), KeyFileError> {
+    write_new_text(path, &pair.to_pem())
+}
+
+/// Writes a secret to a new file, which is complete and durable when this returns.
+pub fn write_new_text(path: &Path, secret: &str) -> Result<(), KeyFileError> {
     let unwritable = |reason| KeyFileError::Write { path: path.to_owned(), reason };
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // Only its owner can read a temporary file, from the beginning on.
     let mut file = tempfile::NamedTempFile::new_in(directory).map_err(unwritable)?;
-    file.write_all(pair.to_pem().as_bytes()).and_then(|()| file.as_file().sync_all()).map_err(unwritable)?;
+    file.write_all(secret.as_bytes()).and_then(|()| file.as_file().sync_all()).map_err(unwritable)?;
     file.persist_noclobber(path).map_err(|failed| match failed.error.kind() {
         io::ErrorKind::AlreadyExists => KeyFileError::Exists { path: path.to_owned() },
         _ => unwritable(failed.error),
@@ -133,6 +151,7 @@ mod tests {
         }
         assert!(matches!(save(b""), Err(KeyFileError::Parse { reason: ParseKeyPairError::Missing, .. })));
         assert!(matches!(save(&[0; 99]), Err(KeyFileError::Text { .. })));
-        assert!(matches!(save(&vec![b'a'; 1 << 20]), Err(KeyFileError::Parse { .. })));
+        assert!(matches!(save(&vec![b'a'; MAX_SIZE]), Err(KeyFileError::Parse { .. })));
+        assert!(matches!(save(&vec![b'a'; MAX_SIZE + 1]), Err(KeyFileError::TooLarge { .. })));
     }
 }

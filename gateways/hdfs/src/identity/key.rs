@@ -1,20 +1,21 @@
 //! The key that the gateways of a cluster share to sign tokens.
 
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::{fmt, fs, io};
+use std::{fmt, io};
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
+use tls::{KeyFileError, key_file};
 
 const MIN_LENGTH: usize = 32;
 pub(crate) const SIGNATURE_LENGTH: usize = 32;
 
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    #[error("cannot use the key {}: {error}; copy it from another HDFS gateway, or create the first with `openssl rand -hex 32`", .path.display())]
-    Io { path: PathBuf, error: io::Error },
+    #[error("{0}; copy it from another HDFS gateway, or create the first with `(umask 077; openssl rand -hex 32 >hdfs.key)`")]
+    Missing(KeyFileError),
+    #[error(transparent)]
+    File(KeyFileError),
     #[error("the key {} has fewer than {MIN_LENGTH} characters; create one with `openssl rand -hex 32`", .0.display())]
     TooShort(PathBuf),
 }
@@ -31,15 +32,15 @@ impl fmt::Debug for SigningKey {
 impl SigningKey {
     /// Writes a random key into a new file that only its owner can read.
     pub fn create(path: &Path) -> Result<(), KeyError> {
-        let file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-        let written =
-            file.and_then(|mut file| writeln!(file, "{}", hex::encode(random::<32>())).and_then(|()| file.sync_all()));
-        written.map_err(|error| KeyError::Io { path: path.to_owned(), error })
+        key_file::write_new_text(path, &(hex::encode(random::<32>()) + "\n")).map_err(KeyError::File)
     }
 
-    /// Reads a key, and ignores white space around it.
+    /// Reads a key, which may be binary, and ignores white space around it. Refuses a file that other users can read.
     pub fn load(path: &Path) -> Result<Self, KeyError> {
-        let content = fs::read(path).map_err(|error| KeyError::Io { path: path.to_owned(), error })?;
+        let content = key_file::read_bytes(path).map_err(|error| match &error {
+            KeyFileError::Read { reason, .. } if reason.kind() == io::ErrorKind::NotFound => KeyError::Missing(error),
+            _ => KeyError::File(error),
+        })?;
         let secret = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&content).trim_ascii();
         if secret.len() < MIN_LENGTH { Err(KeyError::TooShort(path.to_owned())) } else { Ok(Self::new(secret)) }
     }
@@ -63,4 +64,35 @@ pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).expect("the kernel provides random bytes");
     bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn key_file_must_be_private() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("hdfs.key");
+        assert!(matches!(SigningKey::load(&path), Err(KeyError::Missing(_))));
+        SigningKey::create(&path).expect("created");
+        SigningKey::load(&path).expect("a new key is private");
+        fs::set_permissions(&path, Permissions::from_mode(0o644)).expect("changed");
+        assert!(matches!(SigningKey::load(&path), Err(KeyError::File(KeyFileError::Exposed { .. }))));
+    }
+
+    #[test]
+    fn key_may_be_binary_but_not_short() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("hdfs.key");
+        SigningKey::create(&path).expect("created");
+        let secret = [0xff; MIN_LENGTH];
+        fs::write(&path, [b"\xef\xbb\xbf", &secret[..], b"\r\n"].concat()).expect("written");
+        assert_eq!(SigningKey::load(&path).expect("loaded").fingerprint(), SigningKey::new(&secret).fingerprint());
+        fs::write(&path, &secret[1..]).expect("written");
+        assert!(matches!(SigningKey::load(&path), Err(KeyError::TooShort(_))));
+    }
 }
