@@ -110,7 +110,7 @@ install_nextest() {
 
 # Disks that fail, networks, the commands of the manual and the data of releases.
 install_cluster() {
-    scripts/packages.sh acl e2fsprogs mount nftables openssl procps python3-venv strace zstd
+    scripts/packages.sh acl e2fsprogs libnss-extrausers mount nftables openssl procps python3-venv strace zstd
     optional once from_pypi s3-clients boto3==1.44.5 awscli==1.46.3 trustme==1.2.1
 }
 

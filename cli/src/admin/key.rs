@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use access_keys::SealingKey;
+use accounts::{Precedence, ResolvedUser};
 use client::{Client, Config, KeyOwner, KeyPair, User};
 use serde::Serialize;
 
 use self::client_file::ClientFile;
+use crate::base::accounts::unknown_user;
 use crate::base::exit::Failure;
 use crate::base::output::{Align, Output, Table, local_minutes, rfc3339};
 use crate::cluster::session;
@@ -170,11 +172,7 @@ async fn create(client: &Client, file: Option<&Path>, args: CreateArgs) -> Resul
     if !new_secrets_key {
         check_sealing_key(client, &sealing, &path).await?;
     }
-    let followed = client.user(&user).await?;
-    let (owner, name) = match followed {
-        Some(followed) => (followed.user, Some(followed.name)),
-        None => (look_up(&user)?, None),
-    };
+    let (owner, name) = find_owner(client, &user).await?;
     let (id, secret, shown) = match access_key {
         Some(id) => (id, read_secret()?, false),
         None => {
@@ -248,26 +246,17 @@ fn read_secret() -> Result<String, Failure> {
     }
 }
 
-/// A user of this machine by its name, with its groups; or a number, which is then its group too.
-fn look_up(text: &str) -> Result<User, Failure> {
-    if let Ok(uid) = text.parse() {
-        return Ok(User { uid, gid: uid, groups: Vec::new() });
+/// Returns the owner of a new key, with the name if it is a user of the cluster. A number is also its own group.
+async fn find_owner(client: &Client, text: &str) -> Result<(User, Option<String>), Failure> {
+    match (accounts::resolve(client, text, Precedence::Cluster).await?, text.parse()) {
+        (Some(ResolvedUser::Cluster(named)), _) => Ok((named.user, Some(named.name))),
+        (_, Ok(uid)) => Ok((User { uid, gid: uid, groups: Vec::new() }, None)),
+        (Some(ResolvedUser::Host(mut user)), _) => {
+            user.groups.retain(|gid| *gid != user.gid);
+            Ok((user, None))
+        }
+        (None, _) => Err(unknown_user(text)),
     }
-    let read = |path: &str| std::fs::read_to_string(path).map_err(|error| Failure::local(Path::new(path), &error));
-    find(text, &read("/etc/passwd")?, &read("/etc/group")?).ok_or_else(|| {
-        Failure::Usage(format!("there is no user {text:?} in the cluster or on this machine; use a numeric uid"))
-    })
-}
-
-fn find(name: &str, passwd: &str, group: &str) -> Option<User> {
-    let line = passwd.lines().map(|line| line.split(':').collect::<Vec<_>>()).find(|line| line[0] == name)?;
-    let (uid, gid) = (line.get(2)?.parse().ok()?, line.get(3)?.parse().ok()?);
-    let groups = group.lines().filter_map(|line| {
-        let fields: Vec<_> = line.split(':').collect();
-        let is_in = fields.get(3)?.split(',').any(|member| member == name);
-        if is_in { fields.get(2)?.parse().ok() } else { None }
-    });
-    Some(User { uid, gid, groups: groups.collect() })
 }
 
 #[cfg(test)]
@@ -282,15 +271,5 @@ mod tests {
         for wrong in ["", "ann", "5-4", "1-2-3", "-1", "1,", "4294967296"] {
             assert!(parsed(wrong).is_err(), "{wrong}");
         }
-    }
-
-    #[test]
-    fn users_are_found_with_their_groups() {
-        let passwd = "root:x:0:0::/root:/bin/sh\nann:x:1001:100::/home/ann:/bin/sh\nbroken\n";
-        let group = "users:x:100:\naudio:x:29:bob,ann\nvideo:x:44:bob\nbroken\n";
-        assert_eq!(find("ann", passwd, group), Some(User { uid: 1001, gid: 100, groups: vec![29] }));
-        assert_eq!(find("nobody", passwd, group), None);
-        assert_eq!(find("broken", passwd, group), None);
-        assert_eq!(look_up("7").expect("a number"), User { uid: 7, gid: 7, groups: Vec::new() });
     }
 }

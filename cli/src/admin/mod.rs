@@ -142,7 +142,7 @@ fn admin(config: &Config) -> Admin {
 /// Has jobs, pauses and the audit log show the name of the configured user, where this machine knows it.
 fn named(admin: Admin, config: &Config) -> Admin {
     match accounts::user_name(config.user.uid) {
-        Some(name) => admin.on_behalf_of(name),
+        Some(name) => admin.on_behalf_of(&name),
         None => admin,
     }
 }

@@ -1,11 +1,20 @@
-//! The names of users and groups.
+//! The names of users and groups, in arguments and in output.
 
-use std::collections::HashMap;
-use std::sync::{LazyLock, OnceLock};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::OnceLock;
 
+use accounts::{Precedence, ResolveError};
 use client::Client;
+use nonpoison::Mutex;
+
+use crate::base::exit::Failure;
+
+/// The names that this machine has for ids. A listing would otherwise ask the name service once for each line.
+type NameCache = Mutex<BTreeMap<u32, Option<String>>>;
 
 static CLUSTER_USERS: OnceLock<HashMap<u32, String>> = OnceLock::new();
+static HOST_USERS: NameCache = Mutex::new(BTreeMap::new());
+static HOST_GROUPS: NameCache = Mutex::new(BTreeMap::new());
 
 /// Makes the names of the cluster's users known to [`user`].
 pub(crate) async fn load_cluster_users(client: &Client) -> Result<(), client::Error> {
@@ -19,69 +28,49 @@ pub(crate) fn user(uid: u32) -> String {
     if uid == client::BURIED {
         return "(permanently deleted)".to_owned();
     }
-    user_name(uid)
-        .or_else(|| CLUSTER_USERS.get()?.get(&uid).map(String::as_str))
-        .map_or_else(|| uid.to_string(), str::to_owned)
+    user_name(uid).or_else(|| CLUSTER_USERS.get()?.get(&uid).cloned()).unwrap_or_else(|| uid.to_string())
 }
 
-/// The name of a user, if this machine knows it.
-pub(crate) fn user_name(uid: u32) -> Option<&'static str> {
-    static USERS: LazyLock<HashMap<u32, String>> = LazyLock::new(|| names_in("/etc/passwd"));
-    USERS.get(&uid).map(String::as_str)
+/// Returns the name of a user on this machine.
+pub(crate) fn user_name(uid: u32) -> Option<String> {
+    HOST_USERS.lock().entry(uid).or_insert_with(|| Some(name_service::user_by_uid(uid).ok()??.name)).clone()
 }
 
-/// The name of a group as this machine knows it, else the number.
+/// Returns the name of a group on this machine, else the number.
 pub(crate) fn group(gid: u32) -> String {
-    static GROUPS: LazyLock<HashMap<u32, String>> = LazyLock::new(|| names_in("/etc/group"));
-    GROUPS.get(&gid).cloned().unwrap_or_else(|| gid.to_string())
+    let name = HOST_GROUPS.lock().entry(gid).or_insert_with(|| name_service::group_name(gid).ok()?).clone();
+    name.unwrap_or_else(|| gid.to_string())
 }
 
-/// The number of a user, given by name or as a number.
-pub(crate) fn uid(text: &str) -> Result<u32, String> {
-    id(text, "/etc/passwd").ok_or_else(|| format!("unknown user {text:?}; use a local name or a numeric uid"))
-}
-
-/// The number of a group, given by name or as a number.
-pub(crate) fn gid(text: &str) -> Result<u32, String> {
-    id(text, "/etc/group").ok_or_else(|| format!("unknown group {text:?}; use a local name or a numeric gid"))
-}
-
-/// A name goes before a number, as everywhere.
-fn id(text: &str, file: &str) -> Option<u32> {
-    let named = names_in(file).into_iter().filter(|(_, name)| name == text).map(|(id, _)| id).min();
-    named.or_else(|| text.parse().ok())
-}
-
-fn names_in(file: &str) -> HashMap<u32, String> {
-    names(&system_file(file))
-}
-
-/// A list of users or groups of this machine; empty where there is none.
-pub(crate) fn system_file(path: &str) -> String {
-    std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
-}
-
-/// Both files have the name first and the number third, between colons. The first name of a number counts.
-fn names(text: &str) -> HashMap<u32, String> {
-    let mut names = HashMap::new();
-    for line in text.lines() {
-        let mut fields = line.split(':');
-        if let (Some(name), Some(Ok(id))) = (fields.next(), fields.nth(1).map(str::parse)) {
-            names.entry(id).or_insert_with(|| name.to_owned());
-        }
+/// Returns the uid that an argument stands for: a name on this machine, else a number, else a name in the cluster.
+pub(crate) async fn uid(client: &Client, text: &str) -> Result<u32, Failure> {
+    if let Ok(number) = text.parse() {
+        return Ok(name_service::user_by_name(text).ok().flatten().map_or(number, |user| user.uid));
     }
-    names
+    match accounts::resolve(client, text, Precedence::Host).await? {
+        Some(found) => Ok(found.into_user().uid),
+        None => Err(unknown_user(text)),
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Returns the gid that an argument stands for: a name on this machine, else a number.
+pub(crate) fn gid(text: &str) -> Result<u32, String> {
+    match (name_service::gid_of(text), text.parse()) {
+        (Ok(Some(gid)), _) | (_, Ok(gid)) => Ok(gid),
+        (Ok(None), Err(_)) => Err(format!("unknown group {text:?}; use a local name or a numeric gid")),
+        (Err(error), Err(_)) => Err(format!("cannot look up the group {text:?}: {error}")),
+    }
+}
 
-    #[test]
-    fn names_come_from_the_first_and_third_field() {
-        let names = names("root:x:0:0:root:/root:/bin/sh\ntoor:x:0:0::/:\n\nodd\na:x:7:1::/:");
-        assert_eq!(names.get(&0).map(String::as_str), Some("root"));
-        assert_eq!(names.get(&7).map(String::as_str), Some("a"));
-        assert_eq!(names.len(), 2);
+pub(crate) fn unknown_user(name: &str) -> Failure {
+    Failure::Usage(format!("unknown user {name:?}; use a name of this machine or the cluster, or a numeric uid"))
+}
+
+impl From<ResolveError> for Failure {
+    fn from(error: ResolveError) -> Self {
+        match error {
+            ResolveError::Cluster(error) => error.into(),
+            ResolveError::Host { .. } => Self::Failed(error.to_string()),
+        }
     }
 }

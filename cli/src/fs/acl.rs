@@ -7,7 +7,7 @@ use types::acl::{Acl, AclEntries, Permissions};
 
 use self::spec::Spec;
 use super::walk::{self, Visited};
-use crate::base::accounts::{group, user};
+use crate::base::accounts::{group, uid, user};
 use crate::base::exit::Failure;
 use crate::base::failures::Failures;
 use crate::base::output::{Output, shown};
@@ -33,10 +33,10 @@ pub(crate) struct SetArgs {
         value_parser = Spec::modify,
         required_unless_present_any = ["remove", "remove_all", "remove_default"]
     )]
-    modify: Option<Spec>,
+    modify: Option<Spec<String>>,
     /// Entries to remove: u:NAME, g:NAME, m; the prefix d: selects the default ACL
     #[arg(short = 'x', long, value_name = "ENTRIES", value_parser = Spec::remove)]
-    remove: Option<Spec>,
+    remove: Option<Spec<String>>,
     /// Remove the access and default ACLs; the permissions of owner, group and others are kept
     #[arg(short = 'b', long)]
     remove_all: bool,
@@ -106,22 +106,29 @@ fn entries(acl: &Acl) -> Vec<String> {
     lines
 }
 
-pub(crate) async fn set(client: &Client, args: SetArgs) -> Result<(), Failure> {
+pub(crate) async fn set(client: &Client, mut args: SetArgs) -> Result<(), Failure> {
+    let resolve =
+        async |spec: Option<Spec<String>>| spec.unwrap_or_default().resolve(async |name| uid(client, name).await).await;
+    let modify = resolve(args.modify.take()).await?;
+    let remove = resolve(args.remove.take()).await?;
     let mut failures = Failures::default();
     let found = remote::expand_all(client, &args.paths, &mut failures).await?;
-    let change = async |visited: &Visited| set_one(client, &args, visited).await;
+    let change = async |visited: &Visited| set_one(client, &args, &modify, &remove, visited).await;
     walk::each(client, found, args.recursive, &mut failures, change).await?;
     failures.result()
 }
 
-async fn set_one(client: &Client, args: &SetArgs, visited: &Visited) -> Result<(), Failure> {
+async fn set_one(
+    client: &Client,
+    args: &SetArgs,
+    modify: &Spec,
+    remove: &Spec,
+    visited: &Visited,
+) -> Result<(), Failure> {
     let (place, attributes) = (&visited.place, &visited.attributes);
     let failed = |error: client::Error| error.about(&visited.path);
     let directory = attributes.is_directory();
-    let wanted = |default: bool| {
-        let of = |spec: &Option<Spec>| spec.as_ref().map(|spec| spec.of(args.default, default)).unwrap_or_default();
-        (of(&args.modify), of(&args.remove))
-    };
+    let wanted = |default: bool| (modify.of(args.default, default), remove.of(args.default, default));
     let (access, default) = (wanted(false), wanted(true));
     let changes_default = !(default.0.is_empty() && default.1.is_empty());
     if changes_default && !directory && !args.recursive {

@@ -33,14 +33,17 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct Owner {
-    /// Use the trash of this user, a local name or a uid; only the superuser may name another user
-    #[arg(long, value_parser = uid)]
-    user: Option<u32>,
+    /// Use the trash of this user, a local or cluster name or a uid; only the superuser may name another user
+    #[arg(long)]
+    user: Option<String>,
 }
 
 impl Owner {
-    fn of(&self, client: &Client) -> u32 {
-        self.user.unwrap_or_else(|| client.uid())
+    async fn of(&self, client: &Client) -> Result<u32, Failure> {
+        match &self.user {
+            Some(user) => uid(client, user).await,
+            None => Ok(client.uid()),
+        }
     }
 }
 
@@ -126,8 +129,11 @@ fn parse(text: OsString) -> Result<ItemName, String> {
 
 pub(crate) async fn run(client: &Client, args: TrashArgs) -> Result<(), Failure> {
     match args.command {
-        Command::Ls(args) => list(client, (!args.all).then(|| args.owner.of(client)), &args.form).await,
-        Command::Restore(args) => restore(client, args.owner.of(client), args.what).await,
+        Command::Ls(args) => {
+            let uid = if args.all { None } else { Some(args.owner.of(client).await?) };
+            list(client, uid, &args.form).await
+        }
+        Command::Restore(args) => restore(client, args.owner.of(client).await?, args.what).await,
         Command::Empty(args) => empty(client, args).await,
     }
 }
@@ -255,7 +261,7 @@ pub(crate) async fn restore(client: &Client, uid: u32, args: Restored) -> Result
 }
 
 async fn empty(client: &Client, args: EmptyArgs) -> Result<(), Failure> {
-    let uid = args.owner.of(client);
+    let uid = args.owner.of(client).await?;
     let items = all(client, uid).await?;
     let mut failures = Failures::default();
     let mut chosen = Vec::new();

@@ -84,7 +84,7 @@ impl Authenticator {
         let owner = accounts::local_name(uid).await;
         // Root and the gateway's own user can read its key.
         if uid == 0
-            || uid == nix::unistd::geteuid().as_raw()
+            || uid == rustix::process::geteuid().as_raw()
             || owner == name
             || self.accounts.find(name).await?.user.uid == uid
         {

@@ -41,6 +41,7 @@ mod memory;
 mod mirror;
 mod mirror_faults;
 mod name_resolution;
+mod name_service;
 mod network;
 mod object_store;
 mod permissions;

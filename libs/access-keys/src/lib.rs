@@ -61,7 +61,8 @@ impl SealingKey {
     pub fn load(path: &Path) -> Result<Self, SecretError> {
         let text = key_file::read_text(path)?;
         let mut key = Zeroizing::new([0; KEY]);
-        hex::decode_to_slice(text.trim_ascii(), key.as_mut()).map_err(|_| SecretError::NotAKey { path: path.display().to_string() })?;
+        hex::decode_to_slice(text.trim_ascii(), key.as_mut())
+            .map_err(|_| SecretError::NotAKey { path: path.display().to_string() })?;
         Ok(Self(key))
     }
 

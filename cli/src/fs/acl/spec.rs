@@ -2,13 +2,13 @@
 
 use types::acl::{Acl, AclEntries, AclError, Named, Permissions};
 
-use crate::base::accounts::{gid, uid};
+use crate::base::accounts::gid;
 
-/// Whom an entry is for.
+/// Whom an entry is for. `U` identifies a user: by a uid, or as it was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Tag {
+pub(super) enum Tag<U = u32> {
     Owner,
-    User(u32),
+    User(U),
     OwningGroup,
     Group(u32),
     Mask,
@@ -24,19 +24,19 @@ pub(super) struct PermissionSpec {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct Entry<U = u32> {
     /// It begins with `d:`.
     default: bool,
-    pub(super) tag: Tag,
+    pub(super) tag: Tag<U>,
     /// None for one that is taken away.
     wish: Option<PermissionSpec>,
 }
 
 /// What follows `-m` or `-x`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Spec(Vec<Entry>);
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Spec<U = u32>(Vec<Entry<U>>);
 
-impl Spec {
+impl Spec<String> {
     pub(super) fn modify(text: &str) -> Result<Self, String> {
         text.split(',').map(|entry| Entry::parse(entry, true)).collect::<Result<_, _>>().map(Self)
     }
@@ -45,13 +45,32 @@ impl Spec {
         text.split(',').map(|entry| Entry::parse(entry, false)).collect::<Result<_, _>>().map(Self)
     }
 
+    /// Replaces the names of users by their uids.
+    pub(super) async fn resolve<E>(self, uid: impl AsyncFn(&str) -> Result<u32, E>) -> Result<Spec, E> {
+        let mut entries = Vec::new();
+        for Entry { default, tag, wish } in self.0 {
+            let tag = match tag {
+                Tag::Owner => Tag::Owner,
+                Tag::User(name) => Tag::User(uid(&name).await?),
+                Tag::OwningGroup => Tag::OwningGroup,
+                Tag::Group(gid) => Tag::Group(gid),
+                Tag::Mask => Tag::Mask,
+                Tag::Others => Tag::Others,
+            };
+            entries.push(Entry { default, tag, wish });
+        }
+        Ok(Spec(entries))
+    }
+}
+
+impl Spec {
     /// The entries for the default list, or those for the other. With `all_default` those without a mark are for that too.
     pub(super) fn of(&self, all_default: bool, default: bool) -> Vec<Entry> {
         self.0.iter().filter(|entry| (entry.default || all_default) == default).copied().collect()
     }
 }
 
-impl Entry {
+impl Entry<String> {
     fn parse(text: &str, with_permissions: bool) -> Result<Self, String> {
         let wrong =
             || format!("{text:?} is not an ACL entry; write it like u:NAME:rwx, g::rx, m::r, o::-, or d:u:NAME:rx");
@@ -76,7 +95,7 @@ impl Entry {
         let tag = match (fields[0], name) {
             ("u" | "user" | "g" | "group", "") if !is_whole => return Err(wrong()),
             ("u" | "user", "") => Tag::Owner,
-            ("u" | "user", name) => Tag::User(uid(name)?),
+            ("u" | "user", name) => Tag::User(name.to_owned()),
             ("g" | "group", "") => Tag::OwningGroup,
             ("g" | "group", name) => Tag::Group(gid(name)?),
             ("m" | "mask", "") => Tag::Mask,
@@ -170,6 +189,8 @@ fn put(list: &mut Vec<Named>, named: Named) {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
 
     fn bits(bits: u32) -> Permissions {
@@ -177,12 +198,17 @@ mod tests {
     }
 
     fn apply(acl: &Acl, modify: &str, directory: bool) -> Acl {
-        let set = Spec::modify(modify).expect("entries").of(false, false);
+        let set = numeric(Spec::modify(modify)).of(false, false);
         changed(acl.clone().into_entries(), &set, &[], directory).expect("whole")
     }
 
+    fn numeric(parsed: Result<Spec<String>, String>) -> Spec {
+        let resolved = parsed.expect("entries").resolve(async |name| name.parse());
+        resolved.now_or_never().expect("nothing waits").expect("uids")
+    }
+
     fn removed(acl: &Acl, remove: &str) -> Result<Acl, AclError> {
-        let entries = Spec::remove(remove).expect("entries").of(false, false);
+        let entries = numeric(Spec::remove(remove)).of(false, false);
         changed(acl.clone().into_entries(), &[], &entries, false)
     }
 
@@ -211,7 +237,7 @@ mod tests {
 
     #[test]
     fn default_entries_are_told_apart() {
-        let spec = Spec::modify("u:5:r,d:u:6:w,default:o::-").expect("entries");
+        let spec = numeric(Spec::modify("u:5:r,d:u:6:w,default:o::-"));
         let tags = |entries: Vec<Entry>| entries.iter().map(|entry| entry.tag).collect::<Vec<_>>();
         assert_eq!(tags(spec.of(false, false)), [Tag::User(5)]);
         assert_eq!(tags(spec.of(false, true)), [Tag::User(6), Tag::Others]);
@@ -222,7 +248,7 @@ mod tests {
     #[test]
     fn what_is_no_entry_is_refused() {
         for wrong in
-            ["", "u", "u:5", "x:5:r", "u:5:q", "u:5:8", "u:5:", "m:5:r", "o:5:r", "u:5:r:w", "u:no such:r", "d"]
+            ["", "u", "u:5", "x:5:r", "u:5:q", "u:5:8", "u:5:", "m:5:r", "o:5:r", "u:5:r:w", "g:no such:r", "d"]
         {
             assert!(Spec::modify(wrong).is_err(), "{wrong}");
         }

@@ -1,13 +1,12 @@
 //! Maps names to uids and gids and back: through the users of the cluster, and otherwise through this machine's name service.
 
 use std::collections::HashMap;
-use std::ffi::CString;
 use std::hash::Hash;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use accounts::{Precedence, ResolveError, ResolvedUser};
 use client::{Client, User};
-use nix::unistd::{self, Gid, Group, Uid};
 use nonpoison::Mutex;
 use tracing::debug;
 
@@ -68,15 +67,13 @@ impl Accounts {
         if name.is_empty() || name.len() > MAX_NAME {
             return Err(unknown());
         }
-        match self.client.user(name).await? {
-            Some(named) if named.disabled && !may_be_disabled => {
+        match accounts::resolve(&self.client, name, Precedence::Cluster).await {
+            Ok(Some(ResolvedUser::Cluster(named))) if named.disabled && !may_be_disabled => {
                 Err(ExceptionClass::AccessControl.with(format!("the user {name} is disabled")))
             }
-            Some(named) => Ok(named.user),
-            None => {
-                let name = name.to_owned();
-                blocking(move || local_user(&name)).await.ok_or_else(unknown)
-            }
+            Ok(found) => found.map(ResolvedUser::into_user).ok_or_else(unknown),
+            Err(ResolveError::Cluster(error)) => Err(error.into()),
+            Err(error @ ResolveError::Host { .. }) => Err(ExceptionClass::Io.with(error.to_string())),
         }
     }
 
@@ -93,7 +90,7 @@ impl Accounts {
 
     pub(crate) async fn gid(&self, name: &str) -> Result<u32> {
         let owned = name.to_owned();
-        let local = async || blocking(move || Group::from_name(&owned).ok()?).await.map(|group| group.gid.as_raw());
+        let local = async || blocking(move || name_service::gid_of(&owned).ok()?).await;
         match name.parse().ok() {
             Some(gid) => Ok(gid),
             None => {
@@ -126,8 +123,8 @@ impl Accounts {
 
     pub(crate) async fn group_name(&self, gid: u32) -> Result<String> {
         let name = async {
-            let group = blocking(move || Group::from_gid(Gid::from_raw(gid)).ok()?).await;
-            Ok(group.map_or_else(|| gid.to_string(), |group| group.name))
+            let group = blocking(move || name_service::group_name(gid).ok()?).await;
+            Ok(group.unwrap_or_else(|| gid.to_string()))
         };
         self.group_names.get(gid, name).await
     }
@@ -135,14 +132,8 @@ impl Accounts {
 
 /// Returns the name that a uid has on this machine, or its decimal number.
 pub(crate) async fn local_name(uid: u32) -> String {
-    let user = blocking(move || unistd::User::from_uid(Uid::from_raw(uid)).ok()?).await;
+    let user = blocking(move || name_service::user_by_uid(uid).ok()?).await;
     user.map_or_else(|| uid.to_string(), |user| user.name)
-}
-
-fn local_user(name: &str) -> Option<User> {
-    let user = unistd::User::from_name(name).ok()??;
-    let groups = unistd::getgrouplist(&CString::new(name).ok()?, user.gid).ok()?;
-    Some(User { uid: user.uid.as_raw(), gid: user.gid.as_raw(), groups: groups.into_iter().map(Gid::as_raw).collect() })
 }
 
 /// Runs a lookup of the name service, which may wait for a directory server.

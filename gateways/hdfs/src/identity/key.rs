@@ -12,7 +12,9 @@ pub(crate) const SIGNATURE_LENGTH: usize = 32;
 
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    #[error("{0}; copy it from another HDFS gateway, or create the first with `(umask 077; openssl rand -hex 32 >hdfs.key)`")]
+    #[error(
+        "{0}; copy it from another HDFS gateway, or create the first with `(umask 077; openssl rand -hex 32 >hdfs.key)`"
+    )]
     Missing(KeyFileError),
     #[error(transparent)]
     File(KeyFileError),

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use accounts::{Precedence, ResolveError};
 use client::Client;
-use s3s::S3Result;
+use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::protocol::failure;
 
@@ -22,30 +23,11 @@ impl Users {
         if self.0.contains_key(name) {
             return Ok(false);
         }
-        let known = client.user(name).await.map_err(failure::of)?;
-        self.0.insert(name.to_owned(), known.map(|known| known.user.uid).or_else(|| of_machine(name)));
+        let found = accounts::resolve(client, name, Precedence::Cluster).await.map_err(|error| match error {
+            ResolveError::Cluster(error) => failure::of(error),
+            ResolveError::Host { .. } => S3Error::with_message(S3ErrorCode::ServiceUnavailable, error.to_string()),
+        })?;
+        self.0.insert(name.to_owned(), found.map(|found| found.into_user().uid));
         Ok(true)
-    }
-}
-
-/// The file is read anew each time: this is asked when a policy is put, and never else.
-fn of_machine(name: &str) -> Option<u32> {
-    let passwd = std::fs::read_to_string("/etc/passwd");
-    passwd.map_err(|error| tracing::warn!(%error, "cannot read /etc/passwd")).ok().and_then(|text| uid(&text, name))
-}
-
-fn uid(passwd: &str, name: &str) -> Option<u32> {
-    let mut lines = passwd.lines().map(|line| line.split(':').collect::<Vec<_>>());
-    lines.find(|fields| fields[0] == name).and_then(|fields| fields.get(2)?.parse().ok())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn users_are_found_by_their_whole_names() {
-        let passwd = "root:x:0:0::/root:/bin/sh\nann:x:1001:100::/home/ann:/bin/sh\nbroken\n";
-        assert_eq!(["ann", "an", "broken", ""].map(|name| uid(passwd, name)), [Some(1001), None, None, None]);
     }
 }

@@ -1,14 +1,12 @@
 //! Users whom a connection identifies: of this machine, with the groups that the system lists for them, or of a key.
 
 use std::collections::HashMap;
-use std::ffi::CString;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use namespace::command::{Command, Principal};
 use namespace::identity::{PublicKey, SessionOwner, UidRange};
-use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
 use nonpoison::{Mutex, MutexGuard};
 
 /// The group without rights.
@@ -29,14 +27,12 @@ pub(in crate::rpc) struct AuthenticatedUser {
 
 impl AuthenticatedUser {
     fn look_up(uid: u32) -> io::Result<Self> {
-        let Some(user) = User::from_uid(Uid::from_raw(uid))? else {
+        let Some(user) = name_service::user_by_uid(uid)? else {
             // As in containers. A group that is not listed either has no other members.
-            let gid = if Group::from_gid(Gid::from_raw(uid))?.is_none() { uid } else { NOGROUP };
+            let gid = if name_service::group_name(uid)?.is_none() { uid } else { NOGROUP };
             return Ok(Self { principal: Principal { uid, gid, groups: Vec::new() }, name: None, key: None });
         };
-        let groups = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
-        let groups = groups.into_iter().map(Gid::as_raw).collect();
-        let principal = Principal { uid, gid: user.gid.as_raw(), groups };
+        let principal = Principal { uid, gid: user.gid, groups: user.groups()? };
         Ok(Self { principal, name: Some(user.name), key: None })
     }
 
@@ -103,8 +99,8 @@ pub(super) fn uid_of(user: &str) -> Result<u32, String> {
     if let Ok(uid) = user.parse() {
         return Ok(uid);
     }
-    match User::from_name(user) {
-        Ok(Some(user)) => Ok(user.uid.as_raw()),
+    match name_service::user_by_name(user) {
+        Ok(Some(user)) => Ok(user.uid),
         Ok(None) => Err(format!("this machine has no user {user:?}")),
         Err(error) => Err(format!("cannot look up the user {user:?}: {error}")),
     }

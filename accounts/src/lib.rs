@@ -1,0 +1,64 @@
+//! Resolves the name of a user through the users of the cluster and the name service of this machine.
+
+use std::io;
+
+use client::{Client, NamedUser, User};
+
+/// The source that is asked first, and therefore wins if both know a name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Precedence {
+    /// For identities that outlive the command, and for gateways: all hosts agree on them.
+    Cluster,
+    /// For commands that mirror those of Unix, such as `fs chown`.
+    Host,
+}
+
+/// A user whose name was resolved.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ResolvedUser {
+    Cluster(NamedUser),
+    /// A user of this machine. The list of groups includes the primary one.
+    Host(User),
+}
+
+impl ResolvedUser {
+    pub fn into_user(self) -> User {
+        match self {
+            Self::Cluster(named) => named.user,
+            Self::Host(user) => user,
+        }
+    }
+}
+
+/// A source of names failed, so it is unknown whether the user exists.
+#[derive(Debug, thiserror::Error)]
+pub enum ResolveError {
+    #[error(transparent)]
+    Cluster(#[from] client::Error),
+    #[error("cannot look up the user {name:?} in the name service of this machine: {reason}")]
+    Host { name: String, reason: io::Error },
+}
+
+/// Returns the user with a name, or `None` if neither the cluster nor this machine has one. A number is treated as a name.
+pub async fn resolve(client: &Client, name: &str, first: Precedence) -> Result<Option<ResolvedUser>, ResolveError> {
+    if first == Precedence::Host
+        && let Some(user) = host_user(name).await?
+    {
+        return Ok(Some(user));
+    }
+    match client.user(name).await? {
+        Some(named) => Ok(Some(ResolvedUser::Cluster(named))),
+        None if first == Precedence::Cluster => host_user(name).await,
+        None => Ok(None),
+    }
+}
+
+async fn host_user(name: &str) -> Result<Option<ResolvedUser>, ResolveError> {
+    let owned = name.to_owned();
+    let lookup = move || {
+        let Some(user) = name_service::user_by_name(&owned)? else { return Ok(None) };
+        Ok(Some(ResolvedUser::Host(User { uid: user.uid, gid: user.gid, groups: user.groups()? })))
+    };
+    let found = tokio::task::spawn_blocking(lookup).await.unwrap_or_else(|error| Err(io::Error::other(error)));
+    found.map_err(|reason| ResolveError::Host { name: name.to_owned(), reason })
+}
