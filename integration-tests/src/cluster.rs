@@ -14,6 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 use client::{Client, Config, User};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use test_ports::ReservedPort;
 
 use crate::loop_disk::LoopDisk;
 use crate::network::Network;
@@ -119,6 +120,8 @@ pub struct Cluster {
     /// The program of each process that has one of its own.
     programs: BTreeMap<String, PathBuf>,
     disks: BTreeMap<String, LoopDisk>,
+    /// Keeps other tests off the ports of the nodes, before they start and while they are down.
+    ports: Vec<ReservedPort>,
 }
 
 impl Cluster {
@@ -127,7 +130,7 @@ impl Cluster {
         let keep = std::env::var_os("ASHLAR_KEEP_CLUSTERS").is_some();
         let directory = tempfile::Builder::new().prefix("ashlar-test-").disable_cleanup(keep).tempdir()?;
         let (processes, programs, disks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let cluster = Self { directory, options, processes, programs, disks };
+        let cluster = Self { directory, options, processes, programs, disks, ports: Vec::new() };
         prepare(&cluster.root())?;
         Ok(cluster)
     }
@@ -149,6 +152,9 @@ impl Cluster {
         } else {
             let count = |flag: &str, count: usize| [flag.to_owned(), count.to_string()];
             init.extend(count("--namenodes", namenodes).into_iter().chain(count("--datanodes", datanodes)));
+            // Each node has a second port, for HTTP.
+            cluster.ports = ReservedPort::consecutive(u16::try_from(2 * (namenodes + datanodes))?)?;
+            init.extend(["--ports".to_owned(), cluster.ports[0].address.port().to_string()]);
         }
         let init: Vec<&str> = init.iter().map(String::as_str).collect();
         let made = cluster.command_of(cluster.program("")).args(&init).output()?;

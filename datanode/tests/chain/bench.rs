@@ -9,6 +9,7 @@ use datanode::{Config, Datanode, Settings, VolumeSetting};
 use prometheus_client::registry::Registry;
 use proto::v1;
 use tempfile::TempDir;
+use test_ports::ReservedPort;
 use tls::{Connector, Credentials, DataStream, PublicKey};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -68,6 +69,7 @@ pub(crate) struct Node {
     pub(crate) storage: StorageId,
     pub(crate) address: SocketAddr,
     pub(crate) medium: Medium,
+    _port: ReservedPort,
     namenode: SocketAddr,
     credentials: Option<Credentials>,
     settings: Settings,
@@ -85,12 +87,13 @@ impl Node {
     pub(crate) async fn with_settings(namenode: &Namenode, settings: Settings) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let storage = datanode::format(directory.path(), CLUSTER).expect("formats");
-        let address = SocketAddr::from(([127, 0, 0, 1], 0));
+        let port = ReservedPort::new().expect("a free port");
         let mut node = Self {
             running: None,
             directory,
             storage,
-            address,
+            address: port.address,
+            _port: port,
             medium: Medium::default(),
             namenode: namenode.address,
             credentials: namenode.credentials.clone(),
@@ -126,7 +129,6 @@ impl Node {
             settings,
         };
         let running = Datanode::start(config, &mut Registry::default()).await.expect("starts");
-        self.address = running.address();
         self.running = Some(running);
     }
 

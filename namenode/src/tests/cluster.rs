@@ -1,14 +1,14 @@
 //! Members in temporary directories, on free ports.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use prometheus_client::registry::Registry;
 use proto::v1;
 use proto::v1::admin_client::AdminClient;
 use tempfile::TempDir;
+use test_ports::ReservedPort;
 use tls::Credentials;
 use types::{ByteSize, ClusterId, DiskId};
 
@@ -20,7 +20,7 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 pub(crate) struct Cluster {
     id: ClusterId,
     dirs: Vec<TempDir>,
-    addresses: Vec<SocketAddr>,
+    ports: Vec<ReservedPort>,
     members: Vec<Option<Namenode>>,
     settings: Settings,
     credentials: Option<Credentials>,
@@ -46,20 +46,6 @@ pub(crate) async fn eventually<F: Future<Output = bool>>(what: &str, mut conditi
         assert!(start.elapsed() < DEADLINE, "not within {DEADLINE:?}: {what}");
         pause().await;
     }
-}
-
-/// Ports below those that the kernel gives to outgoing connections, one of which could otherwise hold the port of a
-/// member that restarts. Every call of this process gets others.
-fn free_addresses(count: usize) -> Vec<SocketAddr> {
-    const LOWEST: u32 = 10_000;
-    const SPAN: u32 = 22_000;
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let start = std::process::id().wrapping_mul(97);
-    let drawn = std::iter::repeat_with(|| {
-        let port = LOWEST + start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % SPAN;
-        SocketAddr::from(([127, 0, 0, 1], u16::try_from(port).expect("the range ends below 2^16")))
-    });
-    drawn.take(SPAN as usize).filter(|address| TcpListener::bind(address).is_ok()).take(count).collect()
 }
 
 impl Cluster {
@@ -101,9 +87,9 @@ impl Cluster {
         let dirs: Vec<TempDir> = (0..members).map(|_| tempfile::tempdir().expect("a temporary directory")).collect();
         let paths: Vec<_> = dirs.iter().map(|dir| dir.path().to_owned()).collect();
         found(&paths, id).expect("empty directories");
-        let addresses = free_addresses(members);
+        let ports = (0..members).map(|_| ReservedPort::new().expect("a free port")).collect();
         let mut cluster =
-            Self { id, dirs, addresses, members: (0..members).map(|_| None).collect(), settings, credentials };
+            Self { id, dirs, ports, members: (0..members).map(|_| None).collect(), settings, credentials };
         for node in 1..=members as u64 {
             cluster.revive(node).await;
         }
@@ -120,7 +106,7 @@ impl Cluster {
         let config = Config {
             old_key: None,
             cluster: self.id,
-            namenodes: self.addresses.iter().copied().map(Into::into).collect(),
+            namenodes: self.ports.iter().map(|port| port.address.into()).collect(),
             credentials: self.credentials.clone(),
             settings: self.settings.clone().but(|settings| {
                 settings.member.node = node;
@@ -138,7 +124,7 @@ impl Cluster {
         let dir = tempfile::tempdir().expect("a temporary directory");
         join(dir.path(), self.id, node, &founders).expect("an empty directory");
         self.dirs.push(dir);
-        self.addresses.extend(free_addresses(1));
+        self.ports.push(ReservedPort::new().expect("a free port"));
         self.members.push(None);
         self.revive(node).await;
         node
@@ -226,7 +212,7 @@ impl Cluster {
     }
 
     pub(crate) fn address(&self, node: u64) -> SocketAddr {
-        self.addresses[node as usize - 1]
+        self.ports[node as usize - 1].address
     }
 
     pub(crate) fn running(&self) -> Vec<u64> {
