@@ -21,6 +21,12 @@ mount -t proc proc /proc && ip link set lo up || exit
 for directory in /etc /usr/sbin; do
   mount -t tmpfs machine /mnt && cp -a $directory/. /mnt && mount --move /mnt $directory || exit
 done
+# Only the system accounts of the host remain, and nothing of an installed Ashlar.
+for file in /etc/passwd /etc/group; do
+  awk -F: '$3 < 900 || $3 == 65534' $file >$file.new && mv $file.new $file || exit
+done
+rm -f /etc/nsswitch.conf && printf 'passwd: files\ngroup: files\nhosts: files dns\n' >/etc/nsswitch.conf || exit
+rm -rf /etc/ashlar /etc/fstab /usr/sbin/ashlar /usr/sbin/mount*.ashlar && touch /etc/fstab || exit
 touch /usr/sbin/ashlar && mount --bind "$2" /usr/sbin/ashlar && mount --bind "$3" "$4" || exit
 mount --bind "$1" /tmp && mount -t tmpfs machine /mnt || exit
 echo "bob:x:1001:1001::/:/bin/sh" >>/etc/passwd && echo "bob:x:1001:" >>/etc/group || exit
