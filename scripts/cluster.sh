@@ -49,7 +49,8 @@ start_cluster() {
         [ "${*: -2:1}" != --datanodes ] || set -- "${@:1:$#-2}"
         set -- "$@" --datanodes 4
     fi
-    "$ashlar" quickstart --dir "$dir/cluster" --ports "$((10000 + RANDOM % 9000))" "$@" >"$dir/out" 2>&1 &
+    # Two ports for each of up to eight nodes.
+    testing/bench/ports.py 16 "$ashlar" quickstart --dir "$dir/cluster" "$@" >"$dir/out" 2>&1 &
     started+=($!)
     until_line 'ashlar is ready' "$dir/out" $!
     export ASHLAR_CONFIG=$dir/cluster/client.toml

@@ -101,8 +101,8 @@ install_semver() {
 }
 
 install_nextest() {
-    # For scripts/isolate.sh.
-    scripts/packages.sh iproute2
+    # For scripts/isolate.sh and scripts/cluster.sh.
+    scripts/packages.sh iproute2 python3
     # A unit test compares the erasure code with ISA-L.
     optional scripts/packages.sh libisal2
     once from_conda cargo-nextest 0.9.132

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from ports import reserve_ports
 from stores import wait_until
 
 # The name of the mount among the processes, beside nn1, dn1 and s3.
@@ -34,6 +35,8 @@ class Cluster(ExitStack):
         self.servers = [f"{prefix}{number + 1}" for prefix, count in (("nn", nodes), ("dn", self.datanodes)) for number in range(count)]
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         options = [f"--namenodes={nodes}", f"--datanodes={self.datanodes}", *(["--keys"] if keys else [])]
+        # Each server has a second port for HTTP.
+        options.append(f"--ports={reserve_ports(2 * len(self.servers))}")
         subprocess.run([ashlar, "init", root, *options], check=True, stdout=subprocess.DEVNULL)
         # Other users reach the mount through this directory.
         root.chmod(0o755)

@@ -12,6 +12,7 @@ import tempfile
 import threading
 from pathlib import Path
 
+from ports import reserve_ports
 from results import report
 
 ASHLAR = os.environ["ASHLAR"]
@@ -54,7 +55,7 @@ def peak(pid):
 
 
 with tempfile.TemporaryDirectory() as directory:
-    cluster = subprocess.Popen([ASHLAR, "quickstart", "--dir", f"{directory}/c", "--s3", "127.0.0.1:0", "--ports", "27000"],
+    cluster = subprocess.Popen([ASHLAR, "quickstart", "--dir", f"{directory}/c", "--s3", "127.0.0.1:0", f"--ports={reserve_ports(12)}"],
                                stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
     gateway = None
     try:

@@ -15,11 +15,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from ports import reserve_ports
 from results import report
 
 CHANGES = 100
 RUNS = 5
-FIRST_PORT = 29400
 SNAPSHOTS = 24
 SMALL_FILES = 2000
 # The clock of the CPU time of another process is its inverted id, shifted, with these low bits.
@@ -52,12 +52,12 @@ class Cluster:
 
 
 @contextmanager
-def start_cluster(program: str, port: int = FIRST_PORT) -> Iterator[Cluster]:
+def start_cluster(program: str) -> Iterator[Cluster]:
     """Runs one namenode, one datanode and a gateway in one process."""
     with tempfile.TemporaryDirectory() as root:
-        gateway = f"127.0.0.1:{port + 10}"
+        gateway = f"127.0.0.1:{reserve_ports()}"
         command = [program, "quickstart", "--dir", f"{root}/cluster", "--namenodes", "1", "--datanodes", "1"]
-        with subprocess.Popen([*command, "--ports", str(port), "--s3", gateway], stdout=subprocess.PIPE, text=True) as process:
+        with subprocess.Popen([*command, f"--ports={reserve_ports(4)}", "--s3", gateway], stdout=subprocess.PIPE, text=True) as process:
             try:
                 assert process.stdout and "ashlar is ready\n" in process.stdout
                 yield Cluster(program, Path(root, "cluster", "client.toml"), gateway, process.pid)
@@ -169,7 +169,7 @@ def main() -> None:
     if args.part in ("changes", "compare"):
         has_snapshots = args.part == "changes"
         other, column = (args.ashlar, f"{SNAPSHOTS} snapshots or more") if has_snapshots else (args.other, "other program")
-        with start_cluster(args.ashlar) as first, start_cluster(other, FIRST_PORT + 20) as second:
+        with start_cluster(args.ashlar) as first, start_cluster(other) as second:
             changes({"no snapshots": (first, False), column: (second, has_snapshots)})
     elif args.part == "listings":
         with start_cluster(args.ashlar) as cluster:

@@ -13,6 +13,7 @@ import hdfs
 import hdfs_native
 from cluster import Cluster
 from hadoop import JARS, TOOLS, HdfsCluster
+from ports import reserve_ports
 from stores import wait_until
 from wire import delimited
 
@@ -112,6 +113,7 @@ class Claims:
 
     def claim_quickstart_configures_hadoop(self) -> None:
         command = [self.cluster.ashlar, "quickstart", f"--dir={self.scratch}/quick", "--namenodes=1", "--datanodes=1", "--hdfs=127.0.0.1:0"]
+        command.append(f"--ports={reserve_ports(4)}")
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
             try:
                 directory = next(line for line in process.stdout if "HADOOP_CONF_DIR=" in line).split("=")[1].strip()

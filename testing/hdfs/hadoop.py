@@ -2,7 +2,6 @@
 
 import os
 import re
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,6 +10,7 @@ from pathlib import Path
 from xml.sax.saxutils import escape
 
 from cluster import Cluster
+from ports import reserve_ports
 from stores import wait_until
 
 TOOLS = Path.home() / ".cache/ashlar/tools"
@@ -23,11 +23,6 @@ log4j.appender.console=org.apache.log4j.ConsoleAppender
 log4j.appender.console.target=System.err
 log4j.appender.console.layout=org.apache.log4j.SimpleLayout
 """
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1])
 
 
 class Hadoop:
@@ -71,7 +66,7 @@ class Hadoop:
 @contextmanager
 def real_hdfs(directory: Path, datanodes: int = 1) -> Iterator[tuple[dict[str, str], list[subprocess.Popen[bytes]]]]:
     """Runs a NameNode and DataNodes, and yields the properties of a client and the processes."""
-    address, web = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
+    address, web = f"127.0.0.1:{reserve_ports()}", f"127.0.0.1:{reserve_ports()}"
     client = {"fs.defaultFS": f"hdfs://{address}", "dfs.replication": str(datanodes), "test.webhdfs": f"webhdfs://{web}"}
     ports = {f"dfs.datanode.{name}": "127.0.0.1:0" for name in ("address", "http.address", "ipc.address")}
     servers = {"hadoop.tmp.dir": f"{directory}/state", "dfs.namenode.http-address": web, "dfs.namenode.fs-limits.min-block-size": "0"}
@@ -95,7 +90,7 @@ class HdfsCluster(Cluster):
     def __init__(self, ashlar: str, root: Path, nodes: int, gateways: int, settings: str = "", keys: bool = False) -> None:
         super().__init__(ashlar, root, nodes, keys=keys, datanodes=4 if IS_CODED else nodes)
         self.nodes = nodes
-        self.ports = {f"hd{number + 1}": free_port() for number in range(gateways)}
+        self.ports = {f"hd{number + 1}": reserve_ports() for number in range(gateways)}
         self.address = f"127.0.0.1:{self.ports['hd1']}"
         peers = [f"127.0.0.1:{port}" for port in self.ports.values()]
         for name, port in self.ports.items():

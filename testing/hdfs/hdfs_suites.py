@@ -12,7 +12,8 @@ import claims
 import kdc
 from benchmark import benchmark
 from clients import Claims
-from hadoop import TOOLS, Hadoop, HdfsCluster, free_port, real_hdfs
+from hadoop import TOOLS, Hadoop, HdfsCluster, real_hdfs
+from ports import reserve_ports
 from wire import WireClaims
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -89,7 +90,7 @@ def hbase(ashlar: str, scratch: Path) -> None:
             "hbase.wal.provider": "filesystem",
             "hbase.cluster.distributed": "true",
             "hbase.zookeeper.quorum": "127.0.0.1",
-            "hbase.zookeeper.property.clientPort": str(free_port()),
+            "hbase.zookeeper.property.clientPort": str(reserve_ports()),
             "hbase.zookeeper.property.clientPortAddress": "127.0.0.1",
             "hbase.zookeeper.property.admin.enableServer": "false",
             "hbase.zookeeper.property.dataDir": f"{scratch}/zookeeper",

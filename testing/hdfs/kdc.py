@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from hadoop import TOOLS, free_port
+from hadoop import TOOLS
+from ports import reserve_ports
 from stores import wait_until
 
 REALM = "ASHLAR.TEST"
@@ -17,7 +18,7 @@ PROGRAMS = TOOLS / "hdfs-debian/usr"
 def realm(directory: Path, keytabs: dict[str, list[str]]) -> Iterator[Path]:
     """Runs a KDC, writes the keys of the principals into each named keytab, and yields the krb5.conf."""
     directory.mkdir()
-    libraries, port, config = next((PROGRAMS / "lib").glob("*-linux-gnu")), free_port(), directory / "krb5.conf"
+    libraries, port, config = next((PROGRAMS / "lib").glob("*-linux-gnu")), reserve_ports(), directory / "krb5.conf"
     config.write_text(f"""[libdefaults]
 default_realm = {REALM}
 dns_lookup_kdc = false

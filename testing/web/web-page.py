@@ -4,13 +4,14 @@ import base64
 import json
 import os
 import pathlib
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.error
 import urllib.request
+
+from ports import reserve_ports
 
 PAGE = os.environ["PAGE"].rstrip("/")
 SHOTS = pathlib.Path(os.environ["SCREENSHOTS"])
@@ -294,7 +295,7 @@ def claims(browser, directory):
 def main():
     SHOTS.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as profile:
-        port = free_port()
+        port = reserve_ports()
         driver = subprocess.Popen(["chromedriver", f"--port={port}", "--log-level=WARNING"], stdout=subprocess.DEVNULL)
         try:
             until("the driver answers", lambda: answers(port))
@@ -319,13 +320,6 @@ def answers(port):
             return json.load(answer)["value"]["ready"]
     except OSError:
         return False
-
-
-def free_port():
-    """A port that is free now."""
-    with socket.socket() as bound:
-        bound.bind(("127.0.0.1", 0))
-        return bound.getsockname()[1]
 
 
 if __name__ == "__main__":

@@ -4,25 +4,11 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-ashlar=${ASHLAR:?the path of the ashlar binary}
+. scripts/cluster.sh
 export SCREENSHOTS=${SCREENSHOTS:-$PWD/target/web-page}
 
-if ! command -v chromedriver >/dev/null; then
-    echo "SKIPPED: THE WEB PAGE WAS NOT TRIED IN A BROWSER: run scripts/tools.sh web" >&2
-    exit 0
-fi
-
-dir=$(mktemp -d)
-"$ashlar" quickstart --dir "$dir/cluster" --ports "$((20000 + RANDOM % 10000))" >"$dir/out" 2>&1 &
-cluster=$!
-trap 'kill "$cluster" 2>/dev/null || true; wait "$cluster" 2>/dev/null || true; rm -rf "$dir"' EXIT
-for _ in $(seq 600); do
-    grep -q 'ashlar is ready' "$dir/out" && break
-    kill -0 "$cluster" 2>/dev/null || { cat "$dir/out"; exit 1; }
-    sleep 0.2
-done
-grep -q 'ashlar is ready' "$dir/out" || { echo "the cluster did not get ready"; cat "$dir/out"; exit 1; }
-export ASHLAR=$ashlar ASHLAR_CONFIG=$dir/cluster/client.toml
+command -v chromedriver >/dev/null || skip "the web page in a browser" "chromedriver is missing; run scripts/tools.sh web"
+start_cluster
 PAGE=$(sed -n 's/^the web page is at \(http[^ ]*\).*/\1/p' "$dir/out")
 key() { "$ashlar" admin key create --user "$1" --secrets-key "$dir/cluster/secrets.key" --json; }
 ROOT_KEY=$(key 0) OTHER_KEY=$(key 4242)
@@ -43,4 +29,4 @@ echo x | "$ashlar" fs put - $'/names/no \xff\xfe text' >/dev/null
 echo x | "$ashlar" fs put - $'/names/two\nlines' >/dev/null
 "$ashlar" fs chmod 750 /logs
 
-python3 testing/web/web-page.py "$dir"
+PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=testing/bench python3 testing/web/web-page.py "$dir"
