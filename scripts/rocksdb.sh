@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Fetches conda-forge's build of the RocksDB version that the binding bundles, if micromamba is installed. Builds link it instead of
-# compiling the bundled source, unless ROCKSDB_COMPILE=1 is set. See docs/decisions/0002-building-rocksdb.md.
+# Fetches conda-forge's build of the RocksDB version that the binding bundles. Builds link it instead of compiling the bundled source,
+# unless ROCKSDB_COMPILE=1 is set. See docs/decisions/0002-building-rocksdb.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
@@ -12,16 +12,14 @@ fall_back() {
     exit
 }
 
-command -v micromamba >/dev/null || fall_back "micromamba is not installed"
 scripts/packages.sh libsnappy-dev libzstd-dev zlib1g-dev || fall_back "the compression libraries cannot be installed"
 
 mkdir -p "$ashlar_cache"
 work=$(mktemp -d "$prebuilt_rocksdb.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 echo "fetching RocksDB $rocksdb_version from conda-forge"
-micromamba create --quiet --yes --prefix "$work/conda" --override-channels --channel conda-forge \
-    "rocksdb=$rocksdb_version=*_default" "libstdcxx-devel_linux-$(uname -m | sed s/x86_64/64/)" >/dev/null ||
-    fall_back "conda-forge has no RocksDB $rocksdb_version for this machine, or is unreachable"
+scripts/conda.sh "$work/conda" "rocksdb=$rocksdb_version=*_default" "libstdcxx-devel_linux-$(uname -m | sed s/x86_64/64/)" ||
+    fall_back "RocksDB $rocksdb_version cannot be fetched for this machine"
 
 mkdir "$work/lib"
 cp "$work/conda/lib/librocksdb.a" "$work/lib/rocksdb.a"

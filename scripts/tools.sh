@@ -29,18 +29,17 @@ from_crates() {
 # from_conda NAME VERSION: takes conda-forge's build of a crate where possible, and compiles the crate elsewhere.
 from_conda() {
     rm -rf "$tools/conda/$1" "${tools:?}/bin/$1"
-    if command -v micromamba >/dev/null &&
-        micromamba create --quiet --yes --prefix "$tools/conda/$1" --override-channels --channel conda-forge "$1=$2" >/dev/null; then
+    if scripts/conda.sh "$tools/conda/$1" "$1=$2"; then
         ln -s "../conda/$1/bin/$1" "$tools/bin/"
     else
         from_crates "$@"
     fi
 }
 
-# conda_environment DIRECTORY PACKAGE...: needs micromamba.
+# conda_environment DIRECTORY PACKAGE...
 conda_environment() {
     rm -rf "${tools:?}/$1"
-    micromamba create --quiet --yes --prefix "$tools/$1" --override-channels --channel conda-forge "${@:2}" >/dev/null
+    scripts/conda.sh "$tools/$1" "${@:2}"
 }
 
 # from_pypi DIRECTORY PACKAGE...
@@ -155,8 +154,15 @@ debian_root() {
     rm "$tools/$1"/var/cache/apt/archives/*.deb "$tools/$1/etc/apt/sources.list"
 }
 
-# go_program NAME MODULE@VERSION
-go_program() { GOBIN=$tools/bin go install "$2"; }
+# go_program NAME MODULE@VERSION: uses conda-forge's Go unless the machine has 1.26 or later. Debian 12 has 1.19.
+go_program() {
+    local go=go
+    if ! go version 2>/dev/null | grep -qE ' go1\.(2[6-9]|[3-9][0-9])'; then
+        once conda_environment go go-nocgo=1.26.3 || return
+        go=$tools/go/bin/go
+    fi
+    CGO_ENABLED=0 GOBIN=$tools/bin "$go" install "$2"
+}
 
 # A clean Debian with systemd, a container runtime, and the control plane of Kubernetes.
 install_packaging() {
