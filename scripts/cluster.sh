@@ -20,7 +20,7 @@ end_all() {
 }
 trap end_all EXIT
 
-# skip WHAT REASON: ends the script successfully, and reports that it tested nothing.
+# skip WHAT REASON: ends the script successfully, and reports that it tested nothing. See steps.sh.
 skip() {
     echo "SKIPPED: $1: $2" >&2
     exit 0

@@ -14,7 +14,7 @@ shellcheck "${shell[@]}"
 
 tools=$HOME/.cache/ashlar/tools
 if [ ! -x "$tools/lint/bin/mypy" ]; then
-    echo "SKIPPED: THE PYTHON WAS NOT CHECKED: run scripts/tools.sh lint" >&2
+    echo "SKIPPED: checks of Python and JavaScript: mypy is missing; run scripts/tools.sh lint" >&2
     exit 0
 fi
 "$tools/lint/bin/ruff" check --quiet "${python[@]}"
@@ -24,7 +24,7 @@ MYPYPATH=integration-tests/tests/mount/probes "$tools/lint/bin/mypy" --cache-dir
 
 tsc=$tools/typescript/node_modules/.bin/tsc
 if [ ! -x "$tsc" ]; then
-    echo "SKIPPED: THE JAVASCRIPT WAS NOT CHECKED: run scripts/tools.sh lint" >&2
+    echo "SKIPPED: checks of JavaScript: tsc is missing; run scripts/tools.sh lint" >&2
     exit 0
 fi
 "$tsc" --checkJs --noEmit --target es2022 --lib es2022,dom,dom.iterable "${javascript[@]}"

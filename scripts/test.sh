@@ -58,7 +58,7 @@ run_tests() {
     ASHLAR=$CARGO_TARGET_DIR/tested/ashlar PATH=$PATH:$ashlar_cache/tools/s3-clients/bin \
         cargo nextest run "${workspace[@]}" --tests --cargo-quiet --profile "$1" \
         --test-threads "${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}" || status=$?
-    grep -o 'SKIPPED[^<]*' "$report" | sort -u || true
+    sed "s/<[^>]*>//g; s/&apos;/'/g; s/&quot;/\"/g" "$report" | record_skips
     return "$status"
 }
 

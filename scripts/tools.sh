@@ -81,7 +81,7 @@ from_maven() {
 }
 
 # optional COMMAND...: for programs whose tests report that they are skipped without them.
-optional() { "$@" || echo "warning: this failed, so some checks will be skipped: $*" >&2; }
+optional() { "$@" || echo "SKIPPED: tests that need an optional tool: its installation failed: $*" >&2; }
 
 install_node() { command -v npm >/dev/null || optional scripts/packages.sh npm; }
 

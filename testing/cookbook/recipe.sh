@@ -37,8 +37,8 @@ hadoop)
     stored=/s3/lake/hadoop/done/greeting.txt
     ;;
 kafka)
-    may_mount "THE KAFKA RECIPE WAS NOT RUN"
-    [ -n "${ASHLAR_ISOLATED:-}" ] || skip "THE KAFKA RECIPE WAS NOT RUN" "its fixed ports need a network namespace"
+    may_mount "the Kafka recipe"
+    [ -n "${ASHLAR_ISOLATED:-}" ] || skip "the Kafka recipe" "its fixed ports need a network namespace"
     java="exec java -Xmx1g -cp '$installed/jars/*'"
     launcher kafka-storage.sh "$java kafka.tools.StorageTool"
     launcher kafka-server-start.sh "$java kafka.Kafka"

@@ -5,6 +5,6 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 . scripts/cluster.sh
-need_tool hadoop/jars hdfs "HDFS CLIENTS WERE NOT TRIED"
-[ "$(id -u)" -eq 0 ] || skip "HDFS CLIENTS WERE NOT TRIED" "the tests act as several users, which needs root"
+need_tool hadoop/jars hdfs "HDFS suite $*"
+[ "$(id -u)" -eq 0 ] || skip "HDFS suite $*" "the tests act as several users, which needs root"
 PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=testing/bench:testing/s3 "$tools/hdfs-python/bin/python" testing/hdfs/hdfs_suites.py "$ashlar" "$dir" "$@"

@@ -133,10 +133,13 @@ def test_archive_needs_no_root(machine):
         assert machine.shell(f"{unpack}\n{start.strip()} >output &\ntrap 'kill $!; wait' EXIT\n{wait}\n{use}") == "hello\n"
 
 
-@pytest.mark.skipif("ASHLAR_DIST" not in os.environ, reason="only `make dist` builds the client package")
 def test_client_package_has_no_servers_and_is_replaced_by_the_full_one(machine):
     with machine.booted():
         machine.follow("Client package")
         machine.shell("ashlar fs --help && ! ashlar namenode --help && ! id ashlar")
         machine.follow("Debian package")
         machine.shell("ashlar namenode --help")
+
+
+# Only `make dist` builds the client package, so this test belongs to `make test-long`.
+test_client_package_has_no_servers_and_is_replaced_by_the_full_one.__test__ = "ASHLAR_DIST" in os.environ

@@ -6,8 +6,8 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/mounted.sh
 
-may_mount "THE MOUNT WAS NOT HELD AGAINST FSX"
-need_tool bin/fsx mount "THE MOUNT WAS NOT HELD AGAINST FSX"
+may_mount fsx
+need_tool bin/fsx mount fsx
 start_mounted --namenodes 1 --datanodes 2
 
 # Short files live with their inode, longer ones in blocks: both, with the operations that this kernel has for us.

@@ -13,12 +13,12 @@ read -ra wanted <<<"${ASHLAR_PROGRAMS:-$default${long:+ repository cargo pip par
 # short_or_long SHORT LONG
 short_or_long() { if [ -n "$long" ]; then echo "$2"; else echo "$1"; fi; }
 
-may_mount "THE MOUNT WAS NOT TRIED WITH PROGRAMS"
+may_mount "programs on the mount"
 
 # need PROGRAM: fails, and reports the test as skipped, unless the program is installed.
 need() {
     command -v "$1" >/dev/null && return
-    echo "SKIPPED: $1 WAS NOT TRIED ON THE MOUNT: run scripts/tools.sh mount" >&2
+    echo "SKIPPED: $1 on the mount: it is missing; run scripts/tools.sh mount" >&2
     return 1
 }
 
@@ -129,7 +129,7 @@ cargo_() {
 pip() {
     python3 -m venv "$point/venv"
     "$point/venv/bin/pip" install --quiet --disable-pip-version-check numpy ||
-        { echo "SKIPPED: pip WAS NOT TRIED ON THE MOUNT: it cannot install numpy" >&2; return 0; }
+        { echo "SKIPPED: pip on the mount: it cannot install numpy" >&2; return 0; }
     [ "$("$point/venv/bin/python" -c 'import numpy; print(numpy.arange(1000).sum())')" = 499500 ]
 }
 
@@ -138,7 +138,7 @@ parquet() {
     local venv=$tools/parquet
     [ -x "$venv/bin/python" ] || python3 -m venv "$venv"
     "$venv/bin/pip" install --quiet --disable-pip-version-check pyarrow duckdb ||
-        { echo "SKIPPED: parquet WAS NOT TRIED ON THE MOUNT: pyarrow and duckdb cannot be installed" >&2; return 0; }
+        { echo "SKIPPED: parquet on the mount: pyarrow and duckdb cannot be installed" >&2; return 0; }
     "$venv/bin/python" - "$point/parquet" <<'END'
 import os, sys
 import duckdb, pyarrow as pa, pyarrow.compute as pc, pyarrow.dataset as ds, pyarrow.parquet as pq

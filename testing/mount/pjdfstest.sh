@@ -5,8 +5,8 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/mounted.sh
 
-may_mount "THE MOUNT WAS NOT HELD AGAINST PJDFSTEST"
-need_tool bin/pjdfstest mount "THE MOUNT WAS NOT HELD AGAINST PJDFSTEST"
+may_mount pjdfstest
+need_tool bin/pjdfstest mount pjdfstest
 start_mounted --namenodes 1 --datanodes 1
 
 # Three users that every Debian has. What is left out of the features is not of Linux.

@@ -160,7 +160,7 @@ def main() -> None:
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of PostgreSQL; the test fails with fsync=off")
     arguments = parser.parse_args()
     if os.geteuid() != 0 or not Path("/dev/fuse").exists() or not postgres.programs():
-        print("SKIPPED: POSTGRESQL WAS NOT TRIED UNDER FAULTS: it needs root, /dev/fuse and scripts/tools.sh mount", file=sys.stderr)
+        print("SKIPPED: PostgreSQL under faults: it needs root, /dev/fuse and scripts/tools.sh mount", file=sys.stderr)
         return
 
     os.umask(0o022)

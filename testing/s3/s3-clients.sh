@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 . scripts/cluster.sh
-need_tool s3-clients/bin/aws cluster "S3 CLIENTS WERE NOT TRIED"
+need_tool s3-clients/bin/aws cluster "boto3 and the AWS CLI"
 venv=$tools/s3-clients
 # Lifecycle rules are applied at this interval.
 ASHLAR_NAMENODE__TTL_INTERVAL=1s start_s3_cluster

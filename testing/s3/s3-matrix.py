@@ -320,7 +320,8 @@ if __name__ == "__main__":
                 client(directory)
                 told = "ok     "
             except Skipped as reason:
-                told = f"SKIPPED ({reason})"
+                print(f"SKIPPED: S3 client {client.__name__.removeprefix('by_')}: {reason}", flush=True)
+                continue
             except Exception as error:  # each client is told of
                 failed += 1
                 told = f"FAILED  ({type(error).__name__}: {str(error)[:1500]})"

@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 . scripts/cluster.sh
-need_tool s3-matrix/bin/s3cmd s3 "THE MATRIX OF S3 CLIENTS WAS NOT TRIED"
+need_tool s3-matrix/bin/s3cmd s3 "the matrix of S3 clients"
 python=$tools/s3-matrix/bin/python
 start_s3_cluster
 export AWS_CONFIG_FILE=/dev/null MATRIX_BIN=$tools/s3-debian MATRIX_NODE=$tools/s3-node

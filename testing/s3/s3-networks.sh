@@ -2,7 +2,7 @@
 # Tests which addresses an S3 gateway serves without TLS, in a network namespace of its own. ASHLAR names the binary.
 set -euo pipefail
 if [ "${1:-}" != --inside ]; then
-    unshare --net true || { echo "SKIPPED: THE NETWORKS OF S3 WERE NOT TRIED: no network namespace can be made" >&2; exit 0; }
+    unshare --net true || { echo "SKIPPED: the networks of S3: no network namespace can be made" >&2; exit 0; }
     exec unshare --net "$0" --inside
 fi
 cd "$(dirname "$0")/../.."

@@ -353,7 +353,7 @@ impl SmallDisk {
         mount.args(["-t", kind, "-o", &options, "ashlar-test"]).arg(directory.path());
         let mounted = mount.status().is_ok_and(|status| status.success());
         if !mounted {
-            println!("SKIPPED: this user cannot mount the small file system that this test fills");
+            println!("SKIPPED: stores on a small {kind}: this user cannot mount it");
         }
         mounted.then_some(Self(directory))
     }

@@ -33,7 +33,7 @@ fn job(cluster: &Cluster, id: u64) -> Result<Value> {
 #[expect(clippy::print_stdout, reason = "a skipped test says so")]
 async fn an_empty_datanode_in_a_full_cluster_gets_its_share() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
-        println!("SKIPPED: only root can mount the small file systems that this test fills");
+        println!("SKIPPED: balancing a full cluster: only root can mount small file systems");
         return Ok(());
     }
     let options = Options { namenodes: 3, datanodes: 4, ..Options::default() }

@@ -7,7 +7,7 @@ use integration_tests::{Cluster, Options, Pattern, SmallDisks, until, until_some
 #[expect(clippy::print_stdout, reason = "a skipped test says so")]
 async fn a_full_disk_is_named_and_nothing_is_half_there() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
-        println!("SKIPPED: only root can mount the small file systems that this test fills");
+        println!("SKIPPED: clusters with full disks: only root can mount small file systems");
         return Ok(());
     }
     // The grace of deleted files is long here: what never had a name must give its space back all the same.
@@ -44,7 +44,7 @@ async fn a_full_disk_is_named_and_nothing_is_half_there() -> Result<()> {
 #[expect(clippy::print_stdout, reason = "a skipped test says so")]
 async fn the_space_of_removed_files_is_free_at_once_as_the_doctor_says() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
-        println!("SKIPPED: only root can mount the small file systems that this test fills");
+        println!("SKIPPED: clusters with full disks: only root can mount small file systems");
         return Ok(());
     }
     let options = Options { namenodes: 1, ..Options::default() }

@@ -111,7 +111,7 @@ async fn a_failing_sync_ends_the_namenode() -> Result<()> {
     if Command::new("strace").arg("-V").output().is_err() {
         #[expect(clippy::print_stderr, reason = "whoever runs the tests should know")]
         {
-            eprintln!("SKIPPED a_failing_sync_ends_the_namenode: there is no strace");
+            eprintln!("SKIPPED: a_failing_sync_ends_the_namenode: there is no strace");
         }
         return Ok(());
     }

@@ -26,7 +26,7 @@ mod two_mounts;
 fn skipped(test: &str) -> bool {
     match integration_tests::no_mounts_here() {
         Some(reason) => {
-            eprintln!("SKIPPED {test}: {reason}");
+            eprintln!("SKIPPED: {test}: {reason}");
             true
         }
         None => false,
