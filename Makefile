@@ -111,7 +111,7 @@ test-cookbook: setup ## the recipes of docs/cookbook.md, or those in RECIPES
 test-long: setup ## hours of thrashing, fuzzing and heavy programs
 	@scripts/test-long.sh
 
-thrash: setup ## files under faults for three minutes, or ASHLAR_THRASHER_SECONDS
+thrash: setup ## files under faults for two minutes, or ASHLAR_THRASHER_SECONDS
 	@$(cargo) test $(flags) --workspace --test thrasher -- --nocapture
 
 fuzz: setup ## search for inputs that break a parser, for an hour or FUZZ_SECONDS

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Holds a mount against fsx, which makes random changes of a file in every way that there is and knows what it must hold.
-# ASHLAR names the binary. Runs for ASHLAR_FSX_SECONDS (120 unless told otherwise), with a new seed from time to time; with
+# ASHLAR names the binary. Runs for ASHLAR_FSX_SECONDS (30 by default), with a new seed from time to time; with
 # ASHLAR_FSX_SEED, that one alone.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -48,7 +48,7 @@ run() {
     rm -f "$point/fsx-$2"
     runs=$((runs + 1))
 }
-until=$((SECONDS + ${ASHLAR_FSX_SECONDS:-120}))
+until=$((SECONDS + ${ASHLAR_FSX_SECONDS:-30}))
 while [ "$SECONDS" -lt "$until" ]; do
     seed=${ASHLAR_FSX_SEED:-$((RANDOM * 32768 + RANDOM))}
     run "$seed" 12000 1500

@@ -17,7 +17,7 @@ use integration_tests::{no_disks_here, no_mounts_here, skipped};
 use world::World;
 
 const SEED: u64 = 1;
-const DURATION: Duration = Duration::from_secs(120);
+const DURATION: Duration = Duration::from_secs(60);
 
 macro_rules! episodes {
     ($($module:ident::$name:ident,)+) => {

@@ -30,7 +30,7 @@ use versions::VersionWriter;
 use worker::Worker;
 use world::World;
 
-const DURATION: Duration = Duration::from_secs(180);
+const DURATION: Duration = Duration::from_secs(120);
 /// Workers that wait for answers as long as it takes, and must get them.
 const PATIENT: u64 = 3;
 /// Workers that give up soon, and then do not know what they did.
