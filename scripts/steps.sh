@@ -40,7 +40,7 @@ step() {
 start_steps() {
     (
         # Background commands would ignore Ctrl-C.
-        trap - INT QUIT
+        trap 'exit 130' INT
         "$@"
     ) &
     background_steps=$!

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# test.sh TIER: runs the checks and tests of `make quick`, `make test` (all) or `make test-TIER`, and ends with a table of step times.
+# test.sh TIER: runs the checks and tests of `make quick`, `make test` (all) or `make test-TIER`, and ends with the times of its steps and
+# what they skipped.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
@@ -8,6 +9,9 @@ cd "$(dirname "$0")/.."
 # Cargo unifies features over the selected packages, so another selection would compile many dependencies again. One dependency,
 # s3s, declares a newer Rust than ours and compiles with it.
 workspace=(--workspace --locked --ignore-rust-version)
+# Steps write to a pipe.
+color=never
+[ ! -t 1 ] || color=always
 
 check_format() {
     cargo fmt --all --check
@@ -50,79 +54,119 @@ build_releases() {
     for release in integration-tests/released/*/; do scripts/released.sh "$(basename "$release")"; done
 }
 
+# print_slowest_tests REPORT
+print_slowest_tests() {
+    printf '\nThe slowest tests, in seconds:\n'
+    sed -nE 's/^ *<testcase name="([^"]*)" classname="([^"]*)".* time="([0-9]+)[.0-9]*".*/\3\t\2 \1/p' "$1" | sort --numeric-sort --reverse |
+        sed -n 1,20p
+}
+
 # run_tests PROFILE: a profile of .config/nextest.toml.
 run_tests() {
     local status=0 report=target/nextest/$1/junit.xml
     rm -f "$report"
     # Many tests wait half of the time. The tests of the manual find `aws` at the end of the PATH.
     ASHLAR=$CARGO_TARGET_DIR/tested/ashlar PATH=$PATH:$ashlar_cache/tools/s3-clients/bin \
-        cargo nextest run "${workspace[@]}" --tests --cargo-quiet --profile "$1" \
+        cargo nextest run "${workspace[@]}" --tests --cargo-quiet --profile "$1" --color "$color" \
         --test-threads "${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}" || status=$?
     sed "s/<[^>]*>//g; s/&apos;/'/g; s/&quot;/\"/g" "$report" | record_skips
+    print_slowest_tests "$report"
     return "$status"
 }
 
-# build_and_test PROFILE [PROGRAMS...]: builds the tests and the programs that they run (`binary`, `wheel`, `releases`), and runs the tests.
-build_and_test() {
+# build PROGRAM...: builds `tests`, and what they run: `binary` or `releases`. Fails if no tests can run.
+build() {
     local name
-    for name in tests "${@:2}"; do
+    for name in "$@"; do
         step "build $name" "build_$name"
         # Tests can still run without the releases.
-        [ "$step_status" -eq 0 ] || [ "$name" = releases ] || return 0
+        [ "$step_status" -eq 0 ] || [ "$name" = releases ] || return 1
     done
-    step "tests" run_tests "$1"
 }
 
-case ${1:-} in
-quick)
-    step "tools" scripts/tools.sh lint nextest
-    lint
-    build_and_test quick
-    ;;
-all)
-    step "tools" scripts/tools.sh lint deny semver nextest cluster mount s3 hdfs nbd packaging python web
+# prepare TOOLS [PROGRAM...]: installs the tools, which are names of scripts/tools.sh, and meanwhile builds the tests and the programs.
+# Sets $build_status.
+prepare() {
+    local tools
+    read -ra tools <<<"nextest $1"
+    start_steps build tests "${@:2}"
+    # In the foreground, where sudo can ask for a password.
+    step "tools" scripts/tools.sh "${tools[@]}"
+    join_steps
+    build_status=$step_status
+}
+
+# The wheel is built with one of the tools, and therefore after them.
+prepare_wheel() {
+    [ "$build_status" -eq 0 ] || return 0
+    step "build wheel" build_wheel
+    build_status=$step_status
+}
+
+# test_if_built PROFILE
+test_if_built() { [ "$build_status" -ne 0 ] || step "tests" run_tests "$1"; }
+
+# The checks that no test depends on. They use the processor time that the tests leave.
+check_at_low_priority() {
+    # At the lowest priority, other load on the machine would starve them. It fails if the priority is lower already.
+    renice --priority 10 --pid "$BASHPID" &>/dev/null || true
+    # Its first steps do not lock the target directory, which nextest needs for its first seconds.
     lint
     step "licences, sources, banned crates" check_dependencies
     # Tests enable features of dependencies that a release lacks.
     step "features of a release" cargo check -p cli --locked --ignore-rust-version --quiet
     step "client-only binary" cargo clippy "${workspace[@]}" --no-default-features --bins --examples --quiet -- -D warnings
     step "API of the library" scripts/library-api.sh
-    build_and_test default binary wheel releases
     step "documentation" check_documentation
+}
+
+case ${1:-} in
+quick)
+    prepare lint
+    lint
+    test_if_built quick
+    ;;
+all)
+    prepare "lint deny cluster s3 hdfs nbd python web packaging mount semver" binary releases
+    prepare_wheel
+    start_steps check_at_low_priority
+    test_if_built default
+    join_steps
     ;;
 cli)
-    step "tools" scripts/tools.sh nextest cluster
-    build_and_test cli binary
+    prepare cluster binary
+    test_if_built cli
     ;;
 cluster)
-    step "tools" scripts/tools.sh nextest cluster
-    build_and_test cluster binary releases
+    prepare cluster binary releases
+    test_if_built cluster
     ;;
 s3 | hdfs | nbd | web)
-    step "tools" scripts/tools.sh nextest cluster "$1"
-    build_and_test "$1" binary
+    prepare "cluster $1" binary
+    test_if_built "$1"
     ;;
 mount)
-    step "tools" scripts/tools.sh nextest cluster mount
-    build_and_test mount binary releases
+    prepare "cluster mount" binary releases
+    test_if_built mount
     ;;
 install)
-    step "tools" scripts/tools.sh nextest packaging
-    build_and_test install binary releases
+    prepare packaging binary releases
+    test_if_built install
     ;;
 python)
-    step "tools" scripts/tools.sh nextest python
-    build_and_test python binary wheel
+    prepare python binary
+    prepare_wheel
+    test_if_built python
     ;;
 library)
-    step "tools" scripts/tools.sh nextest semver
+    prepare semver binary
     step "API of the library" scripts/library-api.sh
-    build_and_test library binary
+    test_if_built library
     ;;
 upgrade)
-    step "tools" scripts/tools.sh nextest cluster semver
+    prepare "cluster semver" binary releases
     step "API of the library" scripts/library-api.sh
-    build_and_test upgrade binary releases
+    test_if_built upgrade
     ;;
 *)
     echo "usage: $0 quick|all|cli|cluster|hdfs|install|library|mount|nbd|python|s3|upgrade|web" >&2
