@@ -31,6 +31,7 @@ use proto::v1::admin_client::AdminClient;
 use tonic::transport::{Channel, Endpoint};
 use types::{Code, NodeId};
 
+use crate::boxed;
 use crate::client::Client;
 use crate::metadata::credentials::NamenodeConnector;
 use crate::metadata::other_server;
@@ -100,6 +101,7 @@ impl Admin {
         answers.map(|(address, status)| (address, status.map(|status| status.member))).collect()
     }
 
+    #[boxed]
     async fn detailed_status(&self) -> Vec<(String, Result<DetailedStatus, Error>)> {
         let asked = self.config.namenodes.iter().map(|address| async move {
             let answer = within(self.patience(), while_reachable(address, self.member_status(address))).await;
@@ -309,6 +311,7 @@ impl Admin {
     }
 
     /// Where the leader listens, by what the namenodes say; or that none leads. Fails if none of them says anything.
+    #[boxed]
     async fn leader(&self) -> Result<Result<String, Fault>, Fault> {
         let statuses = self.status().await;
         let known = || statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
@@ -335,6 +338,7 @@ impl Admin {
         &self.config.namenodes
     }
 
+    #[boxed]
     pub(crate) async fn dial(&self, address: &str) -> Result<AdminClient<Channel>, Fault> {
         let channel = open(&self.connector, address).await?;
         Ok(AdminClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE))
@@ -387,6 +391,7 @@ async fn while_reachable<T>(address: &str, request: impl Future<Output = Result<
 }
 
 /// Connects to a namenode.
+#[boxed]
 pub(crate) async fn open(connector: &NamenodeConnector, address: &str) -> Result<Channel, Fault> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| Fault::Configuration(format!("{address:?} is not an address: {error}")))?;

@@ -15,6 +15,7 @@ use crate::blocks::datanode::Pool;
 use crate::blocks::memory::Budget;
 use crate::blocks::policy_cache::Remembered;
 use crate::blocks::preallocated::Spares;
+use crate::boxed;
 use crate::metadata::Metadata;
 use crate::metadata::credentials::NamenodeConnector;
 use crate::model::attributes::Defaults;
@@ -114,6 +115,7 @@ impl Client {
         Self::connect_by(config, NamenodeConnector::new(credentials)).await
     }
 
+    #[boxed(Sync)]
     async fn connect_by(config: Config, connector: NamenodeConnector) -> Result<Self, Error> {
         let subject = config.namenodes.join(",");
         let metadata = Metadata::connect(&config, connector)

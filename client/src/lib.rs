@@ -48,6 +48,9 @@ mod model;
 pub mod objects;
 mod replication;
 
+// Rust compiles the future of an `async fn` again in every crate that awaits it, unless it is boxed; see decision 0099.
+use async_recursion::async_recursion as boxed;
+
 pub use admin::Admin;
 pub use admin::audit::AuditEntry;
 pub use admin::backup::Backup;

@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use types::{ClusterId, ClusterLevel, Code, SessionId};
 
+use crate::boxed;
 use crate::model::attributes::{Attributes, Defaults};
 use crate::model::config::{Config, ReadFrom};
 use crate::model::error::Fault;
@@ -249,6 +250,7 @@ impl Metadata {
     }
 
     /// Returns the level that the leader reports on a new stream, if it replies.
+    #[boxed]
     async fn leader_level(&self) -> Option<u32> {
         let (cluster, level) = (self.cluster.as_bytes().to_vec(), ClusterLevel::HIGHEST.get());
         let hello = v1::Hello { protocol: proto::PROTOCOL, cluster, level, ..v1::Hello::default() };
@@ -273,6 +275,7 @@ impl Metadata {
     }
 
     /// Closes the session of another client, on a stream of its own to the current leader.
+    #[boxed]
     pub(crate) async fn close_abandoned(&self, session: SessionId) -> Result<(), Fault> {
         let no_answer = |reason: &str| Fault::NoAnswer { after: LEAVING, reason: reason.to_owned() };
         let leader = self.leader().ok_or_else(|| no_answer("there is no leader"))?;
@@ -300,6 +303,7 @@ impl Metadata {
     }
 
     /// Sends one operation and waits for its answer, as [`Self::ask`] does. Symbolic links on the way are followed.
+    #[boxed(Sync)]
     pub(crate) async fn call(&self, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
         follow::call(self, op, scope).await.inspect(|(reply, _)| self.classes.record_reply(reply))
     }
@@ -309,11 +313,13 @@ impl Metadata {
         wire::attributes(self.wire_stat(place).await?)
     }
 
+    #[boxed(Sync)]
     pub(crate) async fn wire_stat(&self, place: v1::Where) -> Result<v1::Attributes, Fault> {
         follow::stat(self, place).await
     }
 
     /// Reads what only the leader has: locks, watches and reports of replicas. Nothing of it has a path.
+    #[boxed(Sync)]
     pub(crate) async fn ask_leader(&self, op: v1::op::Kind) -> Result<Answer, Fault> {
         Self { reads: None, ..self.clone() }.ask(op, Scope::Read).await
     }
@@ -366,6 +372,7 @@ impl Metadata {
     }
 
     /// Sends one operation that is answered when its time has come, however long that takes.
+    #[boxed(Sync)]
     pub(crate) async fn wait(&self, op: v1::op::Kind) -> Result<Answer, Fault> {
         let (answer, answered) = oneshot::channel();
         let request = Request {
@@ -434,6 +441,7 @@ impl Metadata {
     }
 
     /// Ends the session and the task.
+    #[boxed(Sync)]
     pub(crate) async fn close(&self) -> Result<(), Fault> {
         let leaving = self.call(v1::op::Kind::CloseSession(v1::CloseSession {}), Scope::Leave);
         let after = self.op_timeout.min(LEAVING);

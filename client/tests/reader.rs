@@ -419,3 +419,13 @@ async fn a_small_file_comes_with_the_answer() {
     assert_eq!(reader.read_at(3, &mut three).await.expect("reads"), 2);
     assert_eq!(&three[..2], b"lo");
 }
+
+/// Programs may require this, for example of the body of an HTTP response. A boxed future is `Sync` only if it is declared so.
+#[expect(dead_code, reason = "the compiler checks it")]
+fn futures_are_sync(client: &Client, reader: &mut FileReader, writer: &mut client::FileWriter) {
+    fn is_sync(_: impl Future + Send + Sync) {}
+    is_sync(client.stat(path("/file")));
+    is_sync(client.open(path("/file")));
+    is_sync(reader.next_chunk());
+    is_sync(writer.write_all(b"data"));
+}

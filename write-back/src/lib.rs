@@ -19,6 +19,9 @@ mod sync_rate;
 mod uploader;
 mod write_back;
 
+// Rust compiles the future of an `async fn` again in every crate that awaits it, unless it is boxed; see decision 0099.
+use async_recursion::async_recursion as boxed;
+
 pub use actor::{Actor, WriteOrigin};
 pub use append_buffer::MAX_WRITE;
 pub use cache::{AttributeCache, Ticket};

@@ -5,6 +5,7 @@ use client::{Attributes, Client, ContentOptions, Copies, Edit, StoredBlock, Writ
 use futures::future::try_join_all;
 use types::{Code, InodeId};
 
+use crate::boxed;
 use crate::dirty::{Batch, PAGE, is_sent_as_is};
 use crate::error::Error;
 use crate::state::JournalCheckpoint;
@@ -42,6 +43,7 @@ pub(crate) enum PreparedBatch {
 }
 
 /// Uploads the blocks of a batch, unless it may be stored inline.
+#[boxed]
 pub(crate) async fn prepare(
     client: &Client,
     target: CommitTarget,
@@ -119,6 +121,7 @@ fn pack(runs: &[(u64, Bytes)], longest: usize) -> Packed {
     packed
 }
 
+#[boxed]
 pub(crate) async fn commit(
     client: &Client,
     target: CommitTarget,
@@ -155,6 +158,7 @@ pub(crate) async fn commit(
 }
 
 /// Appends data in one piece. A file that is known to be in blocks is not looked at first.
+#[boxed]
 pub(crate) async fn append(
     client: &Client,
     target: CommitTarget,

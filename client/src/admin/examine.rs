@@ -10,6 +10,7 @@ use types::{InodeId, NodeId};
 
 use crate::admin::Admin;
 use crate::admin::incidents::{self, Incident};
+use crate::boxed;
 use crate::model::error::Error;
 
 /// The diagnostics of one namenode, as returned by [`Admin::examine`].
@@ -98,6 +99,7 @@ pub(crate) struct Examination {
 }
 
 /// Returns the datanodes to which this machine cannot connect.
+#[boxed]
 pub(crate) async fn links_from_here(datanodes: &[SocketAddr]) -> Vec<BrokenLink> {
     let attempts = datanodes.iter().map(|address| async move {
         let reason = tls::reachability::check(*address).await.err()?.to_string();
@@ -132,6 +134,7 @@ impl Admin {
         examinations.map(|(address, answer)| (address, answer.map(|answer| answer.examined))).collect()
     }
 
+    #[boxed]
     pub(crate) async fn examinations(&self) -> Vec<(String, Result<Examination, Error>)> {
         let asked = self.namenodes().iter().map(|address| async move {
             let before = now();

@@ -10,6 +10,7 @@ use tls::PublicKey;
 use types::NodeId;
 
 use crate::admin::Admin;
+use crate::boxed;
 use crate::model::error::Error;
 
 /// One namenode's view of the network.
@@ -80,6 +81,7 @@ impl Admin {
     }
 
     /// With `passive`, the namenodes do not try to connect to each other.
+    #[boxed]
     pub(crate) async fn network_reports(&self, passive: bool) -> Vec<(String, Result<NetworkReport, Error>)> {
         let reports = self.namenodes().iter().map(|address| async move {
             let call = |mut member: AdminClient<_>| async move {

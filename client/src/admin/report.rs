@@ -12,6 +12,7 @@ use crate::admin::space::RemovedSpace;
 use crate::admin::status;
 use crate::admin::status::DatanodeReport;
 use crate::admin::volumes::{self, VolumeDetails};
+use crate::boxed;
 use crate::model::error::{Error, Fault};
 
 /// A process that claims the identity of a datanode running elsewhere.
@@ -52,6 +53,7 @@ impl Admin {
         report.map(|report| report.datanodes).map_err(|fault| Error::new("get the report on", "the datanodes", fault))
     }
 
+    #[boxed]
     pub(crate) async fn report_with_details(&self) -> Result<DetailedReport, Fault> {
         let asked = |mut member: AdminClient<_>| async move { member.report(v1::ReportRequest {}).await };
         let mut report = DetailedReport::default();

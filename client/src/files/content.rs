@@ -11,6 +11,7 @@ use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
 use types::{ByteSize, Code, InodeId, Timestamp};
 
+use crate::boxed;
 use crate::client::Client;
 use crate::files::unnamed::UnnamedFile;
 use crate::files::writer::{StoredBlock, level, store};
@@ -281,6 +282,7 @@ impl Client {
         copied.map_err(|fault| Error::new("copy", format_args!("{from} to {to}"), fault))
     }
 
+    #[boxed]
     async fn copy_whole(&self, from: &Place, to: &Place, options: &CreateOptions) -> Result<Attributes, Fault> {
         let (source, inline) = self.look(from).await?;
         if let Some(content) = inline
@@ -299,6 +301,7 @@ impl Client {
         }
     }
 
+    #[boxed]
     async fn clone_steps(
         &self,
         from: &Place,
@@ -371,6 +374,7 @@ impl Client {
         self.put_in(at, Position::At(offset), data, options).await
     }
 
+    #[boxed]
     async fn put_in(
         &self,
         at: &Place,
@@ -400,6 +404,7 @@ impl Client {
     }
 
     /// Commits edits; a file that lives with its inode, where they bring blocks, is turned into blocks before.
+    #[boxed]
     async fn commit_blocks(
         &self,
         at: &Place,
@@ -450,6 +455,7 @@ impl Client {
     }
 
     /// Turns what a file holds inline into blocks, unless it holds something else by then.
+    #[boxed]
     async fn convert(&self, at: &Place, options: ContentOptions) -> Result<(), Fault> {
         let (file, inline) = self.look(at).await?;
         let Some(content) = inline.filter(|content| !content.is_empty()) else { return Ok(()) };
@@ -477,6 +483,7 @@ impl Client {
     }
 
     /// The attributes of a file, and its content if that lives with the inode.
+    #[boxed(Sync)]
     async fn look(&self, at: &Place) -> Result<(Attributes, Option<Bytes>), Fault> {
         let open = v1::Open { place: Some(wire::place(at)), offset: 0, length: 0, reader: None };
         match self.0.metadata.call(Op::Open(open), Scope::Read).await {
@@ -498,6 +505,7 @@ impl Client {
         }
     }
 
+    #[boxed(Sync)]
     async fn try_commit(
         &self,
         at: &Place,

@@ -6,6 +6,7 @@ use proto::v1::intended_path::Kind as IntendedPath;
 use proto::v1::op::Kind as Op;
 use types::{SessionId, Timestamp};
 
+use crate::boxed;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
@@ -29,6 +30,7 @@ pub(crate) struct UnnamedFile {
 
 impl UnnamedFile {
     /// The server checks early whether the file may get to where it is meant for.
+    #[boxed(Sync)]
     pub(crate) async fn create(
         client: &Client,
         meant_for: IntendedPath,
@@ -73,6 +75,7 @@ impl UnnamedFile {
     }
 
     /// Gives the file its name; if that fails, gives it up.
+    #[boxed(Sync)]
     pub(crate) async fn publish(self, to: &Place) -> Result<Attributes, Fault> {
         let complete = v1::Complete {
             inode: self.file.inode.get(),
@@ -98,6 +101,7 @@ impl UnnamedFile {
     }
 
     /// Makes the file the object that `publish` says; if that fails, gives it up.
+    #[boxed(Sync)]
     pub(crate) async fn publish_object(self, mut publish: v1::Publish) -> Result<v1::reply::Result, Fault> {
         let complete = v1::Complete { inode: self.file.inode.get(), last: None, publish: None, mtime: None };
         publish.content = Some(v1::publish::Content::Written(complete));

@@ -8,6 +8,7 @@ use proto::v1::op::Kind as Op;
 use tokio::sync::Notify;
 use types::InodeId;
 
+use crate::boxed;
 use crate::client::Client;
 use crate::metadata::Metadata;
 use crate::metadata::watching::{Event, Next};
@@ -130,6 +131,7 @@ impl Watcher {
     }
 
     /// Invariant 2. Dropped halfway, or overtaken by another stream, it is begun again.
+    #[boxed(Sync)]
     async fn watch_again(&self, number: u64, inodes: Vec<InodeId>) -> Result<(), Fault> {
         let asked = stream::iter(inodes).map(|inode| async move { (inode, ask(self.metadata(), inode).await) });
         let mut asked = std::pin::pin!(asked.buffer_unordered(AT_ONCE));

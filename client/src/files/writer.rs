@@ -20,6 +20,7 @@ use transfer::{Buffer, Buffers, Level};
 use types::{Code, SessionId};
 
 use crate::blocks::memory::Part;
+use crate::boxed;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::{Attributes, Durability};
@@ -99,6 +100,7 @@ impl FileWriter {
         Self::begin(client, None, meant_for, shown, CreateOptions { atomic: true, ..options }).await
     }
 
+    #[boxed(Sync)]
     async fn begin(
         client: Client,
         place: Option<Place>,
@@ -312,6 +314,7 @@ impl FileWriter {
         }
     }
 
+    #[boxed(Sync)]
     async fn flushed(&mut self, sync: bool, may_defer: bool) -> Result<(), Fault> {
         let State::Running(running) = &mut self.state else { return Ok(()) };
         running.send_tail().await?;
@@ -335,6 +338,7 @@ impl Running {
         if tail.len() < piece { Ok(()) } else { self.send_tail().await }
     }
 
+    #[boxed(Sync)]
     async fn send_tail(&mut self) -> Result<(), Fault> {
         match self.tail.take() {
             Some(tail) if !tail.is_empty() => self.send(Command::Write(tail.freeze())).await,
@@ -362,6 +366,7 @@ impl Running {
         Err(self.reason())
     }
 
+    #[boxed(Sync)]
     async fn abort(&mut self) -> Result<(), Fault> {
         let (done, waits) = oneshot::channel();
         // A task that has failed has given up already.
@@ -386,6 +391,7 @@ pub(crate) fn level(client: &Client, durability: Option<Durability>) -> Level {
 }
 
 /// Stores a whole object of one block: the block, and then the file with one operation.
+#[boxed]
 pub(crate) async fn put_block(
     client: &Client,
     place: &Place,
@@ -416,6 +422,7 @@ pub(crate) async fn put_block(
 }
 
 /// Stores a whole small object in one operation.
+#[boxed(Sync)]
 pub(crate) async fn put_inline(
     client: &Client,
     place: &Place,
@@ -441,6 +448,7 @@ pub(crate) async fn put_inline(
 }
 
 /// Opens the file at the namenode and starts the task that writes it.
+#[boxed(Sync)]
 async fn start(
     client: &Client,
     place: Option<&Place>,

@@ -10,6 +10,7 @@ use super::{Assessment, Health};
 use crate::admin::Admin;
 use crate::admin::examine;
 use crate::admin::status::is_serving;
+use crate::boxed;
 use crate::client::Client;
 use crate::files::writer;
 use crate::model::config::Config;
@@ -36,6 +37,7 @@ impl Assessment {
         }
     }
 
+    #[boxed]
     async fn probe_writes(&mut self, config: Config) {
         let all: Vec<NodeId> = self.datanodes().map(|datanode| datanode.node).collect();
         // A failure that another finding explains is not worth its timeout.

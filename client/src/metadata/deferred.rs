@@ -35,6 +35,7 @@ use tracing::debug;
 use types::InodeId;
 
 use super::{Answer, Metadata, Scope};
+use crate::boxed;
 use crate::model::error::Fault;
 use crate::model::place::Place;
 use crate::model::wire;
@@ -254,6 +255,7 @@ impl Deferral {
     }
 
     /// Commits all changes so far. Fails, once, if a change of this inode was lost, or another that no sync has reported.
+    #[boxed(Sync)]
     pub(crate) async fn sync(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
         let last = self.state().queue.last_change();
         self.flush(metadata, last).await?;

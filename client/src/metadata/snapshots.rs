@@ -17,6 +17,7 @@ use proto::v1::reply::Result as Reply;
 use types::{Code, InodeId, SNAPSHOT_DIRECTORY, SessionId};
 
 use super::{Answer, Metadata, Scope, follow};
+use crate::boxed;
 use crate::model::error::{Fault, broken};
 use crate::model::snapshot::{LIST_BIT, SNAPSHOT_BIT, is_in_snapshot, snapshots_of};
 pub(crate) use numbers::SnapshotInodes;
@@ -180,6 +181,7 @@ async fn read(metadata: &Metadata, past: &PastPlace, op: Op) -> Result<Answer, F
 }
 
 /// Sends a query to a snapshot, and gives the inodes of its reply their own numbers.
+#[boxed(Sync)]
 pub(crate) async fn query_snapshot(
     metadata: &Metadata,
     snapshot: v1::SnapshotRef,

@@ -5,6 +5,7 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 
 use super::{Found, key, show};
+use crate::boxed;
 use crate::client::Client;
 use crate::files::reader::FileReader;
 use crate::metadata::{Metadata, Scope};
@@ -68,6 +69,7 @@ pub(super) fn request(client: &Client, bucket: &str, key: &[u8], (length, with_p
     v1::OpenKey { bucket, key: key::to_path(key), length, with_parts, reader, ..Default::default() }
 }
 
+#[boxed(Sync)]
 pub(super) async fn ask_for(client: &Client, request: v1::OpenKey) -> Result<v1::Object, Fault> {
     match client.0.metadata.call(Op::OpenKey(request), Scope::Read).await?.0 {
         v1::reply::Result::Object(object) => Ok(*object),

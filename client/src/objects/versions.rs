@@ -8,6 +8,7 @@ use types::versioning::{ObjectLock, Retention, Versioning};
 use types::{ByteSize, Code, Timestamp, VersionId};
 
 use super::{Bucket, Condition, Found, ListKeys, MAX_KEYS, ObjectReader, Objects, Stored, key, reader, show};
+use crate::boxed;
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::{Error, Fault, broken};
 use crate::model::storage_class::class_name;
@@ -282,6 +283,7 @@ impl Objects {
             .map_err(|fault| Error::new("list the versions in", bucket, fault))
     }
 
+    #[boxed(Sync)]
     async fn collect_versions(
         &self,
         bucket: &str,

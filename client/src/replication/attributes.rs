@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use types::{Code, InodeId};
 
 use super::progress::TransferProgress;
+use crate::boxed;
 use crate::client::Client;
 use crate::model::attributes::{Attributes, Kind};
 use crate::model::error::Error;
@@ -26,6 +27,7 @@ pub(super) async fn make_writable(client: &Client, inode: InodeId, known: &Attri
 }
 
 /// Changes the attributes of `copy` that differ from those of `original`.
+#[boxed(Sync)]
 pub(super) async fn synchronize(
     (source, original): (&Client, &Attributes),
     (target, mut copy): (&Client, Attributes),

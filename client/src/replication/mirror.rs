@@ -12,6 +12,7 @@ use types::{Code, InodeId, Path};
 use super::content::ContentCopier;
 use super::progress::TransferProgress;
 use super::{PENDING_PREFIX, lock, refusal, restore, timed_snapshot, transfer};
+use crate::boxed;
 use crate::client::Client;
 use crate::files::difference::EntryChange;
 use crate::model::error::Error;
@@ -125,6 +126,7 @@ impl Mirror {
         Box::pin(lock::exclusively(&self.target, self.target_directory, &self.target_path, progress, round)).await
     }
 
+    #[boxed]
     async fn run(&self, options: MirrorOptions, progress: &TransferProgress) -> Result<MirrorRound, Error> {
         let (originals, copies) =
             (list(&self.source, self.source_directory).await?, list(&self.target, self.target_directory).await?);

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use types::{Code, InodeId, Name, SnapshotId};
 
 use super::{EntryCursor, attributes, name};
+use crate::boxed;
 use crate::client::Client;
 use crate::model::attributes::Attributes;
 use crate::model::error::Error;
@@ -50,6 +51,7 @@ impl<'a> Staging<'a> {
     }
 
     /// Removes the directory. Hard links go first: a removed tree is freed later, which would change the files that remain.
+    #[boxed(Sync)]
     pub(super) async fn remove(&self) -> Result<(), Error> {
         let mut open = vec![EntryCursor::new(self.client, self.inode)];
         while let Some(cursor) = open.last_mut() {

@@ -17,6 +17,7 @@ use types::{Code, InodeId, Name, Path};
 use super::content::ContentCopier;
 use super::staging::Staging;
 use super::{CONCURRENT_FILES, attributes, name};
+use crate::boxed;
 use crate::files::difference::{ChangedEntry, EntryChange};
 use crate::metadata::{Metadata, snapshots};
 use crate::model::attributes::{Attributes, Kind};
@@ -75,6 +76,7 @@ pub(super) async fn apply(
 }
 
 impl Transfer<'_> {
+    #[boxed]
     async fn apply_page(&self, pass: Pass, changes: Vec<EntryChange>) -> Result<(), Error> {
         let is_independent = |change: &EntryChange| {
             !matches!(pass, Pass::Attach) || change.after.as_ref().is_none_or(|after| is_independent(&after.attributes))

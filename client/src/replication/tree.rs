@@ -7,6 +7,7 @@ use types::{InodeId, Name};
 use super::content::ContentCopier;
 use super::transfer::{Transfer, is_independent};
 use super::{CONCURRENT_FILES, EntryCursor, attributes, next_pair};
+use crate::boxed;
 use crate::model::attributes::{Attributes, Entry, Kind};
 use crate::model::error::Error;
 use crate::model::options::{MkdirOptions, NodeOptions};
@@ -27,6 +28,7 @@ type EntryPair = (Entry, Option<Attributes>);
 
 impl<'a> Transfer<'a> {
     /// Makes a directory of the target equal to one of a snapshot.
+    #[boxed]
     pub(super) async fn copy_tree(&self, original: Attributes, copy: InodeId) -> Result<(), Error> {
         let mut open = vec![self.open_directory(original, None, copy).await?];
         while !open.is_empty() {

@@ -9,6 +9,7 @@ use types::{Code, Timestamp};
 
 use super::BufferedFile;
 use crate::actor::Actor;
+use crate::boxed;
 use crate::cache::Ticket;
 use crate::dirty;
 use crate::error::Error;
@@ -49,6 +50,7 @@ impl BufferedFile {
         Ok(buffer.freeze())
     }
 
+    #[boxed]
     async fn read_stored(&self, offset: u64, length: u32) -> Result<Bytes, Error> {
         let mut map = self.block_map(false).await?;
         loop {

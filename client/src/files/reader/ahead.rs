@@ -16,6 +16,7 @@ use transfer::frame::MAX_DATA;
 use super::blocks::OpenFile;
 use super::range::Range;
 use crate::blocks::memory::Part;
+use crate::boxed;
 use crate::model::error::Fault;
 
 /// Parts that are asked for at the same time, if there is room for as many.
@@ -101,6 +102,7 @@ impl Ahead {
     }
 
     /// The next bytes; none at the end. Of no use after an error.
+    #[boxed(Sync)]
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
         // The other half is for the piece that the application still holds.
         self.plan.limit(self.file.client.0.config.read_ahead.get().min(self.memory.bytes() as u64 / 2));

@@ -11,6 +11,7 @@ use transfer::{ASKED_AFTER, Read, ReadError, Reader};
 use types::{BlockOffset, ByteSize, Code};
 
 use crate::blocks::datanode::{Class, DataConnection, LinkError, Pool, UnderWay};
+use crate::boxed;
 use crate::client::Client;
 use crate::model::wire::{LocatedBlock, Replica};
 
@@ -52,6 +53,7 @@ pub(super) struct ReadRange {
 }
 
 /// Reads a whole replica over the network. Returns the reason of a failure.
+#[boxed(Sync)]
 pub(crate) async fn read_replica(client: &Client, block: LocatedBlock, replica: Replica) -> Result<Vec<u8>, String> {
     let (pool, range) = (Arc::clone(&client.0.datanodes), ReadRange { offset: 0, length: block.length });
     let content = async {

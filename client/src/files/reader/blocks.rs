@@ -10,6 +10,7 @@ use proto::v1;
 
 use super::map::{ContentVersion, ExtentCache, MAX_PAGE, MapPage, Piece};
 use super::near::LocalReplicas;
+use crate::boxed;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
@@ -37,6 +38,7 @@ pub(super) struct OpenFile {
 
 impl OpenFile {
     /// Opens a file. If it is being written, its open block is read up to the offset `flushed` of the file.
+    #[boxed(Sync)]
     pub(super) async fn open(client: Client, place: &Place, flushed: u64) -> Result<Self, Fault> {
         let mut opened = ask(&client, wire::place(place), 0, MAX_PAGE).await?;
         let mut attributes = opened.attributes.take().ok_or_else(|| broken("an open file has no attributes"))?;
@@ -127,6 +129,7 @@ impl OpenFile {
         Ok(())
     }
 
+    #[boxed(Sync)]
     async fn fetch(&self, offset: u64, length: u64) -> Result<MapPage, Fault> {
         // The namenode returns the open block only for a range with committed bytes.
         let from = self.committed.map_or(offset, |committed| offset.min(committed - 1));

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use super::attempt::replica_length;
 use super::blocks::ask;
 use super::range::REFRESHES;
+use crate::boxed;
 use crate::client::Client;
 use crate::model::attributes::Attributes;
 use crate::model::error::Fault;
@@ -18,6 +19,7 @@ use crate::model::wire::{self, LocatedBlock};
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns a length that covers every flush which ended before `file` was read.
+#[boxed(Sync)]
 pub(crate) async fn flushed_length(client: &Client, file: &Attributes) -> Result<u64, Fault> {
     let is_growing = file.writing && !is_in_snapshot(file.inode);
     // The first flush of a block is always committed, so later ones lie in the block of the last committed byte.

@@ -12,6 +12,7 @@ use tracing::debug;
 use super::blocks::OpenFile;
 use super::map::Piece;
 use super::range::Range;
+use crate::boxed;
 use crate::model::error::Fault;
 use crate::model::wire::LocatedBlock;
 
@@ -81,6 +82,7 @@ impl MergedRead<'_> {
 }
 
 /// Fills `buffer` with the bytes at `offset`. The range must be within the file.
+#[boxed]
 pub(super) async fn read(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {
     if !is_fragmented(file, offset, offset + buffer.len() as u64).await? {
         return read_in_order(file, offset, buffer).await;
@@ -90,6 +92,7 @@ pub(super) async fn read(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -
 }
 
 /// Returns the bytes `offset..end`. The range must be within the file.
+#[boxed]
 pub(super) async fn read_bytes(file: &Arc<OpenFile>, offset: u64, end: u64) -> Result<Bytes, Fault> {
     let length = (end - offset) as usize;
     if is_fragmented(file, offset, end).await? {

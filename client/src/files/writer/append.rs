@@ -10,6 +10,7 @@ use types::Code;
 
 use super::file::{FileTask, Naming};
 use super::{OpenedFile, Running, run};
+use crate::boxed;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::Fault;
@@ -74,6 +75,7 @@ async fn inline(client: &Client, attributes: &crate::model::attributes::Attribut
 }
 
 /// Takes a file from its writer, and waits until it is closed.
+#[boxed(Sync)]
 pub(crate) async fn recover(client: &Client, place: &Place, force: bool) -> Result<(), Fault> {
     let deadline = Instant::now() + client.0.config.op_timeout;
     while !start_recovery(client, place, force).await? {

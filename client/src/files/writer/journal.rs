@@ -19,6 +19,7 @@ use types::{BlockId, Code, InodeId, NodeId, SessionId, Timestamp};
 
 use super::StoredBlock;
 use super::pipeline::{FileFacts, Pipeline, PipelineError};
+use crate::boxed;
 use crate::client::Client;
 use crate::files::content::{Edit, write_extents};
 use crate::metadata::journals::JournalRegistration;
@@ -103,6 +104,7 @@ async fn open(client: &Client, inode: InodeId) -> Result<FileJournal, Fault> {
     }
 }
 
+#[boxed]
 async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<FileJournal, PipelineError> {
     let metadata = &client.0.metadata;
     let registration = metadata.watching().journals.register(inode);
@@ -165,6 +167,7 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
 }
 
 /// Syncs the queued records until the queue is closed. Records that arrive during a sync share the next one.
+#[boxed]
 async fn send_records(
     mut pipeline: Pipeline,
     mut records: mpsc::UnboundedReceiver<Bytes>,
@@ -277,6 +280,7 @@ impl FileJournal {
         self.end(true).await
     }
 
+    #[boxed(Sync)]
     async fn end(&self, replay: bool) -> Result<(), Error> {
         self.sender().queue = None;
         // A datanode that is left with an unfinished replica reports a lost writer.

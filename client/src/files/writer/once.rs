@@ -12,6 +12,7 @@ use types::{ByteSize, Code, NodeId};
 use super::file::{NO_TARGETS, SETUPS, setups_within};
 use super::pipeline::{FileFacts, FinishedBlock, Pipeline, PipelineError};
 use super::spares::{AllocatedBlock, allocate_one};
+use crate::boxed;
 use crate::client::Client;
 use crate::files::reader;
 use crate::model::error::Fault;
@@ -48,6 +49,7 @@ impl StoredBlock {
 }
 
 /// Writes a block of these bytes, at least one and at most [`MAX_BLOCK`].
+#[boxed]
 pub(crate) async fn store(
     client: &Client,
     data: Vec<Bytes>,
@@ -97,6 +99,7 @@ pub(crate) async fn store(
 /// Stores a test block durably on a datanode other than `exclude`, reads it, and gives it back. Returns the reason of a failure.
 ///
 /// It succeeds without a write if the leader has no target, which is reported otherwise.
+#[boxed]
 pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), String> {
     let taken = match allocate_one(client, exclude).await {
         Ok(Some(taken)) => taken,

@@ -18,6 +18,7 @@ use types::{Code, NodeId, SessionId};
 
 use super::file::{NO_TARGETS, TARGETS_WITHIN};
 use crate::blocks::preallocated::{Spare, Spares, State};
+use crate::boxed;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::Fault;
@@ -81,6 +82,7 @@ impl Spares {
     }
 
     /// A block for a file that wants these copies, on none of the nodes in `exclude`.
+    #[boxed(Sync)]
     pub(crate) async fn take(
         &self,
         client: &Client,
