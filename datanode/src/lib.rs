@@ -54,6 +54,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use async_recursion::async_recursion as boxed;
 use prometheus_client::registry::Registry;
 use tls::{Acceptor, NodeAddress};
 use tokio::sync::{Notify, watch};
@@ -114,6 +115,7 @@ pub struct Datanode {
 
 impl Datanode {
     /// Opens the volumes, serves, and begins to report. What happens is counted, and shown by `registry`.
+    #[boxed]
     pub async fn start(config: Config, registry: &mut Registry) -> Result<Self, StartError> {
         config.check().map_err(StartError::Config)?;
         erasure::self_test().map_err(StartError::SelfTest)?;

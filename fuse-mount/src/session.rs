@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use client::{Client, User};
 use fuser::{MountOption, Session, SessionACL};
 use rustix::mount::UnmountFlags;
@@ -64,6 +65,7 @@ pub struct Mount {
 impl Mount {
     /// Mounts on `point`, a directory of this machine. What a mount daemon left there that is gone is taken away first.
     /// Must be called on a runtime, which then serves it.
+    #[boxed]
     pub async fn new(client: Client, point: &Path, options: Options) -> Result<Self, MountError> {
         let client = client.with_op_timeout(options.timeout);
         let root = client.stat(&options.subdir).await?;

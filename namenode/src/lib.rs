@@ -42,6 +42,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use prometheus_client::registry::Registry;
 use tls::NodeAddress;
 use tokio::runtime::Handle as Runtime;
@@ -113,6 +114,7 @@ pub struct Namenode {
 impl Namenode {
     /// Opens the stores in the directory of `config` and serves at this member's address. What happens is counted,
     /// and shown by `registry`.
+    #[boxed]
     pub async fn start(config: Config, registry: &mut Registry) -> Result<Self, StartError> {
         config.check().map_err(StartError::Config)?;
         let identity =

@@ -1,5 +1,6 @@
 //! The gRPC server on a Unix socket.
 
+use async_recursion::async_recursion as boxed;
 use tokio::net::UnixListener;
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;
@@ -12,6 +13,7 @@ use crate::proto::identity_server::IdentityServer;
 use crate::proto::node_server::NodeServer;
 
 /// Serves the driver `name` with the given services. Any call can be repeated, so the future may be dropped at any time.
+#[boxed]
 pub async fn serve(
     listener: UnixListener,
     name: String,

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use client::Client;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -48,6 +49,7 @@ pub struct Gateway {
 
 impl Gateway {
     /// Connects to the cluster and begins to serve. The user of `config` must be allowed to act for the gateway's clients.
+    #[boxed]
     pub async fn start(settings: Settings, config: client::Config) -> Result<Self, StartError> {
         settings.check().map_err(StartError::Settings)?;
         let key = SigningKey::load(&settings.key_file)?;

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use client::Client;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -57,6 +58,7 @@ pub struct Server {
 
 impl Server {
     /// Opens the exports and listens. Closing `client` releases whatever a failed start has locked.
+    #[boxed]
     pub async fn start(client: &Client, settings: ServerSettings) -> Result<Self, ServerError> {
         let ServerSettings { path, listen, read_only, wait, timeout, tls, authenticates_clients } = settings;
         let authenticates_clients = authenticates_clients && tls.is_some();
@@ -99,6 +101,7 @@ impl Server {
         }
     }
 
+    #[boxed]
     async fn accept(&self, connections: &TaskTracker, stop: &CancellationToken) {
         loop {
             let (stream, refusal): (Connection, _) = match self.listener.accept().await {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use access_keys::{SealingKey, SecretError};
+use async_recursion::async_recursion as boxed;
 use client::{Client, MkdirOptions, User};
 use http_listener::{ServerCertificate, TlsError};
 use s3s::config::{S3Config, StaticConfigProvider};
@@ -76,6 +77,7 @@ pub struct Gateway {
 impl Gateway {
     /// Connects to the cluster and begins to serve. The client's own user is not used: a gateway speaks for the users of
     /// its access keys, and so is the superuser's.
+    #[boxed]
     pub async fn start(settings: Settings, config: client::Config) -> Result<Self, Error> {
         settings.check()?;
         let certificate = settings.tls.as_ref().map(ServerCertificate::open).transpose()?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access_keys::{SealingKey, SecretError};
+use async_recursion::async_recursion as boxed;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
@@ -80,6 +81,7 @@ pub struct HttpServer {
 impl HttpServer {
     /// Listens, if the settings say where, and answers until it is closed. `stop` closes it too; what the role has running
     /// for it ends by that.
+    #[boxed]
     pub async fn open(settings: &Settings, role: Role, stop: CancellationToken) -> Result<Option<Self>, Error> {
         settings.check().map_err(Error::Config)?;
         let Some(address) = settings.listen else { return Ok(None) };
