@@ -21,9 +21,21 @@ search_operations() {
     done
 }
 
+# `make test` runs only the program of the newest release beside this version.
+test_release() {
+    scripts/released.sh "$1" &&
+        ASHLAR_TEST_RELEASE=$1 cargo nextest run --workspace --locked --ignore-rust-version --test upgrade --test mount \
+            -E 'binary(=upgrade) | test(/^(delegations|journal)::/)'
+}
+
 step "tools" scripts/tools.sh nextest cluster mount hdfs_programs packaging
 step "build" scripts/binary.sh
 [ "$step_status" -eq 0 ] || finish_steps
+
+for release in integration-tests/released/*/; do
+    commit=$(basename "$release")
+    [ "$commit" = "$(<integration-tests/released/NEWEST)" ] || step "release $commit" test_release "$commit"
+done
 
 # Another range of seeds in each run. A failure prints its seed.
 first_seed=$((RANDOM * 100000))

@@ -47,6 +47,10 @@ pub async fn put(address: SocketAddr, path: &str, headers: &[(&str, &str)], body
     send(address, "PUT", path, headers, body).await
 }
 
+pub async fn delete(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Result<Answer> {
+    send(address, "DELETE", path, headers, &[]).await
+}
+
 async fn send(address: SocketAddr, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
     let mut head = format!("{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n");
     for (name, value) in headers {

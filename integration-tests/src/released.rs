@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 /// A released commit. `released/README.md` describes what is kept of each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +16,23 @@ pub struct Release {
 impl Release {
     pub const V0_1: Self = Self { commit: "978d528", level: 1 };
     pub const V0_2: Self = Self { commit: "4af501f", level: 2 };
-    pub const ALL: [Self; 2] = [Self::V0_1, Self::V0_2];
+    pub const V0_3: Self = Self { commit: "daa8924", level: 3 };
+    pub const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
+    pub const NEWEST: Self = Self::ALL[Self::ALL.len() - 1];
+
+    /// Returns the release whose program runs beside this version: the commit in `ASHLAR_TEST_RELEASE`, or else the newest.
+    ///
+    /// One run uses one program, so that further releases do not make it longer. `make test-long` repeats it for the others.
+    pub fn under_test() -> Result<Self> {
+        let Some(commit) = std::env::var_os("ASHLAR_TEST_RELEASE") else { return Ok(Self::NEWEST) };
+        let release = Self::ALL.into_iter().find(|release| commit == release.commit);
+        release.with_context(|| format!("ASHLAR_TEST_RELEASE: {} is not a released commit", commit.display()))
+    }
+
+    /// Returns the later of two releases, for a test of something that `first` introduced.
+    pub const fn at_least(self, first: Self) -> Self {
+        if self.level < first.level { first } else { self }
+    }
 
     /// Returns the path of a file in the directory of this release.
     pub fn file(self, name: &str) -> PathBuf {
@@ -41,6 +57,7 @@ fn every_release_directory_is_listed() -> Result<()> {
         let is_listed = Release::ALL.iter().any(|release| path.ends_with(release.commit));
         ensure!(is_listed || !path.is_dir(), "{} is not in Release::ALL", path.display());
     }
+    ensure!(include_str!("../released/NEWEST").trim_end() == Release::NEWEST.commit, "released/NEWEST is outdated");
     Ok(())
 }
 
@@ -48,4 +65,16 @@ fn every_release_directory_is_listed() -> Result<()> {
 fn every_level_below_the_highest_has_a_release() {
     let released: Vec<u32> = Release::ALL.iter().map(|release| release.level).collect();
     assert!((1..types::ClusterLevel::HIGHEST.get()).all(|level| released.contains(&level)), "{released:?}");
+}
+
+#[test]
+fn documented_levels_name_their_commits() {
+    let page = include_str!("../../docs/formats/levels.md");
+    let commit_of = |level: u32| {
+        let row = page.lines().find(|line| line.starts_with(&format!("| {level} |")))?;
+        row.split('|').nth(3).map(str::trim)
+    };
+    for release in Release::ALL {
+        assert_eq!(commit_of(release.level), Some(release.commit));
+    }
 }

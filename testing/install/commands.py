@@ -6,6 +6,8 @@ import subprocess
 from pathlib import Path
 
 CHECKOUT = Path(__file__).parents[2]
+RELEASED = CHECKOUT / "integration-tests/released"
+LAST_RELEASE = (RELEASED / "NEWEST").read_text().strip()
 TOOLS = Path.home() / ".cache/ashlar/tools"
 ASHLAR = os.environ.get("ASHLAR", "")
 

@@ -9,11 +9,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from commands import ASHLAR, CHECKOUT, TOOLS, blocks, run
+from commands import ASHLAR, CHECKOUT, LAST_RELEASE, TOOLS, blocks, run
 from stores import wait_until
 
 PAGE = "docs/operations/install.md"
-LAST_RELEASE = "4af501f"
 # Packing is not what is tested, and takes long.
 os.environ["DPKG_DEB_COMPRESSOR_TYPE"] = "none"
 
@@ -110,12 +109,10 @@ def test_upgrade_from_the_last_release_keeps_data_and_running_servers(machine, t
     (source := tmp_path / "release").mkdir()
     run("sh", "-c", f"git -C {CHECKOUT} archive {LAST_RELEASE} packaging docs/operations CHANGELOG.md | tar -x", cwd=source)
     run(source / "packaging/deb.sh", run(CHECKOUT / "scripts/released.sh", LAST_RELEASE).strip(), machine.root / "old")
-    (machine.root / "old/setup").write_text(blocks(source / "packaging/README.md", "Packages")[0].rpartition("ashlar admin status")[0])
-    admin = "sudo ashlar admin --config /etc/ashlar/client.toml"
     with machine.booted():
-        machine.shell("sudo apt-get install --yes /old/ashlar_*.deb && sudo bash -e /old/setup")
-        machine.shell(f"until {admin} status; do sleep 1; done")
-        machine.shell("head -c 3M /dev/urandom >large && sudo ashlar fs --config /etc/ashlar/client.toml put large /large")
+        machine.shell("sudo apt-get install --yes /old/ashlar_*.deb")
+        machine.shell(blocks(source / PAGE, "A cluster on one host")[0])
+        machine.shell("head -c 3M /dev/urandom >large && sudo ashlar fs put large /large")
         processes = "sudo systemctl show --property=MainPID 'ashlar-*' | sort"
         before = machine.shell(processes)
         assert "until you restart them" in machine.follow("Debian package")

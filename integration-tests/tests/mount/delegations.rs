@@ -242,14 +242,12 @@ async fn followers_objects_and_the_released_program_see_deferred_changes() -> Re
         holders.push(defer_in(&cluster, member).await?);
         reader.stat(client::Path::parse(format!("/{member}/new").as_bytes())?).await?;
 
-        for release in Release::ALL {
-            let (program, directory) = (release.binary()?, format!("{}-{member}", release.commit));
-            holders.push(defer_in(&cluster, &directory).await?);
-            let mut stat = Command::new(program);
-            stat.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(",")).env("ASHLAR_READ_FROM", "any");
-            let output = stat.args(["fs", "stat", &format!("/{directory}/new")]).output()?;
-            ensure!(output.status.success(), "{output:?}");
-        }
+        let directory = format!("released-{member}");
+        holders.push(defer_in(&cluster, &directory).await?);
+        let mut stat = Command::new(Release::under_test()?.binary()?);
+        stat.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(",")).env("ASHLAR_READ_FROM", "any");
+        let output = stat.args(["fs", "stat", &format!("/{directory}/new")]).output()?;
+        ensure!(output.status.success(), "{output:?}");
     }
     let objects = cluster.client().await?.objects();
     objects.create_bucket("bucket", &client::Path::parse(b"/bucket")?, 0o755).await?;

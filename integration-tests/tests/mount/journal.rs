@@ -76,12 +76,11 @@ async fn every_client_sees_synced_writes() -> Result<()> {
     file.check(&cat(&cluster, "/d/mount")?)?;
     drop(file);
 
-    for release in Release::ALL {
-        let mut cat = Command::new(release.binary()?);
-        let file = journaled(&cluster, &mount, release.commit).await?;
-        cat.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(","));
-        file.check(&cat.args(["fs", "cat", &format!("/d/{}", release.commit)]).output()?.stdout)?;
-    }
+    let mut released = Command::new(Release::under_test()?.binary()?);
+    let file = journaled(&cluster, &mount, "released").await?;
+    released.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(","));
+    file.check(&released.args(["fs", "cat", "/d/released"]).output()?.stdout)?;
+    drop(file);
 
     let directory = client::Path::parse(b"/d")?;
     cluster.client().await?.objects().create_bucket("bucket", &directory, 0o755).await?;

@@ -130,7 +130,7 @@ pub(crate) async fn block_port(world: &mut World) -> Result<()> {
 
 /// A datanode is started with a program that does not support the level of the cluster.
 pub(crate) async fn old_program(world: &mut World) -> Result<()> {
-    let (datanode, program) = (world.any_datanode(), Release::V0_2.binary()?);
+    let (datanode, program) = (world.any_datanode(), Release::NEWEST.binary()?);
     world.cluster.stop(datanode).await?;
     world.cluster.spawn_with(datanode, &program, &[])?;
     world.out.insert(datanode);

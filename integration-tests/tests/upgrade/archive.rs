@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, Release, host_address, until};
+use integration_tests::{Cluster, Options, Release, binary, host_address, until};
 use serde_json::Value;
 use walkdir::WalkDir;
 
@@ -13,19 +13,24 @@ use crate::object_gateway::S3Client;
 use crate::web_routes::Servers;
 
 pub(crate) const NAMENODES: [&str; 3] = ["nn1", "nn2", "nn3"];
-pub(crate) const DATANODES: [&str; 4] = ["dn1", "dn2", "dn3", "dn4"];
+const DATANODES: [&str; 5] = ["dn1", "dn2", "dn3", "dn4", "dn5"];
 /// The nodes that run the second program where two are mixed.
 const SECOND: [&str; 3] = ["nn2", "dn2", "dn4"];
 
 const ACCESS_KEY: &str = "GOLDENROOTKEY";
 const SECRET_KEY: &str = "golden-secret-of-root-for-tests-only";
-/// The port of the gateway, counted from that of the first namenode.
-const GATEWAY_OFFSET: u16 = 20;
+/// The ports of the gateways, counted from that of the first namenode.
+const S3_OFFSET: u16 = 20;
+const HDFS_OFFSET: u16 = 21;
 
 /// The data directories and configuration files of a released cluster.
 #[derive(Debug)]
 pub(crate) struct Archive {
     pub(crate) release: Release,
+    /// The datanodes that are part of the cluster.
+    pub(crate) datanodes: &'static [&'static str],
+    /// A bucket that takes new objects.
+    pub(crate) bucket: &'static str,
     /// The loopback address that replaces 127.0.0.1 in its files.
     address: String,
     /// The port of the first namenode.
@@ -35,13 +40,19 @@ pub(crate) struct Archive {
 impl Archive {
     /// `host` must differ between the tests of this binary.
     pub(crate) fn new(release: Release, host: usize) -> Self {
-        let first_port = if release == Release::V0_1 { 22000 } else { 23000 };
-        Self { release, address: host_address(host), first_port }
+        let (first_port, datanodes, bucket) = match release {
+            Release::V0_1 => (22000, 4, "golden"),
+            Release::V0_2 => (23000, 4, "golden"),
+            Release::V0_3 => (24000, 5, "versions"),
+            _ => panic!("the archive of {release:?} is not described"),
+        };
+        Self { release, datanodes: &DATANODES[..datanodes], bucket, address: host_address(host), first_port }
     }
 
     /// Unpacks it. No node runs yet.
     pub(crate) fn unpack(&self, program: &Path) -> Result<Cluster> {
-        let options = Options { datanodes: DATANODES.len(), program: Some(program.to_owned()), ..Options::default() };
+        let options =
+            Options { datanodes: self.datanodes.len(), program: Some(program.to_owned()), ..Options::default() };
         Cluster::prepared(options, |root| self.extract(root))
     }
 
@@ -68,11 +79,37 @@ impl Archive {
         for name in SECOND {
             cluster.install(name, second);
         }
-        for name in NAMENODES.into_iter().chain(DATANODES).chain(["s3"]) {
+        for name in NAMENODES.iter().chain(self.datanodes).chain(&["s3"]) {
             cluster.spawn(name)?;
         }
-        until_settled(&cluster).await?;
+        self.until_settled(&cluster).await?;
+        if self.release == Release::V0_3 {
+            // The first request for this file makes the leader replay the write journal of a dead mount.
+            cluster.ashlar(&["fs", "stat", "/journal/file"])?;
+            self.until_settled(&cluster).await?;
+        }
         Ok(cluster)
+    }
+
+    /// Opens it with this version, and raises it to the highest level.
+    pub(crate) async fn open_finalized(&self) -> Result<Cluster> {
+        let cluster = self.open(binary(), binary()).await?;
+        // The leader refuses until it has heard from every node.
+        until("the upgrade is finalized", async || Ok(cluster.ashlar(&["admin", "upgrade", "finalize"]).is_ok()))
+            .await?;
+        Ok(cluster)
+    }
+
+    /// Waits until all datanodes are alive and all blocks are scanned. An archive is never healthy: each has faults on purpose.
+    pub(crate) async fn until_settled(&self, cluster: &Cluster) -> Result<()> {
+        until("every datanode is alive and every block is scanned", async || {
+            let output = cluster.ashlar_raw(&["admin", "status", "--json"]);
+            let status: Value = serde_json::from_slice(&output.stdout)?;
+            let is_scanned = status["redundancy"]["scanned_blocks"] == status["blocks"];
+            let has_counted_stripes = self.release.level < 3 || status["erasure_coding"]["stripes"][0].is_object();
+            Ok(status["datanodes"]["alive"] == self.datanodes.len() && is_scanned && has_counted_stripes)
+        })
+        .await
     }
 
     /// Returns the RPC address of a namenode, counted from 0.
@@ -81,7 +118,12 @@ impl Archive {
     }
 
     fn gateway(&self) -> Result<SocketAddr> {
-        Ok(format!("{}:{}", self.address, self.first_port + GATEWAY_OFFSET).parse()?)
+        Ok(format!("{}:{}", self.address, self.first_port + S3_OFFSET).parse()?)
+    }
+
+    /// Returns the address of the process `hdfs`, which archives have from 0.3.0 on.
+    pub(crate) fn hdfs_gateway(&self) -> Result<SocketAddr> {
+        Ok(format!("{}:{}", self.address, self.first_port + HDFS_OFFSET).parse()?)
     }
 
     pub(crate) fn s3_client(&self) -> Result<S3Client> {
@@ -92,15 +134,4 @@ impl Archive {
         let (namenode, datanode) = (cluster.web_address("nn1")?, cluster.web_address("dn1")?);
         Ok(Servers { namenode, datanode, gateway: self.gateway()? })
     }
-}
-
-/// Waits until all datanodes are alive and all blocks are scanned. An archive is never healthy: one file lacks replicas on purpose.
-pub(crate) async fn until_settled(cluster: &Cluster) -> Result<()> {
-    until("every datanode is alive and every block is scanned", async || {
-        let output = cluster.ashlar_raw(&["admin", "status", "--json"]);
-        let status: Value = serde_json::from_slice(&output.stdout)?;
-        let is_scanned = status["redundancy"]["scanned_blocks"] == status["blocks"];
-        Ok(status["datanodes"]["alive"] == DATANODES.len() && is_scanned)
-    })
-    .await
 }

@@ -10,6 +10,8 @@ use serde_json::Value;
 
 use crate::archive::Archive;
 
+type Settings = BTreeMap<String, Value>;
+
 /// The values of settings that have a choice.
 const CHOICES: [(&str, &str, &[&str]); 6] = [
     ("namenode", "client.read_from", &["leader", "any"]),
@@ -20,16 +22,26 @@ const CHOICES: [(&str, &str, &[&str]); 6] = [
     ("namenode", "namenode.placement", &["two-racks", "spread"]),
 ];
 
-/// Copies the settings of a role into the unpacked archive of the release, whose key files they name.
-fn place(release: Release, role: &str, root: &Path) -> Result<PathBuf> {
+/// Returns the settings of a role in a release. Their paths lead into its unpacked archive at `root`.
+fn released(release: Release, role: &str, root: &Path) -> Result<Settings> {
     let text = std::fs::read_to_string(release.file("configuration").join(role).with_extension("toml"))?;
+    let setting = |line: &str| {
+        let (key, value) = line.split_once(" = ").context("a key and its value")?;
+        Ok((key.to_owned(), serde_json::from_str(value)?))
+    };
+    text.replace("/srv/ashlar", root.to_str().context("a plain name")?).lines().map(setting).collect()
+}
+
+/// Writes the configuration file of a role.
+fn write(settings: &Settings, role: &str, root: &Path) -> Result<PathBuf> {
     let file = root.join(format!("all-{role}.toml"));
-    std::fs::write(&file, text.replace("/srv/ashlar", root.to_str().context("a plain name")?))?;
+    let lines = settings.iter().map(|(key, value)| Ok(format!("{key} = {}\n", toml::Value::try_from(value)?)));
+    std::fs::write(&file, lines.collect::<Result<String>>()?)?;
     Ok(file)
 }
 
 /// The settings of a file, with one of them replaced.
-fn read(file: &Path, replaced: Option<&str>) -> Result<BTreeMap<String, Value>> {
+fn read(file: &Path, replaced: Option<&str>) -> Result<Settings> {
     let mut command = Command::new(binary());
     command
         .args(["admin", "check-config", "--no-files", "--json"])
@@ -50,15 +62,14 @@ fn settings_of_all_releases_are_read_with_the_same_values() -> Result<()> {
 
 fn compare_settings(release: Release) -> Result<()> {
     let archive = Archive::new(release, 108).unpack(binary())?;
-    for role in ["namenode", "datanode", "s3"] {
-        let file = place(release, role, &archive.root())?;
-        let found = read(&file, None)?;
-        for line in std::fs::read_to_string(&file)?.lines() {
-            let (key, value) = line.split_once(" = ").context("a key and its value")?;
-            let value: Value = serde_json::from_str(value)?;
+    let root = archive.root();
+    for role in ["namenode", "datanode", "s3"].into_iter().chain((release.level >= 3).then_some("hdfs")) {
+        let settings = released(release, role, &root)?;
+        let found = read(&write(&settings, role, &root)?, None)?;
+        for (key, value) in &settings {
             // One with a better name is shown by that, and accepted by the old one.
             ensure!(
-                found.get(key).is_none_or(|found| *found == value),
+                found.get(key).is_none_or(|found| found == value),
                 "{role}: {key} was {value} and is {}",
                 found[key]
             );
@@ -70,8 +81,9 @@ fn compare_settings(release: Release) -> Result<()> {
 #[test]
 fn choices_of_all_releases_are_accepted() -> Result<()> {
     let archive = Archive::new(Release::V0_2, 109).unpack(binary())?;
+    let root = archive.root();
     for (role, key, values) in CHOICES {
-        let file = place(Release::V0_2, role, &archive.root())?;
+        let file = write(&released(Release::V0_2, role, &root)?, role, &root)?;
         for value in values {
             let found = read(&file, Some(&format!("{key}={value}")))?;
             ensure!(found.get(key).is_none_or(|found| found == value), "{key}: {value} is read as {}", found[key]);

@@ -1,7 +1,8 @@
-//! Released programs do not know stripes, and read coded files through the datanodes that decode them.
+//! Released programs read coded files through the datanodes that decode them, even if they do not know stripes.
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::thrasher::{fast_coding, stripes_in};
@@ -36,20 +37,18 @@ fn two_data_homes(cluster: &Cluster) -> Result<Option<Vec<String>>> {
     Ok(Some(homes.filter_map(|datanode| Some(datanode["host"].as_str()?.to_owned())).take(2).collect()))
 }
 
-fn releases_read_all(cluster: &Cluster) -> Result<()> {
-    for release in Release::ALL {
-        let program = release.binary()?;
-        for (name, content) in files() {
-            let output = cluster.command_of(&program).args(["fs", "cat", &format!("/{name}")]).output()?;
-            let error = String::from_utf8_lossy(&output.stderr);
-            ensure!(output.status.success() && output.stdout == content, "{release:?} reading /{name}: {error}");
-        }
+fn reads_all(cluster: &Cluster, program: &Path) -> Result<()> {
+    for (name, content) in files() {
+        let output = cluster.command_of(program).args(["fs", "cat", &format!("/{name}")]).output()?;
+        let error = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success() && output.stdout == content, "reading /{name}: {error}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn released_programs_read_coded_files_with_two_hosts_dead() -> Result<()> {
+    let program = Release::under_test()?.binary()?;
     let options = Options { namenodes: 1, datanodes: 5, ..Options::default() }.fast_repair();
     let mut cluster = Cluster::start(fast_coding(options).with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")).await?;
     let local = cluster.root().join("upload");
@@ -61,23 +60,21 @@ async fn released_programs_read_coded_files_with_two_hosts_dead() -> Result<()> 
     let victims = until_some("a stripe has one replica of each block", async || two_data_homes(&cluster)).await?;
     // A rebuild would make decoding unnecessary.
     cluster.shell("ashlar admin job pause coding && ashlar admin job pause repair")?;
-    releases_read_all(&cluster).context("with all hosts")?;
+    reads_all(&cluster, &program).context("with all hosts")?;
 
     victims.iter().try_for_each(|datanode| cluster.kill(datanode))?;
-    releases_read_all(&cluster).context("right after the loss")?;
+    reads_all(&cluster, &program).context("right after the loss")?;
     let has_no_margin =
         |line: &Value| line["block"]["stripe"]["decodable"] == true && line["block"]["stripe"]["margin"] == 0;
     until("the hosts count as dead", async || Ok(blocks(&cluster)?.iter().any(has_no_margin))).await?;
-    releases_read_all(&cluster).context("with two dead hosts")?;
+    reads_all(&cluster, &program).context("with two dead hosts")?;
 
     if !skipped("released mounts on coded files", &[no_mounts_here()]) {
-        for release in Release::ALL {
-            let mount = Mounted::start_with(&cluster, &release.binary()?, &[])?;
-            for (name, content) in files() {
-                ensure!(fs::read(mount.path().join(&name))? == content, "the mount of {release:?} reading /{name}");
-            }
-            mount.finish().await?;
+        let mount = Mounted::start_with(&cluster, &program, &[])?;
+        for (name, content) in files() {
+            ensure!(fs::read(mount.path().join(&name))? == content, "the mount reading /{name}");
         }
+        mount.finish().await?;
     }
     cluster.finish(&[]).await
 }

@@ -12,21 +12,35 @@ use crate::archive::{Archive, NAMENODES};
 use crate::inventory::Observer;
 use crate::manifest::{Manifest, compare, ensure_same, lines, released};
 use crate::web_routes::routes;
-use crate::{level_2, rows};
+use crate::{hdfs, level_2, level_3, rows};
 
 async fn everything(archive: &Archive, cluster: &Cluster, program: &Path) -> Result<Manifest> {
-    let observer = Observer { cluster, program, member: None };
+    let observer = Observer::new(cluster, program);
     let client = archive.s3_client()?;
-    let mut found = observer.files()?;
+    let mut found = observer.files("/")?;
     if archive.release.level >= 2 {
-        // This archive has no audit log for the routes of nn1 to show. The leader logs the reads that this inventory is denied.
+        // These archives have no audit log for the routes of nn1 to show. The leader logs the requests that it denies.
         cluster.lead("nn1").await?;
-        found.extend(level_2::inventory(&observer)?);
+        archive.until_settled(cluster).await?;
+        let mut denied = cluster.command_of(program);
+        denied.env("ASHLAR_CLIENT__USER__UID", "20001").env("ASHLAR_CLIENT__USER__GID", "20001");
+        let denied = denied.args(["fs", "chmod", "777", "/"]).output()?;
+        ensure!(!denied.status.success(), "an ordinary user has changed the root directory");
+        found.extend(observer.level_and_tasks()?);
     }
     found.extend(observer.administration()?);
     found.extend(client.objects(&observer).await?);
     found.extend(observer.outputs(archive.release)?);
     found.extend(routes(archive.http_servers(cluster)?, client.access_key, client.secret_key).await?);
+    match archive.release {
+        Release::V0_2 => found.extend(level_2::client_files(&observer)?),
+        Release::V0_3 => {
+            found.extend(level_3::inventory(&observer, &client).await?);
+            found.extend(hdfs::inventory(archive, &observer).await?);
+            level_3::remove_unstable(&mut found);
+        }
+        _ => {}
+    }
     Ok(found)
 }
 
@@ -48,24 +62,26 @@ async fn nothing_differs(archive: &Archive, first: &Path, second: &Path) -> Resu
     }
     for (name, index) in NAMENODES.into_iter().zip(0..) {
         let member = archive.namenode(index);
-        let found = Observer { cluster: &cluster, program: first, member: Some(&member) }.names()?;
+        let found = Observer { cluster: &cluster, program: first, member: Some(&member) }.names("/")?;
         different.extend(compare(names.clone(), &found).into_iter().map(|line| format!("{name}: {line}")));
     }
     ensure_same(&different)?;
     for program in programs {
-        let observer = Observer { cluster: &cluster, program, member: None };
-        if archive.release == Release::V0_1 {
-            resume_abandoned_files(&observer).await?;
-        } else {
-            level_2::verify_replicas(&observer)?;
-            level_2::write_through_delegation(&observer).await?;
+        let observer = Observer::new(&cluster, program);
+        match archive.release {
+            Release::V0_1 => resume_abandoned_files(&observer).await?,
+            Release::V0_2 => {
+                observer.verify_replicas(&["/blocks/waits-for-repair"])?;
+                level_2::write_through_delegation(&observer).await?;
+            }
+            _ => observer.verify_replicas(&[])?,
         }
         observer.store_and_read("/new")?;
     }
-    if archive.release.level >= 2 {
+    if archive.release == Release::V0_2 {
         level_2::resume_repair(&cluster).await?;
     }
-    archive.s3_client()?.put("/golden/new.txt", b"stored through the gateway").await?;
+    archive.s3_client()?.put(&format!("/{}/new.txt", archive.bucket), b"stored through the gateway").await?;
     rows::are_equal_on_all_namenodes(&mut cluster, &NAMENODES).await?;
     cluster.finish(&[]).await
 }
@@ -85,12 +101,6 @@ async fn resume_abandoned_files(observer: &Observer<'_>) -> Result<()> {
     observer.run(&["fs", "recover", "-f", "/blocks/being-written"]).map(drop)
 }
 
-async fn nothing_differs_while_mixed(archive: &Archive) -> Result<()> {
-    let released = archive.release.binary()?;
-    nothing_differs(archive, binary(), &released).await.context("most nodes run this version")?;
-    nothing_differs(archive, &released, binary()).await.context("most nodes run the release")
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_0_1_is_unchanged() -> Result<()> {
     nothing_differs(&Archive::new(Release::V0_1, 101), binary(), binary()).await
@@ -102,20 +112,23 @@ async fn data_of_0_2_is_unchanged() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_mixed_with_0_1_shows_the_same_data() -> Result<()> {
-    nothing_differs_while_mixed(&Archive::new(Release::V0_1, 103)).await
+async fn data_of_0_3_is_unchanged() -> Result<()> {
+    nothing_differs(&Archive::new(Release::V0_3, 103), binary(), binary()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_mixed_with_0_2_shows_the_same_data() -> Result<()> {
-    nothing_differs_while_mixed(&Archive::new(Release::V0_2, 104)).await
+async fn mixed_cluster_shows_the_same_data() -> Result<()> {
+    let archive = Archive::new(Release::under_test()?, 104);
+    let released = archive.release.binary()?;
+    nothing_differs(&archive, binary(), &released).await.context("most nodes run this version")?;
+    nothing_differs(&archive, &released, binary()).await.context("most nodes run the release")
 }
 
 /// Writes `manifest.jsonl` of the newest release, with the program of that release.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "it is run when a release is added"]
 async fn write_the_manifest() -> Result<()> {
-    let [.., newest] = Release::ALL;
+    let newest = Release::NEWEST;
     let (archive, program) = (Archive::new(newest, 105), newest.binary()?);
     let cluster = archive.open(&program, &program).await?;
     std::fs::write(newest.file("manifest.jsonl"), lines(&everything(&archive, &cluster, &program).await?)?)?;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, Release};
@@ -22,10 +23,9 @@ pub(crate) struct Observer<'a> {
 }
 
 /// Commands whose JSON scripts read: here by its keys alone, because the values are of the moment.
-const OUTPUTS: [&[&str]; 11] = [
+const OUTPUTS: [&[&str]; 10] = [
     &["fs", "du", "/"],
     &["object", "ls"],
-    &["object", "ls", "golden"],
     &["admin", "status"],
     &["admin", "doctor"],
     &["admin", "report"],
@@ -36,10 +36,15 @@ const OUTPUTS: [&[&str]; 11] = [
     &["admin", "user", "show", "alice"],
 ];
 /// Further ones, about what only the archive of 0.1.0 holds.
-const OUTPUTS_OF_0_1: [&[&str]; 3] =
-    [&["fs", "quota", "/bounded"], &["fs", "ttl", "get", "/aging"], &["object", "stat", "golden/plain.txt"]];
+const OUTPUTS_OF_0_1: [&[&str]; 4] = [
+    &["object", "ls", "golden"],
+    &["fs", "quota", "/bounded"],
+    &["fs", "ttl", "get", "/aging"],
+    &["object", "stat", "golden/plain.txt"],
+];
 /// Further ones, which are new in 0.2.0 or about what only its archive holds.
-const OUTPUTS_OF_0_2: [&[&str]; 6] = [
+const OUTPUTS_OF_0_2: [&[&str]; 7] = [
+    &["object", "ls", "golden"],
     &["fs", "quota", "/"],
     &["object", "stat", "golden/record.txt"],
     &["admin", "job", "tasks"],
@@ -47,12 +52,39 @@ const OUTPUTS_OF_0_2: [&[&str]; 6] = [
     &["admin", "supergroup"],
     &["admin", "upgrade", "status"],
 ];
+/// Further ones, which are new or have more keys in 0.3.0.
+const OUTPUTS_OF_0_3: [&[&str]; 13] = [
+    &["fs", "df"],
+    &["fs", "du", "--snapshots", "/snap"],
+    &["fs", "quota", "/bounded"],
+    &["fs", "stat", "/coded/large/1"],
+    &["object", "ls", "versions"],
+    &["object", "stat", "locked/compliance"],
+    &["admin", "class", "ls"],
+    &["admin", "job", "tasks"],
+    &["admin", "ok-to-stop", "nn3"],
+    &["admin", "policy", "ls", "--path", "/classes/fast"],
+    &["admin", "safemode", "get"],
+    &["admin", "session", "ls"],
+    &["admin", "upgrade", "status"],
+];
 
-impl Observer<'_> {
+impl<'a> Observer<'a> {
+    pub(crate) const fn new(cluster: &'a Cluster, program: &'a Path) -> Self {
+        Self { cluster, program, member: None }
+    }
+
+    /// Returns a command that runs the program as uid 0.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = self.cluster.command_of(self.program);
+        command.env("ASHLAR_CLIENT__USER__UID", "0").env("ASHLAR_CLIENT__USER__GID", "0");
+        command
+    }
+
     /// Runs a command; its output. That something in the cluster is not well is no failure.
     pub(crate) fn run<S: AsRef<OsStr>>(&self, arguments: &[S]) -> Result<Vec<u8>> {
-        let mut command = self.cluster.command_of(self.program);
-        command.env("ASHLAR_CLIENT__USER__UID", "0").env("ASHLAR_CLIENT__USER__GID", "0").args(arguments);
+        let mut command = self.command();
+        command.args(arguments);
         if let Some(member) = self.member {
             command.args(["--cluster", member, "--read-from", "any"]);
         }
@@ -74,7 +106,7 @@ impl Observer<'_> {
         Ok(())
     }
 
-    fn list(&self, arguments: &[&str]) -> Result<Vec<Map<String, Value>>> {
+    pub(crate) fn list(&self, arguments: &[&str]) -> Result<Vec<Map<String, Value>>> {
         let objects = self.json(arguments)?;
         let objects = objects.as_array().with_context(|| format!("{arguments:?} prints a list"))?;
         objects.iter().map(|object| object.as_object().cloned().context("of objects")).collect()
@@ -87,10 +119,10 @@ impl Observer<'_> {
         Ok(lines.into_iter().skip(head).filter(|line| !line.is_empty()).collect())
     }
 
-    /// Each name in the tree with its attributes.
-    pub(crate) fn names(&self) -> Result<Manifest> {
+    /// Each name in a tree with its attributes.
+    pub(crate) fn names(&self, top: &str) -> Result<Manifest> {
         let mut found = Manifest::new();
-        for mut entry in [self.list(&["fs", "stat", "/"])?, self.list(&["fs", "ls", "-R", "/"])?].concat() {
+        for mut entry in [self.list(&["fs", "stat", top])?, self.list(&["fs", "ls", "-R", top])?].concat() {
             let path = entry.remove("path").context("an entry has a path")?;
             insert(&mut found, "path", &path, entry);
         }
@@ -98,8 +130,8 @@ impl Observer<'_> {
     }
 
     /// The same with contents, extended attributes and access control lists.
-    pub(crate) fn files(&self) -> Result<Manifest> {
-        let mut found = self.names()?;
+    pub(crate) fn files(&self, top: &str) -> Result<Manifest> {
+        let mut found = self.names(top)?;
         for ((_, name), entry) in &mut found {
             let path = match entry["path_hex"].as_str() {
                 Some(bytes) => OsString::from_vec(hex::decode(bytes)?),
@@ -137,21 +169,48 @@ impl Observer<'_> {
                 insert(&mut found, what, &name, entry);
             }
         }
-        let some = |value: &Value, keys: &[&str]| -> Map<String, Value> {
-            keys.iter().map(|key| ((*key).to_owned(), value[*key].clone())).collect()
-        };
         for node in self.json(&["admin", "report"])?["datanodes"].as_array().context("a list")? {
-            insert(&mut found, "datanode", &node["host"], some(node, &["node", "rack", "replicas", "service"]));
+            insert(&mut found, "datanode", &node["host"], select(node, &["node", "rack", "replicas", "service"]));
         }
         for member in self.json(&["admin", "raft", "status"])?["members"].as_array().context("a list")? {
-            insert(&mut found, "namenode", &member["node"], some(member, &["voter"]));
+            insert(&mut found, "namenode", &member["node"], select(member, &["voter"]));
         }
         let status = self.json(&["admin", "status"])?;
-        insert(&mut found, "cluster", &status["cluster"], some(&status, &["files", "directories", "bytes", "blocks"]));
+        insert(
+            &mut found,
+            "cluster",
+            &status["cluster"],
+            select(&status, &["files", "directories", "bytes", "blocks"]),
+        );
         let group = String::from_utf8(self.run(&["admin", "supergroup"])?)?;
         insert(&mut found, "setting", &"supergroup".into(), Map::from_iter([("says".to_owned(), group.trim().into())]));
         insert(&mut found, "fsck", &"/".into(), self.damage()?);
         Ok(found)
+    }
+
+    /// Returns the cluster level and the paused tasks, which programs report from 0.2.0 on.
+    pub(crate) fn level_and_tasks(&self) -> Result<Manifest> {
+        let mut found = Manifest::new();
+        insert(
+            &mut found,
+            "setting",
+            &"level".into(),
+            select(&self.json(&["admin", "upgrade", "status"])?, &["level"]),
+        );
+        for task in self.list(&["admin", "job", "tasks"])? {
+            if let Some(Value::Object(pause)) = task.get("pause") {
+                insert(&mut found, "paused task", &task["name"], pause.clone());
+            }
+        }
+        Ok(found)
+    }
+
+    /// Reads every replica, because a reader hides a bad one by taking another. Only these files may be damaged.
+    pub(crate) fn verify_replicas(&self, expected: &[&str]) -> Result<()> {
+        let report = String::from_utf8(self.run(&["admin", "fsck", "--verify"])?)?;
+        let damaged = report.lines().filter(|line| line.starts_with('/')).filter_map(|line| line.split(':').next());
+        ensure!(damaged.eq(expected.iter().copied()), "{report}");
+        Ok(())
     }
 
     /// Which files are damaged and how. The sentences around it are for people, and may change.
@@ -169,13 +228,22 @@ impl Observer<'_> {
     /// The keys of what commands print with `--json`.
     pub(crate) fn outputs(&self, release: Release) -> Result<Manifest> {
         let mut found = Manifest::new();
-        let further: &[_] = if release == Release::V0_1 { &OUTPUTS_OF_0_1 } else { &OUTPUTS_OF_0_2 };
+        let further: &[_] = match release {
+            Release::V0_1 => &OUTPUTS_OF_0_1,
+            Release::V0_2 => &OUTPUTS_OF_0_2,
+            _ => &OUTPUTS_OF_0_3,
+        };
         for arguments in OUTPUTS.iter().chain(further) {
             let keys = keys(&self.json(arguments)?);
             insert(&mut found, "output", &arguments.join(" ").into(), Map::from_iter([("keys".to_owned(), keys)]));
         }
         Ok(found)
     }
+}
+
+/// Returns some of the members of an object.
+pub(crate) fn select(object: &Value, keys: &[&str]) -> Map<String, Value> {
+    keys.iter().map(|key| ((*key).to_owned(), object[*key].clone())).collect()
 }
 
 pub(crate) fn hash(bytes: &[u8]) -> String {

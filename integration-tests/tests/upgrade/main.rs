@@ -1,16 +1,23 @@
 //! What versions promise each other: stored data opens, programs and clients work together, interfaces stay.
 
 mod archive;
+mod backup;
 mod command_line;
 mod configuration;
+mod csi;
 mod erasure_coding;
 mod golden;
+mod hdfs;
+mod hdfs_client;
 mod inventory;
 mod level_2;
+mod level_3;
 mod load;
 mod manifest;
+mod nbd;
 mod object_gateway;
 mod rolling;
 mod rows;
+mod server;
 mod snapshots;
 mod web_routes;

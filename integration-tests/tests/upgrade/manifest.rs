@@ -117,6 +117,15 @@ pub(crate) fn compare(mut wanted: Manifest, found: &Manifest) -> Vec<String> {
     different
 }
 
+/// Fails unless `found` has exactly the entries of these kinds that the release had. Other kinds are ignored.
+pub(crate) fn ensure_unchanged(release: Release, kinds: &[&str], mut found: Manifest) -> Result<()> {
+    let mut wanted = released(release)?;
+    for manifest in [&mut wanted, &mut found] {
+        manifest.retain(|(what, _), _| kinds.contains(&what.as_str()));
+    }
+    ensure_same(&compare(wanted, &found))
+}
+
 /// Fails with the lines of [`compare`], if there are any.
 pub(crate) fn ensure_same(different: &[String]) -> Result<()> {
     ensure!(different.is_empty(), "{} differences:\n{}", different.len(), different.join("\n"));

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, bail, ensure};
-use integration_tests::http::{Answer, get, head, put};
+use integration_tests::http::{Answer, delete, get, head, put};
 use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::Event;
@@ -27,7 +27,7 @@ const SETTINGS: [&str; 9] = [
 ];
 
 /// Headers that were given with an object, or follow from it.
-const HEADERS: [&str; 11] = [
+const HEADERS: [&str; 14] = [
     "cache-control",
     "content-disposition",
     "content-encoding",
@@ -37,9 +37,13 @@ const HEADERS: [&str; 11] = [
     "etag",
     "expires",
     "last-modified",
+    "x-amz-expiration",
     "x-amz-mp-parts-count",
+    "x-amz-storage-class",
     "x-amz-tagging-count",
+    "x-amz-version-id",
 ];
+const HEADER_PREFIXES: [&str; 3] = ["x-amz-checksum-", "x-amz-meta-", "x-amz-object-lock-"];
 
 /// A client of a gateway.
 #[derive(Debug, Clone, Copy)]
@@ -53,12 +57,11 @@ impl S3Client {
     /// Everything that the gateway serves; the command line lists the uploads.
     pub(crate) async fn objects(&self, observer: &Observer<'_>) -> Result<Manifest> {
         let mut found = Manifest::new();
-        let buckets = document(&self.get("/", &[]).await?.text())?;
-        for bucket in listed(&buckets["Buckets"]["Bucket"]) {
-            let bucket = bucket["Name"].as_str().context("a bucket has a name")?;
+        for bucket in self.buckets().await? {
+            let bucket = bucket.as_str();
             let mut settings = Map::new();
             for setting in SETTINGS {
-                settings.insert(setting.to_owned(), self.setting(&format!("/{bucket}"), setting).await?);
+                settings.insert(setting.to_owned(), self.setting(&format!("/{bucket}"), &[(setting, "")]).await?);
             }
             insert(&mut found, "bucket", &bucket.into(), settings);
             for upload in listed(&observer.json(&["object", "multipart", "ls", bucket])?) {
@@ -71,32 +74,64 @@ impl S3Client {
             let objects = document(&self.get(&format!("/{bucket}"), &[("list-type", "2")]).await?.text())?;
             for object in listed(&objects["Contents"]) {
                 let path = format!("/{bucket}/{}", object["Key"].as_str().context("an object has a key")?);
-                let object = self.object(&path).await?;
+                let object = self.object(&path, &[]).await?;
                 insert(&mut found, "object", &path.into(), object);
             }
         }
         Ok(found)
     }
 
-    async fn object(&self, path: &str) -> Result<Map<String, Value>> {
-        let head = self.send("HEAD", path, &[], b"").await?;
-        let kept = |name: &str| {
-            HEADERS.contains(&name) || name.starts_with("x-amz-meta-") || name.starts_with("x-amz-checksum-")
-        };
+    /// Returns the versions and delete markers of all buckets, and the rules that retain or expire them.
+    pub(crate) async fn versions(&self) -> Result<Manifest> {
+        let mut found = Manifest::new();
+        for bucket in self.buckets().await? {
+            let path = format!("/{bucket}");
+            let mut rules = Map::new();
+            for setting in ["lifecycle", "object-lock"] {
+                rules.insert(setting.to_owned(), self.setting(&path, &[(setting, "")]).await?);
+            }
+            insert(&mut found, "bucket rules", &bucket.into(), rules);
+            let listing = document(&self.get(&path, &[("versions", "")]).await?.text())?;
+            for (what, element) in [("version", "Version"), ("delete marker", "DeleteMarker")] {
+                for version in listed(&listing[element]) {
+                    let path = format!("{path}/{}", version["Key"].as_str().context("a version has a key")?);
+                    let id = version["VersionId"].as_str().context("a version has an id")?;
+                    let mut entry = version.as_object().context("an object")?.clone();
+                    if what == "version" {
+                        entry.extend(self.object(&path, &[("versionId", id)]).await?);
+                    }
+                    insert(&mut found, what, &format!("{path}?versionId={id}").into(), entry);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    async fn buckets(&self) -> Result<Vec<String>> {
+        let listing = document(&self.get("/", &[]).await?.text())?;
+        let name = |bucket: &Value| Some(bucket["Name"].as_str()?.to_owned());
+        listed(&listing["Buckets"]["Bucket"]).iter().map(|bucket| name(bucket).context("a bucket has a name")).collect()
+    }
+
+    /// Returns the headers, content and tags of an object, or of the version that `query` selects.
+    async fn object(&self, path: &str, query: &[(&str, &str)]) -> Result<Map<String, Value>> {
+        let head = self.send("HEAD", path, query, b"").await?;
+        let kept =
+            |name: &str| HEADERS.contains(&name) || HEADER_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         let headers: Map<_, _> = head
             .headers()
             .filter(|(name, _)| kept(name))
             .map(|(name, value)| (name.to_owned(), value.into()))
             .collect();
-        let content = hash(&self.get(path, &[]).await?.body);
-        let tagging = self.setting(path, "tagging").await?;
+        let content = hash(&self.get(path, query).await?.body);
+        let tagging = self.setting(path, &[&[("tagging", "")], query].concat()).await?;
         let object = json!({"status": head.status, "headers": headers, "sha256": content, "tagging": tagging});
         object.as_object().cloned().context("an object")
     }
 
     /// A document that belongs to a bucket or an object; its error code if there is none.
-    async fn setting(&self, path: &str, name: &str) -> Result<Value> {
-        let answer = self.get(path, &[(name, "")]).await?;
+    async fn setting(&self, path: &str, query: &[(&str, &str)]) -> Result<Value> {
+        let answer = self.get(path, query).await?;
         let text = answer.text();
         let says = if text.starts_with('{') { serde_json::from_str(&text)? } else { document(&text)? };
         let says = if answer.status == 200 { says } else { says["Code"].clone() };
@@ -142,6 +177,7 @@ impl S3Client {
         let headers: Vec<_> = headers[1..].iter().copied().chain([("authorization", authorization.as_str())]).collect();
         match method {
             "HEAD" => head(self.gateway, &target, &headers).await,
+            "DELETE" => delete(self.gateway, &target, &headers).await,
             "PUT" => put(self.gateway, &target, &headers, body).await,
             _ => get(self.gateway, &target, &headers).await,
         }

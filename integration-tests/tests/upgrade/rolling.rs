@@ -1,4 +1,4 @@
-//! A cluster of each release is upgraded, taken back, upgraded again and finalized, by the commands of `docs/operations/upgrade.md`
+//! A cluster of a release is upgraded, taken back, upgraded again and finalized, by the commands of `docs/operations/upgrade.md`
 //! and with clients of both versions at work.
 
 use std::net::SocketAddr;
@@ -179,17 +179,8 @@ async fn the_old_program_is_refused(cluster: &mut Cluster, old: &Path) -> Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn upgrade_from_0_1_and_rollback_disturb_no_client() -> Result<()> {
-    upgrade_and_roll_back(Release::V0_1, 110).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn upgrade_from_0_2_and_rollback_disturb_no_client() -> Result<()> {
-    upgrade_and_roll_back(Release::V0_2, 111).await
-}
-
-/// `gateway_host` must differ between the tests of this binary.
-async fn upgrade_and_roll_back(release: Release, gateway_host: usize) -> Result<()> {
+async fn upgrade_and_rollback_disturb_no_client() -> Result<()> {
+    let release = Release::under_test()?;
     let (old, new) = (&*release.binary()?, binary());
     let options = Options { program: Some(old.to_owned()), ..Options::default() };
     // A namenode that was away for a moment has missed more than the others keep of the log.
@@ -197,7 +188,7 @@ async fn upgrade_and_roll_back(release: Release, gateway_host: usize) -> Result<
         .fast_repair()
         .with("ASHLAR_NAMENODE__LOG_KEEP", "4KiB")
         .with("ASHLAR_NAMENODE__FLUSH_INTERVAL", "200ms");
-    let gateway = format!("s3.listen={}:9000", host_address(gateway_host));
+    let gateway = format!("s3.listen={}:9000", host_address(110));
     let mut cluster = Cluster::start(options.set("s3", gateway)).await?;
     cluster.spawn("s3")?;
     for command in commands("Before")? {

@@ -1,4 +1,4 @@
-//! Released mounts and gateways do not know snapshots or versions, and cannot damage them.
+//! Released mounts and gateways cannot damage snapshots or versions, even if they do not know them.
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
@@ -15,58 +15,50 @@ async fn released_mounts_work_beside_snapshots() -> Result<()> {
     if skipped("released mounts beside snapshots", &[no_mounts_here()]) {
         return Ok(());
     }
-    for release in Release::ALL {
-        let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-        cluster.ashlar(&["fs", "mkdir", "-p", "/data/sub"])?;
-        cluster.shell("ASHLAR_CLIENT__USER__UID=0 ASHLAR_CLIENT__USER__GID=0 ashlar fs snapshot allow /data")?;
-        let mount = Mounted::start_with(&cluster, &release.binary()?, &[])?;
-        let (data, content) = (mount.path().join("data"), Pattern(1).bytes(0, 3 << 20));
-        fs::write(data.join("sub/large"), &content)?;
-        fs::write(data.join("small"), "text")?;
-        cluster.ashlar(&["fs", "snapshot", "create", "/data", "one"])?;
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    cluster.ashlar(&["fs", "mkdir", "-p", "/data/sub"])?;
+    cluster.shell("ASHLAR_CLIENT__USER__UID=0 ASHLAR_CLIENT__USER__GID=0 ashlar fs snapshot allow /data")?;
+    let mount = Mounted::start_with(&cluster, &Release::under_test()?.binary()?, &[])?;
+    let (data, content) = (mount.path().join("data"), Pattern(1).bytes(0, 3 << 20));
+    fs::write(data.join("sub/large"), &content)?;
+    fs::write(data.join("small"), "text")?;
+    cluster.ashlar(&["fs", "snapshot", "create", "/data", "one"])?;
 
-        fs::File::options().write(true).open(data.join("sub/large"))?.write_all_at(b"changed", 4096)?;
-        fs::rename(data.join("sub"), data.join("moved"))?;
-        fs::remove_file(data.join("small"))?;
-        ensure!(&fs::read(data.join("moved/large"))?[4096..4103] == b"changed" && fs::read_dir(&data)?.count() == 1);
-        mount.finish().await?;
-        ensure!(cluster.ashlar_raw(&["fs", "cat", "/data/.snapshot/one/sub/large"]).stdout == content, "{release:?}");
-        ensure!(cluster.ashlar(&["fs", "cat", "/data/.snapshot/one/small"])? == "text");
-        cluster.finish(&[]).await?;
-    }
-    Ok(())
+    fs::File::options().write(true).open(data.join("sub/large"))?.write_all_at(b"changed", 4096)?;
+    fs::rename(data.join("sub"), data.join("moved"))?;
+    fs::remove_file(data.join("small"))?;
+    ensure!(&fs::read(data.join("moved/large"))?[4096..4103] == b"changed" && fs::read_dir(&data)?.count() == 1);
+    mount.finish().await?;
+    ensure!(cluster.ashlar_raw(&["fs", "cat", "/data/.snapshot/one/sub/large"]).stdout == content);
+    ensure!(cluster.ashlar(&["fs", "cat", "/data/.snapshot/one/small"])? == "text");
+    cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn released_gateways_work_beside_snapshots_and_versions() -> Result<()> {
-    for (release, host) in Release::ALL.into_iter().zip(120..) {
-        let archive = Archive::new(release, host);
-        let (mut cluster, s3) = (archive.open(binary(), binary()).await?, archive.s3_client()?);
-        // The leader refuses until it has heard from every node.
-        until("the upgrade is finalized", async || Ok(cluster.ashlar(&["admin", "upgrade", "finalize"]).is_ok()))
-            .await?;
-        for (query, body) in [(&[][..], &b""[..]), (&[("versioning", "")], VERSIONING)] {
-            let answer = s3.send("PUT", "/history", query, body).await?;
-            ensure!(answer.status == 200, "{query:?}: {}", answer.text());
-        }
-        s3.put("/history/key", b"first").await?;
-        cluster.shell(
-            "export ASHLAR_CLIENT__USER__UID=0 ASHLAR_CLIENT__USER__GID=0; \
-             ashlar fs snapshot allow /s3/history && ashlar fs snapshot create /s3/history one",
-        )?;
-
-        cluster.stop("s3").await?;
-        cluster.spawn_with("s3", &release.binary()?, &[])?;
-        s3.put("/history/key", b"second").await?;
-
-        cluster.stop("s3").await?;
-        cluster.spawn("s3")?;
-        ensure!(s3.get("/history/.snapshot/one/key", &[]).await?.text() == "first");
-        let versions = s3.get("/history", &[("versions", "")]).await?.text();
-        ensure!(versions.matches("<Version>").count() == 2, "{versions}");
-        cluster.finish(&[]).await?;
+    let archive = Archive::new(Release::under_test()?, 120);
+    let mut cluster = archive.open_finalized().await?;
+    let s3 = archive.s3_client()?;
+    for (query, body) in [(&[][..], &b""[..]), (&[("versioning", "")], VERSIONING)] {
+        let answer = s3.send("PUT", "/history", query, body).await?;
+        ensure!(answer.status == 200, "{query:?}: {}", answer.text());
     }
-    Ok(())
+    s3.put("/history/key", b"first").await?;
+    cluster.shell(
+        "export ASHLAR_CLIENT__USER__UID=0 ASHLAR_CLIENT__USER__GID=0; \
+             ashlar fs snapshot allow /s3/history && ashlar fs snapshot create /s3/history one",
+    )?;
+
+    cluster.stop("s3").await?;
+    cluster.spawn_with("s3", &archive.release.binary()?, &[])?;
+    s3.put("/history/key", b"second").await?;
+
+    cluster.stop("s3").await?;
+    cluster.spawn("s3")?;
+    ensure!(s3.get("/history/.snapshot/one/key", &[]).await?.text() == "first");
+    let versions = s3.get("/history", &[("versions", "")]).await?.text();
+    ensure!(versions.matches("<Version>").count() == 2, "{versions}");
+    cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -98,14 +90,11 @@ async fn versioning_and_snapshots_are_refused_below_level_3() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn released_namenodes_count_as_having_no_snapshots() -> Result<()> {
-    for release in Release::ALL {
-        let options = Options { namenodes: 1, datanodes: 1, program: Some(release.binary()?), ..Options::default() };
-        let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
-        let has_figure = |space: String| space.split_whitespace().nth(2) == Some("0");
-        until("df shows no snapshots", async || Ok(cluster.ashlar(&["fs", "df", "--bytes"]).is_ok_and(has_figure)))
-            .await?;
-        until("the doctor finds nothing", async || Ok(cluster.ashlar(&["admin", "doctor"]).is_ok())).await?;
-        cluster.finish(&[]).await?;
-    }
-    Ok(())
+    let release = Release::under_test()?;
+    let options = Options { namenodes: 1, datanodes: 1, program: Some(release.binary()?), ..Options::default() };
+    let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let has_figure = |space: String| space.split_whitespace().nth(2) == Some("0");
+    until("df shows no snapshots", async || Ok(cluster.ashlar(&["fs", "df", "--bytes"]).is_ok_and(has_figure))).await?;
+    until("the doctor finds nothing", async || Ok(cluster.ashlar(&["admin", "doctor"]).is_ok())).await?;
+    cluster.finish(&[]).await
 }

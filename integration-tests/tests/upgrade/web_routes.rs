@@ -37,6 +37,20 @@ const SITE: [&str; 19] = [
     "/sign-in",
 ];
 
+const WEBHDFS: [&str; 11] = [
+    "/?op=GETALLSTORAGEPOLICY",
+    "/?op=GETHOMEDIRECTORY",
+    "/absent?op=GETFILESTATUS",
+    "/blocks/plain?op=GETFILECHECKSUM",
+    "/blocks/plain?op=GETFILESTATUS",
+    "/blocks/plain?op=OPEN",
+    "/bounded?op=GETCONTENTSUMMARY",
+    "/classes/fast?op=GETSTORAGEPOLICY",
+    "/snap/attributes?op=GETACLSTATUS",
+    "/snap/attributes?op=GETXATTRS",
+    "/snap?op=LISTSTATUS",
+];
+
 /// Forms, which are refused when they are empty.
 const FORMS: [&str; 4] = ["/jobs", "/make-directory", "/upload", "/sign-out"];
 
@@ -73,6 +87,20 @@ pub(crate) async fn routes(servers: Servers, access_key: &str, secret_key: &str)
     for path in FORMS {
         let answer = post(namenode, path, &[form[0], ("cookie", &cookie)], b"").await?;
         add(&mut found, &format!("namenode POST {path}"), &answer)?;
+    }
+    Ok(found)
+}
+
+/// Requests the routes of an HDFS gateway.
+pub(crate) async fn hdfs_routes(gateway: SocketAddr) -> Result<Manifest> {
+    let mut found = Manifest::new();
+    for path in GATEWAY {
+        add(&mut found, &format!("hdfs GET {path}"), &get(gateway, path, &[]).await?)?;
+    }
+    for operation in WEBHDFS {
+        let path = format!("/webhdfs/v1{operation}");
+        let answer = get(gateway, &format!("{path}&user.name=root"), &[]).await?;
+        add(&mut found, &format!("hdfs GET {path}"), &answer)?;
     }
     Ok(found)
 }

@@ -17,7 +17,7 @@ impl ClusterLevel {
     /// The level of release 0.1.0, and of every node that does not report one.
     pub const FIRST: Self = Self(1);
     /// The highest level that this program supports. It supports all below, too.
-    pub const HIGHEST: Self = Self(3);
+    pub const HIGHEST: Self = Self(4);
 
     pub const fn new(level: u32) -> Self {
         Self(level)

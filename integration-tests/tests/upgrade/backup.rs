@@ -1,0 +1,84 @@
+//! The backup in the archive of a release is restored by this version, after all namenodes are lost.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use integration_tests::{Cluster, Release, binary};
+
+use crate::archive::{Archive, NAMENODES};
+use crate::inventory::Observer;
+use crate::manifest::{Manifest, compare, ensure_same, ensure_unchanged, released};
+use crate::{level_2, level_3};
+
+/// The kinds of manifest entries that no restore may change.
+const RESTORED: [&str; 6] = ["path", "trash", "removed", "user", "access key", "paused task"];
+/// Further ones in the archive of 0.3.0.
+const RESTORED_OF_0_3: [&str; 3] = ["bucket", "object", "upload"];
+/// Directories of that archive with files that were not fully committed when the backup was taken.
+const UNCOMMITTED: [&str; 2] = ["/hdfs", "/journal"];
+
+async fn restore(archive: &Archive) -> Result<Cluster> {
+    let mut cluster = archive.unpack(binary())?;
+    let root = cluster.root();
+    for name in NAMENODES {
+        fs::remove_dir_all(root.join(name))?;
+    }
+    let mut restore = cluster.command();
+    let restored = restore.args(["restore", "-c", "node-nn1.toml", "metadata.backup"]).current_dir(&root).output()?;
+    ensure!(restored.status.success(), "{restored:?}");
+    for name in ["nn1"].iter().chain(archive.datanodes) {
+        cluster.spawn(name)?;
+    }
+    archive.until_settled(&cluster).await?;
+    Ok(cluster)
+}
+
+fn inventory(observer: &Observer<'_>) -> Result<Manifest> {
+    let mut found = observer.files("/")?;
+    found.extend(observer.administration()?);
+    found.extend(observer.level_and_tasks()?);
+    Ok(found)
+}
+
+async fn write_and_finish(cluster: Cluster) -> Result<()> {
+    let observer = Observer::new(&cluster, binary());
+    observer.run(&["admin", "safemode", "leave"])?;
+    observer.store_and_read("/new")?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_of_0_2_is_restored() -> Result<()> {
+    let cluster = restore(&Archive::new(Release::V0_2, 106)).await?;
+    let observer = Observer::new(&cluster, binary());
+    let mut found = inventory(&observer)?;
+    found.extend(level_2::client_files(&observer)?);
+    ensure_unchanged(Release::V0_2, &[&RESTORED[..], &["client file"]].concat(), found)?;
+    write_and_finish(cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_of_0_3_is_restored() -> Result<()> {
+    let archive = Archive::new(Release::V0_3, 111);
+    let mut cluster = restore(&archive).await?;
+    cluster.spawn("s3")?;
+    let observer = Observer::new(&cluster, binary());
+    let s3 = archive.s3_client()?;
+    let mut found = inventory(&observer)?;
+    found.extend(s3.objects(&observer).await?);
+    found.extend(level_3::inventory(&observer, &s3).await?);
+
+    let kinds = [&RESTORED[..], &RESTORED_OF_0_3, &level_3::CONTENT].concat();
+    let mut wanted = released(Release::V0_3)?;
+    for manifest in [&mut wanted, &mut found] {
+        manifest.retain(|(what, name), _| kinds.contains(&what.as_str()) && !changed_after_the_backup(what, name));
+    }
+    ensure_same(&compare(wanted, &found))?;
+    observer.run(&["fs", "cat", "/journal/file"])?;
+    write_and_finish(cluster).await
+}
+
+/// The usage of the root includes the uncommitted files, and compaction was resumed and paused again.
+fn changed_after_the_backup(what: &str, name: &str) -> bool {
+    name == "/" || UNCOMMITTED.iter().any(|top| name.starts_with(top)) || (what, name) == ("paused task", "compaction")
+}

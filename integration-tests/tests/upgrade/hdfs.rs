@@ -1,0 +1,104 @@
+//! Clients of `hdfs://` keep their leases through an upgrade, and can move between gateways of two versions.
+
+use std::net::SocketAddr;
+
+use anyhow::{Context, Result, ensure};
+use integration_tests::http::get;
+use integration_tests::{Release, binary, host_address, until};
+use serde_json::Value;
+
+use crate::archive::Archive;
+use crate::hdfs_client::{Fields, HdfsClient, NumberReply};
+use crate::inventory::{Observer, insert};
+use crate::manifest::Manifest;
+use crate::server::Server;
+use crate::web_routes::hdfs_routes;
+
+/// Files whose status and checksum are in the manifest. DistCp compares them to skip files that it has already copied.
+const FILES: [&str; 3] = ["/blocks/plain", "/coded/large/1", "/snap/inline"];
+/// The bytes of `/hdfs/flushed` that its gateway had acknowledged.
+const FLUSHED: usize = 204_800;
+
+async fn start_gateway(observer: &Observer<'_>, address: SocketAddr) -> Result<Server> {
+    Server::start(observer, &["hdfs", "-c", "node-hdfs.toml", "--set", &format!("hdfs.listen={address}")]).await
+}
+
+/// Starts a gateway, and returns its routes and what it reports about some files.
+pub(crate) async fn inventory(archive: &Archive, observer: &Observer<'_>) -> Result<Manifest> {
+    let address = archive.hdfs_gateway()?;
+    let _gateway = start_gateway(observer, address).await?;
+    let mut found = hdfs_routes(address).await?;
+    for path in FILES {
+        for (operation, key) in [("GETFILESTATUS", "FileStatus"), ("GETFILECHECKSUM", "FileChecksum")] {
+            let answer = get(address, &format!("/webhdfs/v1{path}?op={operation}&user.name=root"), &[]).await?;
+            let document: Value = serde_json::from_slice(&answer.body)?;
+            let entry = document[key].as_object().with_context(|| format!("{operation} {path}: {document}"))?;
+            insert(&mut found, "hdfs", &format!("{key} of {path}").into(), entry.clone());
+        }
+    }
+    Ok(found)
+}
+
+fn complete(client: HdfsClient, path: &str, writer: &str) -> Result<bool> {
+    let reply: NumberReply = client.call("complete", &Fields::default().text(1, path).text(2, writer))?;
+    Ok(reply.value == 1)
+}
+
+/// Only the writer that the release has stored can close its file.
+async fn continue_lease(client: HdfsClient) -> Result<()> {
+    let path = "/hdfs/between-blocks";
+    let refused = complete(client, path, "another-writer");
+    ensure!(refused.as_ref().is_err_and(|error| error.to_string().contains("LeaseExpired")), "{refused:?}");
+    until("the writer has closed its file", async || complete(client, path, "golden-writer")).await
+}
+
+/// The recovery must keep the bytes that were acknowledged and never committed.
+async fn recover_lease(client: HdfsClient, observer: &Observer<'_>) -> Result<()> {
+    let request = Fields::default().text(1, "/hdfs/flushed").text(2, "another-writer");
+    until("the file is recovered", async || Ok(client.call::<NumberReply>("recoverLease", &request)?.value == 1))
+        .await?;
+    let lines = (0..).flat_map(|number| format!("{number:06} of flushed\n").repeat(100).into_bytes());
+    let content = observer.run(&["fs", "cat", "/hdfs/flushed"])?;
+    ensure!(content.iter().copied().eq(lines.take(FLUSHED)), "the recovered {} bytes differ", content.len());
+    Ok(())
+}
+
+/// A client starts each operation at one gateway, and ends it at the other.
+fn fail_over(from: HdfsClient, to: HdfsClient, observer: &Observer<'_>, name: &str) -> Result<()> {
+    let content = observer.run(&["fs", "cat", "/blocks/plain"])?;
+    ensure!(to.read(&from.first_block("/blocks/plain")?, 512)? == content[..512], "the block differs");
+
+    let path = format!("/hdfs/{name}");
+    let mode = Fields::default().number(1, 0o644);
+    let create = Fields::default().text(1, &path).nested(2, &mode).text(3, name);
+    let create = create.number(4, 1).number(5, 0).number(6, 3).number(7, 1 << 20);
+    from.call::<()>("create", &create)?;
+    ensure!(complete(to, &path, name)?, "the lease did not move");
+
+    // Applied twice, the rename would return false.
+    let rename = Fields::default().text(1, &path).text(2, &format!("{path}-renamed"));
+    let client = format!("{name:16}").as_bytes().try_into()?;
+    for gateway in [from, to] {
+        ensure!(gateway.call_as::<NumberReply>(client, "rename", &rename)?.value == 1, "{gateway:?} did not rename");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leases_tokens_and_calls_pass_between_versions() -> Result<()> {
+    let archive = Archive::new(Release::V0_3, 115);
+    let released = Release::under_test()?.at_least(Release::V0_3).binary()?;
+    let cluster = archive.open_finalized().await?;
+    let observer = Observer::new(&cluster, binary());
+    let new = HdfsClient(archive.hdfs_gateway()?);
+    let old = HdfsClient(format!("{}:9820", host_address(116)).parse()?);
+    let gateways =
+        [start_gateway(&observer, new.0).await?, start_gateway(&Observer::new(&cluster, &released), old.0).await?];
+
+    continue_lease(new).await?;
+    recover_lease(new, &observer).await?;
+    fail_over(old, new, &observer, "upgrade").context("from the release to this version")?;
+    fail_over(new, old, &observer, "rollback").context("from this version to the release")?;
+    drop(gateways);
+    cluster.finish(&[]).await
+}

@@ -1,0 +1,60 @@
+//! After the upgrade is finalized, released clients see the same data, and the locks and versions of 0.3.0 still apply.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+use integration_tests::Release;
+
+use super::{CONTENT, inventory};
+use crate::archive::Archive;
+use crate::inventory::{Observer, hash};
+use crate::manifest::{ensure_unchanged, released};
+use crate::object_gateway::S3Client;
+
+/// Deletes each version of the bucket with object lock, which must fail if it has a retention or a legal hold.
+async fn delete_locked_versions(s3: &S3Client) -> Result<()> {
+    let mut statuses = Vec::new();
+    for ((what, name), version) in released(Release::V0_3)? {
+        if what == "version" && name.starts_with("/locked/") {
+            let (path, id) = name.split_once("?versionId=").context("a version has an id")?;
+            let headers = &version["headers"];
+            let is_locked =
+                headers["x-amz-object-lock-mode"].is_string() || headers["x-amz-object-lock-legal-hold"] == "ON";
+            let answer = s3.send("DELETE", path, &[("versionId", id)], b"").await?;
+            ensure!(answer.status == if is_locked { 403 } else { 204 }, "{name}: {} {}", answer.status, answer.text());
+            statuses.push(answer.status);
+        }
+    }
+    ensure!(statuses.contains(&403) && statuses.contains(&204), "{statuses:?}");
+    Ok(())
+}
+
+async fn overwrite_keeps_the_version(s3: &S3Client, path: &str) -> Result<()> {
+    let before = s3.get(path, &[]).await?;
+    let id = before.header("x-amz-version-id").context("the bucket has versioning")?;
+    s3.put(path, b"new").await?;
+    let kept = s3.get(path, &[("versionId", id)]).await?;
+    ensure!(hash(&kept.body) == hash(&before.body), "version {id} of {path} has changed");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn finalized_cluster_keeps_versions_and_locks_for_released_clients() -> Result<()> {
+    let archive = Archive::new(Release::V0_3, 114);
+    let old = Release::under_test()?.at_least(Release::V0_3).binary()?;
+    let s3 = archive.s3_client()?;
+    let mut cluster = archive.open_finalized().await?;
+    cluster.stop("s3").await?;
+    cluster.spawn_with("s3", &old, &[])?;
+    ensure_unchanged(Release::V0_3, &CONTENT, inventory(&Observer::new(&cluster, &old), &s3).await?)?;
+    overwrite_keeps_the_version(&s3, "/versions/returned").await?;
+
+    cluster.stop("s3").await?;
+    cluster.spawn("s3")?;
+    overwrite_keeps_the_version(&s3, "/versions/older").await?;
+    delete_locked_versions(&s3).await?;
+    let upload = fs::read_to_string(cluster.root().join("aborted-upload"))?;
+    let aborted = s3.send("DELETE", "/versions/aborted", &[("uploadId", upload.trim_end())], b"").await?;
+    ensure!(aborted.status == 204, "the abort cannot be repeated: {}", aborted.text());
+    cluster.finish(&[]).await
+}
