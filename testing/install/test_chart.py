@@ -4,10 +4,11 @@ import json
 import os
 import re
 import shlex
+import shutil
 import subprocess
 
 import pytest
-from commands import CHECKOUT, blocks, run
+from commands import CHECKOUT, LAST_RELEASE, RELEASED, blocks, run
 from csi_client import CsiClient
 from kubernetes import NAMESPACE, Pod, create, get, kubectl, start_api_server
 from sandbox import Sandbox
@@ -43,6 +44,32 @@ def test_wrong_value_is_named(setting):
 
 def test_chart_has_the_version_of_the_program():
     assert f"appVersion: {run(os.environ['ASHLAR'], '--version').split()[1]}\n" in (CHART / "Chart.yaml").read_text()
+
+
+def flattened(value, key):
+    """Yields each value of a tree with its key, as `--set` writes it."""
+    yield key, value
+    if isinstance(value, dict):
+        for name, inner in value.items():
+            yield from flattened(inner, f"{key}.{name}".lstrip("."))
+
+
+@pytest.mark.parametrize("listing", sorted(RELEASED.glob("*/helm.txt")), ids=lambda path: path.parent.name)
+def test_released_values_are_accepted_and_keep_their_defaults(listing, tmp_path):
+    # A chart with the same values and one template, which prints them.
+    (tmp_path / "templates").mkdir()
+    (tmp_path / "templates/values.yaml").write_text("values: {{ toJson .Values }}")
+    for name in ("Chart.yaml", "values.yaml"):
+        shutil.copy(CHART / name, tmp_path)
+    defaults = dict(flattened(json.loads(run("helm", "template", tmp_path).partition("\nvalues: ")[2]), ""))
+
+    # A key without a default is the image of a sidecar, whose version may change.
+    released = dict(line.partition(" = ")[::2] for line in listing.read_text().splitlines())
+    wanted = {key: json.loads(text) for key, text in released.items() if text}
+    assert not released.keys() - defaults.keys()
+    assert {key: defaults[key] for key in wanted} == wanted
+    settings = [f"--set-json={key}={json.dumps(defaults[key])}" for key in released if key != "image.repository"]
+    run("helm", "template", "ashlar", CHART, "--set=image.repository=ashlar", *settings)
 
 
 def custom_resource(group, kind, plural, scope):
@@ -226,3 +253,22 @@ def test_lost_volume_is_replaced(release, name, heading):
     release.start(name)
     release.follow(heading, slice(-1, None))
     assert_file_is_intact(release)
+
+
+@pytest.mark.usefixtures("release")
+def test_upgrade_from_the_last_release_keeps_all_resources(tmp_path):
+    """The API server refuses changes of selectors and volume claims, and `--reuse-values` leaves out the defaults of new values."""
+    run("sh", "-c", f"git -C {CHECKOUT} archive {LAST_RELEASE}:packaging/helm | tar -x", cwd=tmp_path)
+    namespace = "--namespace=upgraded"
+    names = "--set=image.repository=ashlar,csi.driverName=csi.upgraded,csi.storageClassName=upgraded"
+
+    def resources():
+        kinds = "statefulsets,deployments,daemonsets,services,serviceaccounts,csidrivers,storageclasses"
+        items = json.loads(kubectl("get", kinds, namespace, "--output=json"))["items"]
+        return {(item["kind"], item["metadata"]["name"], item["metadata"]["uid"]) for item in items}
+
+    run("helm", "install", "upgraded", tmp_path / "ashlar", namespace, "--create-namespace", names, *EVERYTHING)
+    before = resources()
+    run("helm", "upgrade", "upgraded", CHART, namespace, "--reuse-values")
+    assert {"StatefulSet", "CSIDriver"} <= {kind for kind, _, _ in before}
+    assert not before - resources()
