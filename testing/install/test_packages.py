@@ -107,7 +107,7 @@ def test_package_stores_a_file_and_keeps_it_through_reboot_and_purge(machine):
 
 def test_upgrade_from_the_last_release_keeps_data_and_running_servers(machine, tmp_path):
     (source := tmp_path / "release").mkdir()
-    run("sh", "-c", f"git -C {CHECKOUT} archive {LAST_RELEASE} packaging docs/operations CHANGELOG.md | tar -x", cwd=source)
+    run("sh", "-c", f"git -C {CHECKOUT} archive {LAST_RELEASE} | tar -x", cwd=source)
     run(source / "packaging/deb.sh", run(CHECKOUT / "scripts/released.sh", LAST_RELEASE).strip(), machine.root / "old")
     with machine.booted():
         machine.shell("sudo apt-get install --yes /old/ashlar_*.deb")
