@@ -40,7 +40,9 @@ pub const SNAPSHOT_DIRECTORY: &str = ".snapshot";
 /// The longest file. Keeps the sums of directories far from the end of 64 bits.
 pub const MAX_FILE: ByteSize = ByteSize::new(1 << 50);
 
-pub use error::{Code, ErrorKind};
+pub use error::{Code, ErrorClass, ErrorKind, Reason};
+#[doc(hidden)]
+pub use error::{RejectedPlace, Rejection};
 pub use ids::{
     BlockId, ClusterId, DiskId, GenStamp, InodeId, JobId, LogIndex, NodeId, ParseIdError, Sequence, SessionId,
     SnapshotId, StorageId, StripeId, Term, TrashId, VersionId,
