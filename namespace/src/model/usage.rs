@@ -3,6 +3,7 @@
 use std::fmt;
 
 use minicbor::{Decode, Encode};
+use types::Reason;
 
 /// What a quota counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
@@ -24,6 +25,13 @@ impl fmt::Display for QuotaKind {
 }
 
 impl QuotaKind {
+    pub(crate) const fn reason(self) -> Reason {
+        match self {
+            Self::RawBytes => Reason::SpaceQuota,
+            Self::Inodes => Reason::InodeQuota,
+        }
+    }
+
     pub(crate) const fn of(self, usage: &Usage) -> u64 {
         match self {
             Self::RawBytes => usage.raw_bytes,

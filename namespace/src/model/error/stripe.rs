@@ -1,7 +1,7 @@
 //! The refusals that concern stripes. Only the leader receives them, when the state has changed since it made a plan.
 
 use minicbor::{Decode, Encode};
-use types::{BlockId, Code, StripeId};
+use types::{BlockId, Code, ErrorClass, Rejection, StripeId};
 
 /// The reason why a command on a stripe is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
@@ -27,11 +27,15 @@ pub enum StripeError {
 }
 
 impl StripeError {
-    pub(super) const fn code(&self) -> Code {
-        match self {
+    pub(super) fn rejection(&self) -> Rejection {
+        Rejection::new(self.class(), self)
+    }
+
+    pub(super) fn class(&self) -> ErrorClass {
+        ErrorClass::from(match self {
             Self::NotFound(_) => Code::NoSuchBlock,
             Self::Malformed(_) => Code::InvalidArgument,
             Self::HomesChanged(_) | Self::InStripe(_) | Self::NotAtHome(_) | Self::Unprotected(_) => Code::Busy,
-        }
+        })
     }
 }

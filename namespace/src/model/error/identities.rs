@@ -1,0 +1,32 @@
+//! The refusals that concern users, access keys and the keys of nodes.
+
+subject! {
+    identities:
+    BadAccessKey = 94 { 0 id: String } => Code::InvalidArgument,
+        ("invalid access key id {id:?}"), remedy ("use 3 to 128 characters of A-Z, a-z, 0-9, '_', '-' and '.'");
+    BadNodeName = 260 { 0 name: String, 1 limit: u32 } => Code::InvalidArgument,
+        ("{name:?} is not a valid node name: use up to {limit} letters, digits and _ - . (not only digits)");
+    NodeHasKey = 261 { 0 name: String } => Code::Exists,
+        ("node {name} already has a key"),
+        remedy ("if it was reinstalled, run ashlar admin invite {name} --replace, which revokes the old key");
+    NoNodeKey = 262 { 0 name: String } => Code::NotFound, ("there is no node {name} with a key or an invitation");
+    InvitationOver = 263 => Code::NotPermitted,
+        ("the invitation was used, has expired, or was replaced"), remedy ("create a new one with ashlar admin invite");
+    KeyPairKnown = 264 => Code::Exists,
+        ("this key pair is already registered and cannot be shared"), remedy ("generate a new one");
+    TooManyNodeKeys = 265 { 0 limit: u32 } => Code::NoSpace,
+        ("the cluster has reached the limit of {limit} nodes with keys or invitations"),
+        remedy ("expel some with ashlar admin expel");
+    KeyRevoked = 266 => Code::NotPermitted,
+        ("the key of this node was revoked"), remedy ("invite it again with ashlar admin invite");
+    BadActsFor = 267 { 0 limit: u32 } => Code::InvalidArgument,
+        ("a key can act for up to {limit} uid ranges, each written from lowest to highest"),
+        remedy ("correct the ranges");
+    BadUser = 249 { 0 name: String, 1 reason: String } => Code::InvalidArgument, ("invalid user {name}: {reason}");
+    UserHasKeys = 250 { 0 name: String, 1 keys: u32 } => Code::NotEmpty,
+        ("user {name} has {keys} access keys"), remedy ("remove them first, or together with the user");
+    TooManyUsers = 251 { 0 limit: u32 } => Code::NoSpace,
+        ("the limit of {limit} users is reached"), remedy ("remove some");
+    TooManyUserKeys = 252 { 0 name: String, 1 limit: u32 } => Code::NoSpace,
+        ("user {name} has reached the limit of {limit} access keys"), remedy ("remove some");
+}
