@@ -32,6 +32,8 @@ fn main() -> std::io::Result<()> {
         // Every reply is as large as the largest result, and is moved many times.
         .boxed(".ashlar.v1.Reply.result.grant")
         .boxed(".ashlar.v1.Reply.result.object")
+        .boxed(".ashlar.v1.Error.parts")
+        .boxed(".ashlar.v1.Error.symlink")
         // Few inodes have these, and a listing has a thousand attributes.
         .boxed(".ashlar.v1.Attributes.policy")
         .boxed(".ashlar.v1.Attributes.quota")

@@ -23,13 +23,14 @@ pub(crate) mod users;
 pub(crate) mod volumes;
 pub(crate) mod writable;
 
+use std::io;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use proto::v1;
 use proto::v1::admin_client::AdminClient;
 use tonic::transport::{Channel, Endpoint};
-use types::{Code, NodeId};
+use types::{Code, ErrorClass, NodeId, Reason};
 
 use crate::boxed;
 use crate::client::Client;
@@ -57,7 +58,8 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 ///
 /// Unless a method documents otherwise, it can fail with:
 ///
-/// - [`Code::Io`] if no namenode is reachable or the namenode rejects the request. The message has the reason.
+/// - [`Code::Io`] if no namenode is reachable or the namenode rejects the request. A rejection has the reason
+///   [`Reason::AdminDenied`], [`Reason::AdminInvalid`], [`Reason::AdminNotFound`] or [`Reason::AdminConflict`].
 /// - [`Code::NotLeader`] if the request needs a leader and none is elected.
 /// - [`Code::TimedOut`] if the namenode does not reply in time.
 /// - [`Code::NotSupported`] if the namenode runs an older version that lacks the operation.
@@ -173,7 +175,7 @@ impl Admin {
             Some(leader) => within(self.patience(), self.transfer_from(&leader.address, node)).await,
             None => {
                 let message = "no namenode leads; see the status".to_owned();
-                Err(Fault::Refused { code: Code::NotLeader, message })
+                Err(Fault::refused(Code::NotLeader, message))
             }
         };
         answer.map_err(|fault| Error::new("transfer", "leadership", fault))
@@ -318,14 +320,14 @@ impl Admin {
         if known().next().is_none() {
             let why = statuses.iter().find_map(|(_, status)| status.as_ref().err());
             let why = why.map_or_else(|| "none is configured".to_owned(), ToString::to_string);
-            return Err(Fault::Refused { code: Code::Io, message: format!("no namenode answers: {why}") });
+            return Err(Fault::refused(Code::Io, format!("no namenode answers: {why}")));
         }
         // One that the configuration does not list is known to those that it does.
         let told = known().filter(|status| status.leader.is_some()).max_by_key(|status| status.term);
         let leader = told.and_then(|told| told.members.iter().find(|member| Some(member.node) == told.leader));
         Ok(leader.map(|leader| leader.address.clone()).ok_or_else(|| {
             let message = "no namenode leads; see the status".to_owned();
-            Fault::Refused { code: Code::NotLeader, message }
+            Fault::refused(Code::NotLeader, message)
         }))
     }
 
@@ -353,7 +355,7 @@ impl Admin {
             Ok(answer) => answer,
             Err(fault) => {
                 return Err(match other_server::recognize(address, self.connector.has_key()).await {
-                    Some(server) => Fault::Refused { code: Code::Incompatible, message: format!("it is {server}") },
+                    Some(server) => Fault::refused(Code::Incompatible, format!("it is {server}")),
                     None => fault,
                 });
             }
@@ -395,10 +397,17 @@ async fn while_reachable<T>(address: &str, request: impl Future<Output = Result<
 pub(crate) async fn open(connector: &NamenodeConnector, address: &str) -> Result<Channel, Fault> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| Fault::Configuration(format!("{address:?} is not an address: {error}")))?;
-    connector.connect(&endpoint).await.map_err(|error| Fault::Refused {
-        code: Code::Io,
-        message: format!("{address} cannot be reached: {}", crate::metadata::chain(&error)),
-    })
+    let connected = connector.connect(&endpoint).await;
+    connected.map_err(|error| Fault::Unreachable { address: address.to_owned(), cause: connection_failure(&error) })
+}
+
+/// Describes why a connection failed, without the layers of the transport library.
+fn connection_failure(error: &(dyn std::error::Error + 'static)) -> String {
+    let causes = std::iter::successors(error.source(), |cause| cause.source());
+    match causes.filter_map(|cause| cause.downcast_ref::<io::Error>()).find(|cause| cause.raw_os_error().is_some()) {
+        Some(cause) => types::text::io_reason(cause),
+        None => crate::metadata::chain(error.source().unwrap_or(error)),
+    }
 }
 
 pub(crate) async fn within<T>(
@@ -411,12 +420,21 @@ pub(crate) async fn within<T>(
     }
 }
 
+/// Converts the status of a failed request. Every release sends the same status codes, so no message is interpreted.
 pub(crate) fn failed(status: &tonic::Status) -> Fault {
-    if status.code() == tonic::Code::Unimplemented {
-        let message = "the namenode runs an older version, which does not offer this; upgrade it first".to_owned();
-        return Fault::Refused { code: Code::NotSupported, message };
-    }
-    Fault::Refused { code: Code::Io, message: status.message().to_owned() }
+    use tonic::Code as Status;
+    let reason = match status.code() {
+        Status::Unimplemented => {
+            let message = "the namenode runs an older version, which does not offer this; upgrade it first";
+            return Fault::refused(Code::NotSupported, message);
+        }
+        Status::PermissionDenied => Some(Reason::AdminDenied),
+        Status::InvalidArgument => Some(Reason::AdminInvalid),
+        Status::NotFound => Some(Reason::AdminNotFound),
+        Status::FailedPrecondition | Status::AlreadyExists | Status::ResourceExhausted => Some(Reason::AdminConflict),
+        _ => None,
+    };
+    Fault::refused(ErrorClass::new(Code::Io, reason), status.message())
 }
 
 fn user(config: &Config) -> String {

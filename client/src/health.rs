@@ -27,7 +27,7 @@ use crate::admin::status::{DatanodeReport, MemberStatus, SafeMode};
 pub(crate) use crate::admin::report::Absence;
 pub use crate::admin::report::Duplicate;
 pub use assessment::{AddressOrigin, Assessment};
-pub use finding::{Cause, HealthFinding, Severity};
+pub use finding::{Cause, CommandKind, HealthFinding, Severity};
 pub use look::leader_first;
 pub use media::MediumSpace;
 pub use occupancy::{DetailedOverview, Occupancy};

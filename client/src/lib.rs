@@ -120,8 +120,8 @@ pub use tls::{Credentials, KeyPair, PublicKey};
 pub use types::acl::Acl;
 pub use types::storage_class::{ClassError, ClassStage, CodeChoice, ErasureCode, Medium, StorageClass};
 pub use types::{
-    BlockId, ByteSize, ClusterId, ClusterLevel, Code, DiskId, ErrorKind, GenStamp, InodeId, JobId, Name, NodeId, Path,
-    SessionId, SnapshotId, StorageId, Timestamp, TrashId, VersionId,
+    BlockId, ByteSize, ClusterId, ClusterLevel, Code, DiskId, ErrorClass, ErrorKind, GenStamp, InodeId, JobId, Name,
+    NodeId, Path, Reason, SessionId, SnapshotId, StorageId, Timestamp, TrashId, VersionId,
 };
 
 /// Compiles the examples of the manual.

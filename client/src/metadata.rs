@@ -243,9 +243,8 @@ impl Metadata {
         if !self.classes.is_supported() {
             Box::pin(self.classes.refresh_level(self.leader_level())).await;
         }
-        self.classes.is_supported().then_some(()).ok_or_else(|| Fault::Refused {
-            code: Code::NotSupported,
-            message: "storage classes need cluster level 3; see `ashlar admin upgrade`".to_owned(),
+        self.classes.is_supported().then_some(()).ok_or_else(|| {
+            Fault::refused(Code::NotSupported, "storage classes need cluster level 3; see `ashlar admin upgrade`")
         })
     }
 
@@ -284,9 +283,7 @@ impl Metadata {
         let close = v1::op::Kind::CloseSession(v1::CloseSession {});
         let reply = tokio::time::timeout(LEAVING, dial::call_once(self.connector.clone(), leader, hello, close)).await;
         match reply.ok().flatten().ok_or_else(|| no_answer("the leader did not reply"))? {
-            v1::reply::Result::Error(error) if error.typed_code() != Code::SessionExpired => {
-                Err(Fault::refused(&error))
-            }
+            v1::reply::Result::Error(error) if error.typed_code() != Code::SessionExpired => Err(Fault::from(&error)),
             _ => Ok(()),
         }
     }

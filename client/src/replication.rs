@@ -16,7 +16,7 @@ pub(crate) mod verify;
 
 use std::time::SystemTime;
 
-use types::{Code, InodeId, Name};
+use types::{ErrorClass, InodeId, Name};
 
 use crate::client::Client;
 use crate::model::attributes::Entry;
@@ -90,6 +90,6 @@ fn name(bytes: &[u8]) -> Result<Name, Error> {
     Name::new(bytes).map_err(invalid)
 }
 
-fn refusal(operation: &'static str, subject: &[u8], code: Code, message: String) -> Error {
-    Error::new(operation, String::from_utf8_lossy(subject), Fault::Refused { code, message })
+fn refusal(operation: &'static str, subject: &[u8], class: impl Into<ErrorClass>, message: String) -> Error {
+    Error::new(operation, String::from_utf8_lossy(subject), Fault::refused(class, message))
 }

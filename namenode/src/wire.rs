@@ -32,7 +32,7 @@ use namespace::placement;
 use namespace::row::{self, Quota};
 use proto::{WireError, v1};
 use types::storage_class::ClassId;
-use types::{Code, InodeId, MAX_PATH, Timestamp};
+use types::{Code, ErrorClass, InodeId, MAX_PATH, Timestamp};
 
 use crate::MAX_LABEL;
 use crate::settings::Settings;
@@ -106,13 +106,13 @@ pub(crate) struct Targets {
 /// An operation that makes no sense, with the code for its sender.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refused {
-    pub(crate) code: Code,
+    pub(crate) class: ErrorClass,
     pub(crate) message: String,
 }
 
 impl From<WireError> for Refused {
     fn from(error: WireError) -> Self {
-        Self { code: Code::InvalidArgument, message: error.to_string() }
+        Self { class: Code::InvalidArgument.into(), message: error.to_string() }
     }
 }
 
@@ -268,7 +268,7 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
             };
             if set.value.len() > MAX_XATTR {
                 let message = format!("an attribute of {} bytes is too large; store it as a file", set.value.len());
-                return Err(Refused { code: Code::TooLarge, message });
+                return Err(Refused { class: Code::TooLarge.into(), message });
             }
             let (place, name) = (place(set.place, "SetXattr.place")?, xattr_name(set.name)?);
             Command::SetXattr(SetXattr { place, name, value: set.value, mode })
@@ -387,7 +387,7 @@ mod tests {
     use super::*;
 
     fn code(kind: Option<Kind>) -> Code {
-        request(kind, &Settings::default()).expect_err("must be refused").code
+        request(kind, &Settings::default()).expect_err("must be refused").class.code()
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Conversions that every side needs. Those of one side only stand with that side.
 
-use types::{BlockId, ClusterId, Code, InodeId, StorageId};
+use types::{BlockId, ClusterId, InodeId, StorageId};
 
 use crate::v1;
 
@@ -61,18 +61,6 @@ pub fn location_key(wire: &v1::Location) -> Result<Option<[u8; 32]>, WireError> 
     wire.key.as_slice().try_into().map(Some).map_err(|_| wrong)
 }
 
-/// An error for the wire.
-pub fn error(code: Code, message: impl std::fmt::Display) -> v1::Error {
-    v1::Error { code: code.number(), message: message.to_string(), ..Default::default() }
-}
-
-impl v1::Error {
-    /// The code, or [`Code::Incompatible`] for one that this version does not know.
-    pub fn typed_code(&self) -> Code {
-        Code::from_number(self.code).unwrap_or(Code::Incompatible)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -84,6 +72,5 @@ mod tests {
         assert!(block_id(Some(v1::BlockId { inode: 0, number: 1 }), "f").is_err());
         assert!(storage_id(&[1, 2, 3], "f").is_err());
         assert!(cluster_id(&[0; 17], "f").is_err());
-        assert_eq!(v1::Error { code: 9999, ..v1::Error::default() }.typed_code(), Code::Incompatible);
     }
 }

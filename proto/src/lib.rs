@@ -7,11 +7,14 @@
 
 mod classes;
 mod convert;
+mod errors;
+mod legacy;
 mod secret;
 mod versions;
 
 pub use classes::{class_name, medium};
-pub use convert::{WireError, block_id, cluster_id, error, location_key, location_storage, storage_id};
+pub use convert::{WireError, block_id, cluster_id, location_key, location_storage, storage_id};
+pub use errors::error;
 pub use secret::{token, token_key};
 
 /// The generated code. Its lints are its generator's business.
@@ -25,7 +28,7 @@ pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("ashlar");
 
 /// The version of the RPC protocol, said in [`v1::Hello`].
 pub const PROTOCOL: u32 = 1;
-/// The message of an operation that is refused in safe mode. Clients recognize the refusal by it, so it must not change.
+/// The message of an operation that is refused in safe mode. Clients of version 0.3.0 recognize the refusal by it, so it must not change.
 pub const SAFE_MODE: &str =
     "the cluster is in safe mode, in which nothing is changed; an operator ends it with ashlar admin safemode leave";
 /// No RPC message is longer.

@@ -1,6 +1,6 @@
 //! Errors of the engine.
 
-use types::Code;
+use types::{Code, ErrorClass, Reason};
 
 /// A failed operation on a buffered file.
 #[derive(Debug, thiserror::Error)]
@@ -16,10 +16,8 @@ pub enum Error {
 /// The reason of a failure, in a form that can be recorded and reported again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Cause {
-    #[error("the cluster refused the data ({0:?})")]
-    Refused(Code),
-    #[error("the cluster is in safe mode")]
-    SafeMode,
+    #[error("{}", describe(*.0))]
+    Refused(ErrorClass),
     #[error("no data was stored within the timeout")]
     Stalled,
     #[error("the write is too large")]
@@ -28,9 +26,21 @@ pub enum Cause {
     OutcomeUnknown,
 }
 
-impl From<&client::Error> for Cause {
-    fn from(error: &client::Error) -> Self {
-        if error.is_safe_mode() { Self::SafeMode } else { Self::Refused(error.code()) }
+fn describe(class: ErrorClass) -> String {
+    match class.reason() {
+        Some(reason) => reason.to_string(),
+        None => format!("the cluster refused the data ({:?})", class.code()),
+    }
+}
+
+impl Cause {
+    /// Returns the code and the reason under which the failure is reported.
+    pub fn class(self) -> ErrorClass {
+        match self {
+            Self::Refused(class) => class,
+            Self::TooLarge => Code::TooLarge.into(),
+            Self::Stalled | Self::OutcomeUnknown => Code::Io.into(),
+        }
     }
 }
 
@@ -38,9 +48,13 @@ impl Error {
     /// Returns the reason of the failure.
     pub fn cause(&self) -> Cause {
         match self {
-            Self::Cluster(error) => error.into(),
+            Self::Cluster(error) => Cause::Refused(error.class()),
             Self::Engine(cause) => *cause,
         }
+    }
+
+    pub(crate) fn is_safe_mode(&self) -> bool {
+        self.cause().class().reason() == Some(Reason::SafeMode)
     }
 
     /// Returns whether a request of this operation failed with `code`.

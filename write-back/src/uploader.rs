@@ -112,8 +112,8 @@ impl Uploader {
                     Err(error) if self.is_transient(file, &error, session).await => {
                         debug!(inode = %file.inode(), %error, "written data is not stored yet");
                         // Safe mode may last for hours. Callers do not wait for its end.
-                        if error.cause() == Cause::SafeMode {
-                            file.stall(Cause::SafeMode);
+                        if error.is_safe_mode() {
+                            file.stall(error.cause());
                         }
                         tokio::time::sleep(RETRY_INTERVAL).await;
                     }

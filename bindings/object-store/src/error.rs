@@ -2,16 +2,17 @@
 
 use object_store::Error;
 use object_store::path::Path;
-use types::Code;
+use types::{Code, Reason};
 
 pub(crate) const NAME: &str = "Ashlar";
 
 /// The error of an operation on what is at a location.
 pub(crate) fn told(location: &Path, error: client::Error) -> Error {
-    let (path, code, is_unknown_class) = (location.to_string(), error.code(), error.is_unknown_class());
+    let path = location.to_string();
+    let class = error.class();
     let source = error.into();
-    match code {
-        _ if is_unknown_class => Error::NotSupported { source },
+    match class.code() {
+        _ if class.reason() == Some(Reason::UnknownClass) => Error::NotSupported { source },
         Code::NotFound => Error::NotFound { path, source },
         Code::PreconditionFailed => Error::Precondition { path, source },
         Code::Denied | Code::NotPermitted => Error::PermissionDenied { path, source },

@@ -18,9 +18,7 @@ impl OperationError {
 
 impl From<client::Error> for OperationError {
     fn from(error: client::Error) -> Self {
-        let errno =
-            if error.is_read_only() || error.is_safe_mode() { libc::EROFS } else { errno(error.code().errno_name()) };
-        Self::new(errno, error.to_string())
+        Self::new(error.errno(), error.to_string())
     }
 }
 
@@ -29,19 +27,4 @@ impl From<OperationError> for PyErr {
     fn from(error: OperationError) -> Self {
         PyOSError::new_err((error.errno, error.message))
     }
-}
-
-fn errno(name: &str) -> i32 {
-    macro_rules! by_name {
-        ($($errno:ident)*) => {
-            match name {
-                $(stringify!($errno) => libc::$errno,)*
-                _ => libc::EIO,
-            }
-        };
-    }
-    by_name!(
-        EACCES EAGAIN EBUSY EDEADLK EDQUOT EEXIST EFBIG EINTR EINVAL EISDIR ELOOP EMLINK ENAMETOOLONG ENFILE ENODATA ENOENT ENOLCK
-        ENOSPC ENOTDIR ENOTEMPTY EOPNOTSUPP EPERM EPROTO ESTALE ETIMEDOUT
-    )
 }

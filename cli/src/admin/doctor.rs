@@ -1,6 +1,6 @@
 //! `ashlar admin doctor`: what a tired operator would look at, causes before symptoms.
 
-use client::health::{Assessment, HealthFinding};
+use client::health::{Assessment, CommandKind, HealthFinding};
 use client::{Admin, Config};
 use types::shell_word;
 
@@ -29,15 +29,13 @@ pub(crate) async fn run(config: Config, args: DoctorArgs) -> Result<(), Failure>
         let incidents = Admin::unconnected(&config).incidents().await;
         incidents.map_err(|error| Failure::Failed(format!("the cluster could not be examined: {error}")))?;
     }
-    for command in found.iter_mut().flat_map(|finding| &mut finding.commands) {
-        if command.starts_with("ashlar admin ") || command.starts_with("ashlar fs ") {
-            command.push_str(&source.flags);
-        } else if command.starts_with("ashlar init ")
-            && source.flags.contains("--config ")
-            && let Some(file) = &source.file
-        {
-            // It has the key, if the cluster has one.
-            command.push_str(&format!(" --config {}", shell_word(&file.display().to_string())));
+    for (kind, command) in found.iter_mut().flat_map(HealthFinding::commands_mut) {
+        match (kind, &source.file) {
+            (CommandKind::Client, _) => command.push_str(&source.flags),
+            (CommandKind::Join, Some(file)) if source.has_config_flag => {
+                command.push_str(&format!(" --config {}", shell_word(&file.display().to_string())));
+            }
+            _ => {}
         }
     }
     let mut out = Output::stdout();

@@ -112,7 +112,8 @@ pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Resu
             continue;
         };
         let held = job.held.iter().filter(|held| !held.reason.passes()).map(super::job::held_line);
-        for line in held.chain(Some(job.note.clone()).filter(|note| note.starts_with("waits "))) {
+        let blocker = admin(&leading(config.clone()).await).job_blocker(job.id).await?;
+        for line in held.chain(blocker) {
             if named.insert(line.clone()) {
                 out.line(line)?;
                 out.flush()?;

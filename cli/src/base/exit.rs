@@ -107,14 +107,9 @@ pub(crate) fn complain(line: &str) {
 
 /// Adds the way out to what the library says, for the errors that a flag answers.
 pub(crate) fn advise(error: &client::Error, advice: &[(Code, &str)]) -> Failure {
-    let line = error.brief();
     match advice.iter().find(|(code, _)| *code == error.code()) {
-        // The flag replaces what the library advises, which comes after a semicolon.
-        Some((_, way)) => {
-            let reason = line.split_once("; ").map_or(line.as_str(), |(reason, _)| reason);
-            Failure::Failed(format!("{reason} ({way})"))
-        }
-        None => Failure::remote(error.code(), line),
+        Some((_, way)) => Failure::Failed(format!("{} ({way})", error.brief_without_remedy())),
+        None => Failure::remote(error.code(), error.brief()),
     }
 }
 

@@ -16,12 +16,14 @@ pub(crate) struct Source {
     pub(crate) file: Option<PathBuf>,
     /// The flags that another command needs to reach the same cluster, except those that the environment supplies.
     pub(crate) flags: String,
+    /// Whether `flags` includes `--config`.
+    pub(crate) has_config_flag: bool,
 }
 
 impl Source {
     /// Of the cluster that this process was started for.
     pub(crate) fn of_process() -> &'static Self {
-        static NONE: Source = Source { file: None, flags: String::new() };
+        static NONE: Source = Source { file: None, flags: String::new(), has_config_flag: false };
         SOURCE.get().unwrap_or(&NONE)
     }
 

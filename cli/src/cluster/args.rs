@@ -85,7 +85,8 @@ impl ClusterArgs {
             let value = value.as_ref().filter(|value| std::env::var_os(variable).as_ref() != Some(value))?;
             Some(format!(" {flag} {}", shell_word(&value.to_string_lossy())))
         });
-        Source { flags: flags.collect(), file: self.file().filter(|_| cluster.is_none()) }
+        let has_config_flag = named_file.is_some() && std::env::var_os("ASHLAR_CONFIG") != named_file;
+        Source { flags: flags.collect(), has_config_flag, file: self.file().filter(|_| cluster.is_none()) }
     }
 
     /// Returns the configuration file that is named, or else a default one.

@@ -36,7 +36,7 @@ impl Admin {
     pub async fn backup_without_leader(&self) -> Result<Backup, Error> {
         let running = self.status().await.into_iter().filter_map(|(address, status)| Some((address, status.ok()?)));
         let Some((address, _)) = running.max_by_key(|(_, status)| status.applied) else {
-            return Err(error(Fault::Refused { code: Code::Io, message: "no namenode answers".to_owned() }));
+            return Err(error(Fault::refused(Code::Io, "no namenode answers")));
         };
         let request = v1::BackupRequest { by: self.by().to_owned(), any_member: true };
         let asked = self.ask_one(&address, |mut member| async move { member.backup(request).await });

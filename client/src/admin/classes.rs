@@ -111,7 +111,7 @@ impl Admin {
     pub async fn define_class(&self, class: &StorageClass) -> Result<(), Error> {
         let class = StorageClass { name: class.name.to_ascii_uppercase(), ..class.clone() };
         let failed = |fault| Error::new("define", "storage class", fault);
-        let invalid = |message| failed(Fault::Refused { code: Code::InvalidArgument, message });
+        let invalid = |message| failed(Fault::refused(Code::InvalidArgument, message));
         class.validate().map_err(|error| invalid(error.to_string()))?;
         let request = v1::DefineClassRequest { class: Some(class.into()), by: self.by().to_owned() };
         let answer = self.ask_leader(|mut leader| {

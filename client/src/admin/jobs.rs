@@ -307,8 +307,14 @@ impl Admin {
         let found = self.jobs().await?.into_iter().find(|known| known.id == job);
         found.ok_or_else(|| {
             let message = format!("there is no {job}; see ashlar admin job ls");
-            Error::new("show", job, Fault::Refused { code: Code::NotFound, message })
+            Error::new("show", job, Fault::refused(Code::NotFound, message))
         })
+    }
+
+    /// Returns the condition of the cluster that stops a job, such as safe mode, with the command that ends it.
+    pub async fn job_blocker(&self, job: JobId) -> Result<Option<String>, Error> {
+        let reply = self.jobs_reply().await.map_err(|fault| Error::new("show", job, fault))?;
+        Ok(reply.jobs.iter().find(|known| known.id == job.get()).and_then(v1::Job::blocker).map(str::to_owned))
     }
 
     /// Pauses, resumes or cancels a job.

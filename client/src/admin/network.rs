@@ -33,6 +33,16 @@ pub struct NetworkReport {
     pub old_cluster_key: Option<PublicKey>,
     /// The peers that have connected with the old cluster key.
     pub old_key_peers: Vec<OldKeyPeer>,
+    gateway_remedies: BTreeMap<String, String>,
+}
+
+impl NetworkReport {
+    /// Returns each gateway with its problem and the remedy, if it has one.
+    pub(crate) fn gateway_problems(&self) -> impl Iterator<Item = (&String, Option<(&String, &String)>)> {
+        self.gateways
+            .iter()
+            .map(|(gateway, problem)| (gateway, problem.as_ref().zip(self.gateway_remedies.get(gateway))))
+    }
 }
 
 /// A node or client that has connected with the old cluster key since the namenode started.
@@ -64,6 +74,11 @@ fn report(reply: v1::ExamineNetworkReply) -> NetworkReport {
         heard_datanodes: reply.heard_datanodes.into_iter().map(NodeId::new).collect(),
         silent_datanodes: reply.silent_datanodes.into_iter().map(NodeId::new).collect(),
         certificates: reply.certificates.into_iter().map(|warning| (warning.server, warning.problem)).collect(),
+        gateway_remedies: reply
+            .gateways
+            .iter()
+            .map(|report| (report.server.clone(), report.gateway_remedy().to_owned()))
+            .collect(),
         gateways: reply
             .gateways
             .into_iter()
@@ -95,9 +110,19 @@ impl Admin {
 
     /// Registers a gateway, with any problem that its self-check found. The namenode keeps the entry for 15 seconds.
     pub async fn report_gateway(&self, server: &str, problem: Option<&str>) -> Result<(), Error> {
+        self.report_gateway_with_remedy(server, problem, None).await
+    }
+
+    /// Registers a gateway like [`report_gateway`](Self::report_gateway), with the remedy that findings show for its problem.
+    pub async fn report_gateway_with_remedy(
+        &self,
+        server: &str,
+        problem: Option<&str>,
+        remedy: Option<&str>,
+    ) -> Result<(), Error> {
         let call = |mut member: AdminClient<_>| {
-            let report =
-                v1::ServerReport { server: server.to_owned(), problem: problem.unwrap_or_default().to_owned() };
+            let problem = problem.unwrap_or_default().to_owned();
+            let report = v1::ServerReport { server: server.to_owned(), problem, remedy: remedy.map(str::to_owned) };
             async move { member.report_gateway(report).await }
         };
         self.ask_leader_first(call).await.map(drop).map_err(|fault| Error::new("register", server, fault))
@@ -106,7 +131,7 @@ impl Admin {
     /// Reports a problem with the certificate of a node or a gateway. A namenode keeps it for 15 seconds.
     pub async fn report_certificate(&self, server: &str, problem: &str) -> Result<(), Error> {
         let call = |mut member: AdminClient<_>| {
-            let warning = v1::ServerReport { server: server.to_owned(), problem: problem.to_owned() };
+            let warning = v1::ServerReport { server: server.to_owned(), problem: problem.to_owned(), remedy: None };
             async move { member.report_certificate(warning).await }
         };
         self.ask_leader_first(call)

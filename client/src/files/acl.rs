@@ -37,7 +37,7 @@ impl Client {
         };
         Acl::of_xattr(&value).map_err(|reason| {
             let message = format!("the namenode returned an invalid access control list: {reason}");
-            Error::new("read the access control list of", at, Fault::Refused { code: Code::Incompatible, message })
+            Error::new("read the access control list of", at, Fault::refused(Code::Incompatible, message))
         })
     }
 

@@ -596,5 +596,5 @@ fn broken(problem: &str) -> Fault {
 
 fn unsettled() -> Fault {
     let message = "other clients keep changing the file concurrently; retry later".to_owned();
-    Fault::Refused { code: Code::Busy, message }
+    Fault::refused(Code::Busy, message)
 }

@@ -152,7 +152,7 @@ impl Client {
         let at = &at.into();
         let no_link = || {
             let message = "it is not a symbolic link; use stat to see what it is".to_owned();
-            Error::new("read the link", at, Fault::Refused { code: Code::InvalidArgument, message })
+            Error::new("read the link", at, Fault::refused(Code::InvalidArgument, message))
         };
         self.lstat(at).await?.target.ok_or_else(no_link)
     }

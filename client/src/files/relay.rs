@@ -54,11 +54,7 @@ impl Client {
             // Older namenodes report an unknown operation as invalid.
             Err(error) if matches!(error.code(), Code::InvalidArgument | Code::NotSupported) => {
                 let message = "this needs cluster level 3; upgrade all nodes and run `ashlar admin upgrade finalize`";
-                Err(Error::new(
-                    "relay",
-                    "calls",
-                    Fault::Refused { code: Code::NotSupported, message: message.to_owned() },
-                ))
+                Err(Error::new("relay", "calls", Fault::refused(Code::NotSupported, message)))
             }
             checked => checked.map(|_| relay),
         }

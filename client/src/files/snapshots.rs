@@ -151,7 +151,7 @@ impl Client {
     pub async fn snapshot(&self, at: impl Into<Place>, name: &str) -> Result<Snapshot, Error> {
         let at = &at.into();
         let find = v1::FindSnapshots { place: Some(wire::place(at)), name: Some(name.to_owned()), after: 0 };
-        let missing = || Fault::Refused { code: Code::NotFound, message: format!("it has no snapshot named {name:?}") };
+        let missing = || Fault::refused(Code::NotFound, format!("it has no snapshot named {name:?}"));
         let found = self.find_snapshots(find).await.and_then(|(summary, _)| {
             summary.directories.into_iter().flat_map(|directory| directory.snapshots).next().ok_or_else(missing)
         });
@@ -167,7 +167,7 @@ impl Client {
                 // This query has no argument that could be invalid. Older namenodes report an unknown operation with this code.
                 Code::InvalidArgument => {
                     let message = "the namenode does not support snapshots; upgrade it".to_owned();
-                    Fault::Refused { code: Code::NotSupported, message }
+                    Fault::refused(Code::NotSupported, message)
                 }
                 _ => fault,
             });

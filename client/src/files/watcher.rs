@@ -142,7 +142,7 @@ impl Watcher {
                 // Unwatched meanwhile, and that may have come first.
                 Ok(()) => forget(self.metadata(), inode).await?,
                 // It is gone, or is not for this user any more: there is nothing to be told of it.
-                Err(Fault::Refused { .. }) => drop(watching.remove(self.number, inode)),
+                Err(Fault::Refused(_)) => drop(watching.remove(self.number, inode)),
                 Err(fault) => return Err(fault),
             }
         }
@@ -185,7 +185,7 @@ async fn forget(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
     metadata.ask_leader(Op::Unwatch(v1::Unwatch { inode: inode.get() })).await?;
     if metadata.watching().wants(inode) {
         match ask(metadata, inode).await {
-            Ok(()) | Err(Fault::Refused { .. }) => metadata.watching().doubt(inode),
+            Ok(()) | Err(Fault::Refused(_)) => metadata.watching().doubt(inode),
             Err(fault) => return Err(fault),
         }
     }

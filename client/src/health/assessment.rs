@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use proto::v1;
 use types::storage_class::StorageClass;
-use types::{Code, NodeId};
+use types::{Code, NodeId, Rejection};
 
 use super::{Answer, Facts, Overview, Space, leader_first};
 use crate::admin::Admin;
@@ -94,7 +94,7 @@ pub struct Assessment {
     /// The reasons, by IP address.
     pub(super) refused_hosts: BTreeMap<String, String>,
     /// The errors of [`Self::probe`].
-    pub(super) failed_writes: BTreeMap<NodeId, String>,
+    pub(super) failed_writes: BTreeMap<NodeId, Rejection>,
 }
 
 impl From<Facts> for Assessment {

@@ -203,12 +203,40 @@ pub struct HealthFinding {
     /// Of a symptom: the causes that can produce it, the most likely first.
     #[serde(skip)]
     pub(super) caused_by: Vec<Cause>,
+    /// The kind of each of `commands`.
+    #[serde(skip)]
+    command_kinds: Vec<CommandKind>,
+}
+
+/// The way in which a command of a remedy finds the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CommandKind {
+    /// It is a client, and accepts `--cluster` and `--config`.
+    Client,
+    /// It prepares a new node, and reads the key of the cluster from `--config`.
+    Join,
+    /// It runs on a node, with the configuration file of that node.
+    Node,
 }
 
 impl HealthFinding {
+    /// Returns the commands with their kinds, so that the caller can add the options that select the cluster.
+    pub fn commands_mut(&mut self) -> impl Iterator<Item = (CommandKind, &mut String)> {
+        self.command_kinds.iter().copied().zip(&mut self.commands)
+    }
+
     pub(super) fn notice(cause: Cause, what: String, way_out: impl Into<String>) -> Self {
-        let (explains, commands, caused_by) = Default::default();
-        Self { cause, severity: Severity::Notice, what, explains, way_out: way_out.into(), commands, caused_by }
+        Self {
+            cause,
+            severity: Severity::Notice,
+            what,
+            explains: Vec::new(),
+            way_out: way_out.into(),
+            commands: Vec::new(),
+            caused_by: Vec::new(),
+            command_kinds: Vec::new(),
+        }
     }
 
     pub(super) fn degraded(cause: Cause, what: String, way_out: impl Into<String>) -> Self {
@@ -219,7 +247,12 @@ impl HealthFinding {
         Self { severity: Severity::Unavailable, ..Self::notice(cause, what, way_out) }
     }
 
-    pub(super) fn run(mut self, command: impl Into<String>) -> Self {
+    pub(super) fn run(self, command: impl Into<String>) -> Self {
+        self.run_as(CommandKind::Client, command)
+    }
+
+    pub(super) fn run_as(mut self, kind: CommandKind, command: impl Into<String>) -> Self {
+        self.command_kinds.push(kind);
         self.commands.push(command.into());
         self
     }

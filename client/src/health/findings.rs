@@ -23,8 +23,9 @@ use std::time::Duration;
 
 use types::NodeId;
 
-use super::{Assessment, Cause, Health, HealthFinding, Severity, moment};
+use super::{Assessment, Cause, CommandKind, Health, HealthFinding, Severity, moment};
 use crate::admin::examine::{DatanodeSigns, Examined};
+use crate::admin::network::NetworkReport;
 use crate::admin::status::{DatanodeReport, MemberStatus};
 
 /// A disk with a smaller share of free space counts as full.
@@ -138,15 +139,11 @@ impl Assessment {
     }
 
     fn check_gateways(&self, found: &mut Vec<HealthFinding>) {
-        let gateways: BTreeMap<_, _> = self.network.values().flat_map(|report| &report.gateways).collect();
-        for (gateway, problem) in
-            gateways.into_iter().filter_map(|(gateway, problem)| Some((gateway, problem.as_ref()?)))
-        {
-            let way_out = match gateway.contains("HDFS gateway") {
-                true => "start the peer with the hdfs.key of the others, or remove it from `peers` in [hdfs]",
-                false => "copy secrets.key from a namenode or another gateway, and restart it",
-            };
-            found.push(HealthFinding::degraded(Cause::BrokenGateway, format!("{gateway}: {problem}"), way_out));
+        let problems: BTreeMap<_, _> = self.network.values().flat_map(NetworkReport::gateway_problems).collect();
+        for (gateway, problem) in problems {
+            if let Some((problem, remedy)) = problem {
+                found.push(HealthFinding::degraded(Cause::BrokenGateway, format!("{gateway}: {problem}"), remedy));
+            }
         }
     }
 

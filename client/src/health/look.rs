@@ -6,7 +6,6 @@ use super::{Answer, Assessment, Facts};
 use crate::admin::Admin;
 use crate::admin::status::DetailedStatus;
 use crate::model::config::Config;
-use crate::model::error::Error;
 
 impl Facts {
     /// Collects the facts about all namenodes and datanodes.
@@ -26,7 +25,7 @@ impl Assessment {
         let answers = Admin::unconnected(config).status_of_all_members().await;
         let mut summaries = BTreeMap::new();
         let namenodes = answers.into_iter().map(|(address, status)| {
-            let status = status.map_err(|error: Error| reason_alone(&error.brief(), &address));
+            let status = status.map_err(|error| error.without_subject());
             let status = status.map(|DetailedStatus { member, stripes }| {
                 summaries.extend(stripes.map(|stripes| (member.node, stripes)));
                 member
@@ -56,27 +55,4 @@ pub fn leader_first(config: &Config, leader: Option<String>) -> Config {
         config.namenodes.insert(0, leader);
     }
     config
-}
-
-/// What a line about `address` says beside it.
-fn reason_alone(line: &str, address: &str) -> String {
-    let mut rest = line;
-    while let Some(shorter) = rest.strip_prefix(address).filter(|shorter| shorter.len() < rest.len()) {
-        rest = shorter.trim_start_matches([':', ' ']);
-    }
-    let rest = rest.split(" (os error").next().unwrap_or(rest);
-    // The library names its layers.
-    rest.replace("transport error: ", "").replace("tcp connect error: ", "")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_address_is_not_said_again_beside_itself() {
-        let line = "a:1: a:1 cannot be reached: transport error: tcp connect error: Connection refused (os error 111)";
-        assert_eq!(reason_alone(line, "a:1"), "cannot be reached: Connection refused");
-        assert_eq!(reason_alone("it is silent", ""), "it is silent", "of a member whose address nobody knows yet");
-    }
 }

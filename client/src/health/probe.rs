@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use types::NodeId;
+use types::{Code, NodeId, Rejection};
 
 use super::assessment::successes;
 use super::{Assessment, Health};
@@ -48,13 +48,18 @@ impl Assessment {
         let targets: Vec<NodeId> = targets.map(|datanode| datanode.node).filter(|node| !is_stalled(*node)).collect();
         let client = match Client::connect(config).await {
             Ok(client) => client,
-            Err(error) => return self.failed_writes.extend(targets.first().map(|node| (*node, error.to_string()))),
+            Err(error) => {
+                let failure = Rejection::new(error.class(), error);
+                return self.failed_writes.extend(targets.first().map(|node| (*node, failure)));
+            }
         };
         let write = async |node: NodeId| {
             let others: Vec<NodeId> = all.iter().copied().filter(|other| *other != node).collect();
             match tokio::time::timeout(WRITE_DEADLINE, writer::probe(&client, &others)).await {
                 Ok(written) => written.err().map(|reason| (node, reason)),
-                Err(_) => Some((node, format!("it took longer than {WRITE_DEADLINE:?}"))),
+                Err(_) => {
+                    Some((node, Rejection::new(Code::TimedOut, format!("it took longer than {WRITE_DEADLINE:?}"))))
+                }
             }
         };
         let failures: Vec<_> = stream::iter(targets).map(&write).buffer_unordered(WRITES_AT_ONCE).collect().await;

@@ -61,8 +61,7 @@ impl Assessment {
         let datanode = self.datanodes().find(|datanode| [datanode.node] == datanodes);
         let message = "the leader runs an older version, which checks only one datanode, and only after its first scan"
             .to_owned();
-        let tally =
-            datanode.and_then(|datanode| datanode.tally).ok_or(Fault::Refused { code: Code::NotSupported, message })?;
+        let tally = datanode.and_then(|datanode| datanode.tally).ok_or(Fault::refused(Code::NotSupported, message))?;
         Ok(v1::CheckStopReply { unreadable_blocks: tally.last, refusal: None })
     }
 

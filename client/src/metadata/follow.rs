@@ -2,7 +2,7 @@
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use types::Code;
+use types::{Code, Rejection};
 
 use super::{Answer, Metadata, Scope};
 use crate::model::error::Fault;
@@ -18,11 +18,11 @@ pub(super) async fn call(metadata: &Metadata, op: Op, scope: Scope) -> Result<An
         // Kept for the rare case that the way goes on elsewhere. Content is shared, not copied.
         let again = op.clone();
         match metadata.ask(op, scope).await {
-            Err(Fault::Symlink { link, message }) => {
-                let instead = way.follow(&link, &message).await?;
+            Err(Fault::Symlink { link, rejection }) => {
+                let instead = way.follow(&link, &rejection).await?;
                 op = again;
                 if !replace(&mut op, &link, &instead) {
-                    return Err(Fault::Symlink { link, message });
+                    return Err(Fault::Symlink { link, rejection });
                 }
             }
             answer => return answer,
@@ -39,8 +39,12 @@ pub(super) async fn stat(metadata: &Metadata, place: v1::Where) -> Result<v1::At
         if attributes.kind() != v1::Kind::Symlink {
             return Ok(attributes);
         }
-        place = way.follow(&at_its_end(&found, attributes.target), "dangling symbolic link").await?;
+        place = way.follow(&at_its_end(&found, attributes.target), &dangling()).await?;
     }
+}
+
+fn dangling() -> Rejection {
+    Rejection::new(Code::SymbolicLink, "dangling symbolic link")
 }
 
 /// The link that a whole place names.
@@ -63,15 +67,17 @@ impl LinkResolver<'_> {
             match self.metadata.ask(Op::Stat(v1::Stat { place: Some(place.clone()) }), Scope::Read).await {
                 Ok((v1::reply::Result::Attributes(attributes), _)) => return Ok((place, attributes)),
                 Ok((other, _)) => return Err(Metadata::unexpected(&other)),
-                Err(Fault::Symlink { link, message }) => place = self.follow(&link, &message).await?,
+                Err(Fault::Symlink { link, rejection }) => place = self.follow(&link, &rejection).await?,
                 Err(fault) => return Err(fault),
             }
         }
     }
 
     /// The place that a link leads to, and what follows it in the path.
-    async fn follow(&mut self, link: &v1::Symlink, message: &str) -> Result<v1::Where, Fault> {
-        let refused = |why: &str| Fault::Refused { code: Code::SymbolicLink, message: format!("{message} ({why})") };
+    async fn follow(&mut self, link: &v1::Symlink, rejection: &Rejection) -> Result<v1::Where, Fault> {
+        let refused = |why: &str| {
+            Fault::from(Rejection { problem: format!("{} ({why})", rejection.problem), ..rejection.clone() })
+        };
         self.left = self.left.checked_sub(1).ok_or_else(|| refused("the limit of 40 symbolic links was reached"))?;
         let before = (link.names as usize)
             .checked_sub(1)
@@ -106,14 +112,13 @@ impl LinkResolver<'_> {
     async fn directory(&mut self, place: v1::Where) -> Result<v1::Where, Fault> {
         let (mut place, mut found) = self.lstat(place).await?;
         while found.kind() == v1::Kind::Symlink {
-            let next = Box::pin(self.follow(&at_its_end(&place, found.target), "dangling symbolic link")).await?;
+            let next = Box::pin(self.follow(&at_its_end(&place, found.target), &dangling())).await?;
             (place, found) = self.lstat(next).await?;
         }
         if found.kind() == v1::Kind::Directory {
             return Ok(place);
         }
-        let message = format!("{} is not a directory", String::from_utf8_lossy(&place.path));
-        Err(Fault::Refused { code: Code::NotDirectory, message })
+        Err(Rejection::new(Code::NotDirectory, "is not a directory").of(String::from_utf8_lossy(&place.path)).into())
     }
 }
 

@@ -344,7 +344,7 @@ impl Operations {
             }
             _ => {
                 self.answered(&pending);
-                pending.finish(Err(Fault::refused(error)));
+                pending.finish(Err(Fault::from(error)));
             }
         }
     }
@@ -361,7 +361,7 @@ impl Operations {
             Some(v1::reply::Result::Error(error)) if error.typed_code() == Code::NotPermitted => {
                 self.session = SessionState::Ending;
                 for pending in std::mem::take(&mut self.updates) {
-                    pending.finish(Err(Fault::Refused { code: Code::NotPermitted, message: error.message.clone() }));
+                    pending.finish(Err(Fault::from(&error)));
                 }
             }
             // Refused or nonsense: the next sweep asks again, until the deadlines of those who need it.
@@ -474,7 +474,7 @@ impl Operations {
             self.answered(&pending);
             let fault = match pending.identity {
                 Some(_) => lost_with_session(&pending),
-                None => Fault::Refused { code: Code::NotPermitted, message: reason.to_owned() },
+                None => Fault::refused(Code::NotPermitted, reason),
             };
             pending.finish(Err(fault));
         }

@@ -14,7 +14,7 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::read_snapshot::Query;
 use proto::v1::reply::Result as Reply;
-use types::{Code, InodeId, SNAPSHOT_DIRECTORY, SessionId};
+use types::{Code, InodeId, Rejection, SNAPSHOT_DIRECTORY, SessionId};
 
 use super::{Answer, Metadata, Scope, follow};
 use crate::boxed;
@@ -67,7 +67,7 @@ pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Resul
     }
     match &op {
         Op::Watch(watch) if snapshots_of(InodeId::new(watch.inode)).is_some() => {
-            return Err(refused(Code::NotSupported, "the list of snapshots cannot be watched"));
+            return Err(Fault::refused(Code::NotSupported, "the list of snapshots cannot be watched"));
         }
         // The content of a snapshot never changes.
         Op::Watch(_) | Op::Unwatch(_) => return Ok((Reply::Done(v1::Done {}), NO_SESSION)),
@@ -102,7 +102,7 @@ async fn resolve(metadata: &Metadata, given: v1::Where) -> Result<ResolvedPlace,
     if let Some(directory) = snapshots_of(base) {
         let parent = v1::Where { base: directory.get(), path: Vec::new() };
         let found = enter(metadata, parent, &given, (&names, 0)).await?;
-        return found.ok_or_else(|| refused(Code::NotFound, "the directory no longer allows snapshots"));
+        return found.ok_or_else(|| Fault::refused(Code::NotFound, "the directory no longer allows snapshots"));
     }
     if is_in_snapshot(base) {
         let (snapshot, inode) = metadata.snapshot_inodes().decode(base)?;
@@ -115,7 +115,7 @@ async fn resolve(metadata: &Metadata, given: v1::Where) -> Result<ResolvedPlace,
             Ok(Some(resolved)) => return Ok(resolved),
             Ok(None) => {}
             // The operation meets the same obstacle, and reports it in its own terms. An older namenode refuses the query.
-            Err(Fault::Refused { .. } | Fault::Symlink { .. }) => break,
+            Err(Fault::Refused(_) | Fault::Symlink { .. }) => break,
             Err(fault) => return Err(fault),
         }
     }
@@ -134,10 +134,8 @@ async fn enter(
     let Some(name) = names.get(at) else { return Ok(Some(ResolvedPlace::List(Box::new(directory)))) };
     let Some(found) = directory.snapshots.first() else {
         let (path, name) = (String::from_utf8_lossy(&directory.path), String::from_utf8_lossy(name));
-        return Ok(Some(ResolvedPlace::Missing(refused(
-            Code::NotFound,
-            format!("{path} has no snapshot named {name:?}"),
-        ))));
+        let missing = Rejection::new(Code::NotFound, format!("has no snapshot named {name:?}")).of(path);
+        return Ok(Some(ResolvedPlace::Missing(missing.into())));
     };
     let inside = v1::Where { base: found.directory, path: follow::joined(&names[at + 1..]) };
     Ok(Some(ResolvedPlace::Past(PastPlace {
@@ -216,8 +214,8 @@ async fn read_list(metadata: &Metadata, directory: &v1::SnapshotDirectory, op: O
         Op::List(list) => Reply::Listing(listing(metadata, directory, &list).await?),
         Op::Access(_) => Reply::Done(v1::Done {}),
         Op::ListXattrs(_) => Reply::XattrNames(v1::XattrNames::default()),
-        Op::GetXattr(_) => return Err(refused(Code::NoAttribute, Code::NoAttribute)),
-        Op::Open(_) | Op::Extents(_) => return Err(refused(Code::IsDirectory, Code::IsDirectory)),
+        Op::GetXattr(_) => return Err(Fault::refused(Code::NoAttribute, Code::NoAttribute)),
+        Op::Open(_) | Op::Extents(_) => return Err(Fault::refused(Code::IsDirectory, Code::IsDirectory)),
         _ => return Err(Fault::ReadOnly),
     };
     Ok((reply, NO_SESSION))
@@ -273,35 +271,34 @@ impl PastPlace {
     /// Rewrites a refusal so that it names the place as the caller gave it.
     fn translate(&self, fault: Fault) -> Fault {
         match fault {
-            Fault::Symlink { link, message } if link.base == self.inside.base && link.path == self.inside.path => {
-                let (base, path, names) = (self.given.base, self.given.path.clone(), link.names + self.skipped as u32);
-                Fault::Symlink {
-                    link: Box::new(v1::Symlink { base, path, names, ..*link }),
-                    message: self.reword(message),
-                }
+            Fault::Symlink { link, rejection } if link.base == self.inside.base && link.path == self.inside.path => {
+                let names = link.names + self.skipped as u32;
+                let link = v1::Symlink { base: self.given.base, path: self.given.path.clone(), names, ..*link };
+                Fault::Symlink { link: Box::new(link), rejection: self.relocate(rejection) }
             }
-            Fault::Refused { code, message } => Fault::Refused { code, message: self.reword(message) },
+            Fault::Refused(rejection) => Fault::Refused(self.relocate(rejection)),
             other => other,
         }
     }
 
-    fn reword(&self, message: String) -> String {
-        if self.skipped == 0 || self.given.base > InodeId::ROOT.get() {
-            return message;
+    /// Replaces the base of the place in a refusal by the path of the snapshot.
+    fn relocate(&self, mut rejection: Box<Rejection>) -> Box<Rejection> {
+        let is_absolute = self.skipped > 0 && self.given.base <= InodeId::ROOT.get();
+        if let Some(place) = rejection.place.as_mut().filter(|_| is_absolute)
+            && let Some(below) = path_below(&place.name, InodeId::new(self.inside.base))
+        {
+            let names: Vec<_> = follow::names(&self.given.path).take(self.skipped).map(<[u8]>::to_vec).collect();
+            place.name = format!("{}{below}", String::from_utf8_lossy(&follow::joined(&names)));
         }
-        let names: Vec<Vec<u8>> = follow::names(&self.given.path).take(self.skipped).map(<[u8]>::to_vec).collect();
-        let top = String::from_utf8_lossy(&follow::joined(&names)).into_owned();
-        let rest = match InodeId::new(self.inside.base) {
-            InodeId::ROOT => message.starts_with('/').then_some(message.as_str()),
-            base => message.strip_prefix(&base.to_string()).filter(|rest| rest.starts_with([':', ' '])),
-        };
-        match rest {
-            Some(rest) => format!("{top}{}", if rest.starts_with(":/") { &rest[1..] } else { rest }),
-            None => message,
-        }
+        rejection
     }
 }
 
-fn refused(code: Code, message: impl ToString) -> Fault {
-    Fault::Refused { code, message: message.to_string() }
+/// Returns the path of a place relative to `base`, if the place has that base.
+fn path_below(place: &str, base: InodeId) -> Option<&str> {
+    if base == InodeId::ROOT {
+        return place.starts_with('/').then_some(place);
+    }
+    let (inode, path) = place.split_once(':').unwrap_or((place, ""));
+    (inode == base.to_string()).then_some(path)
 }

@@ -4,11 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use types::{BlockId, Code, ErrorKind};
+use types::{BlockId, Code, ErrorClass, ErrorKind, InodeId, Reason, RejectedPlace, Rejection};
 
 /// The error of a failed operation, with the operation, its subject and the cause.
 ///
-/// Branch on [`Error::code`] or [`Error::kind`]. The message is meant for humans and may change.
+/// Branch on [`Error::kind`], [`Error::code`] or [`Error::reason`]. The message is meant for humans and may change.
 #[derive(Clone)]
 pub struct Error(Box<Context>);
 
@@ -34,25 +34,42 @@ impl Error {
         self.0.fault.code()
     }
 
+    /// Returns the cause of the error, if its code covers several.
+    ///
+    /// It is `None` if the code is all that is known, or if a newer cluster reports a reason that this version lacks.
+    pub fn reason(&self) -> Option<Reason> {
+        self.class().reason()
+    }
+
+    /// Returns the code and the reason as one value that can be copied and compared.
+    pub fn class(&self) -> ErrorClass {
+        self.0.fault.class()
+    }
+
+    /// Returns the POSIX error number, such as `EROFS` in safe mode.
+    pub fn errno(&self) -> i32 {
+        self.class().errno()
+    }
+
     /// Returns whether the operation was refused because the cluster is in safe mode.
     ///
     /// The code of such an error is [`Code::NotPermitted`].
     pub fn is_safe_mode(&self) -> bool {
-        matches!(&self.0.fault, Fault::Refused { code: Code::NotPermitted, message } if message == proto::SAFE_MODE)
+        self.reason() == Some(Reason::SafeMode)
     }
 
     /// Returns whether the operation was refused because it would change a snapshot.
     ///
     /// The code of such an error is [`Code::NotPermitted`].
     pub fn is_read_only(&self) -> bool {
-        matches!(self.0.fault, Fault::ReadOnly)
+        self.reason() == Some(Reason::ReadOnlySnapshot)
     }
 
     /// Returns whether the operation named a storage class that the cluster does not have.
     ///
     /// The code of such an error is [`Code::InvalidArgument`].
     pub fn is_unknown_class(&self) -> bool {
-        matches!(self.0.fault, Fault::UnknownClass(_))
+        self.reason() == Some(Reason::UnknownClass)
     }
 
     /// Returns the subject of the operation, usually a path.
@@ -71,13 +88,42 @@ impl Error {
     /// A reason that starts with a path is returned alone, because that path is more precise than the subject: it names
     /// the missing parent, for example, or the name that already exists.
     pub fn brief(&self) -> String {
-        let reason = self.0.fault.to_string();
-        let reason = without_inode(&reason);
-        match reason.starts_with('/') {
-            true => reason.to_owned(),
-            false => format!("{}: {reason}", self.0.subject),
+        match self.0.fault.rejection() {
+            Some(rejection) => self.with_subject(rejection.clone()),
+            None => format!("{}: {}", self.0.subject, self.0.fault),
         }
     }
+
+    /// Returns [`brief`](Self::brief) without the remedy that the cluster suggests, for applications that offer their own.
+    pub fn brief_without_remedy(&self) -> String {
+        match self.0.fault.rejection() {
+            Some(rejection) => self.with_subject(Rejection { remedy: None, ..rejection.clone() }),
+            None => self.brief(),
+        }
+    }
+
+    fn with_subject(&self, rejection: Rejection) -> String {
+        match &rejection.place {
+            Some(place) if place.name.starts_with('/') => rejection.to_string(),
+            // The caller gave this inode, and knows it by the subject.
+            Some(RejectedPlace { name, is_subject: false }) if is_inode(name) => {
+                rejection.at(&self.0.subject).to_string()
+            }
+            _ => format!("{}: {rejection}", self.0.subject),
+        }
+    }
+
+    /// Returns the message for a line that already names the namenode that was asked.
+    pub(crate) fn without_subject(&self) -> String {
+        match &self.0.fault {
+            Fault::Unreachable { cause, .. } => format!("cannot be reached: {cause}"),
+            fault => fault.to_string(),
+        }
+    }
+}
+
+fn is_inode(place: &str) -> bool {
+    place.parse::<InodeId>().is_ok_and(|inode| inode.to_string() == place)
 }
 
 impl fmt::Display for Error {
@@ -89,28 +135,25 @@ impl fmt::Display for Error {
 
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Error").field("code", &self.code()).field("context", &self.0).finish()
+        f.debug_struct("Error")
+            .field("code", &self.code())
+            .field("reason", &self.reason())
+            .field("context", &self.0)
+            .finish()
     }
 }
 
 impl std::error::Error for Error {}
 
-/// A namenode calls what it was given by its inode `ino_42`: the subject says better what that is.
-fn without_inode(reason: &str) -> &str {
-    let rest = reason
-        .strip_prefix("ino_")
-        .and_then(|rest| rest.trim_start_matches(|at: char| at.is_ascii_digit()).strip_prefix(": "));
-    rest.unwrap_or(reason)
-}
-
 /// The reason alone, before it is known what the caller was about.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Fault {
-    /// The namenode's answer.
-    #[error("{message}")]
-    Refused { code: Code, message: String },
-    #[error("{message}")]
-    Symlink { link: Box<proto::v1::Symlink>, message: String },
+    #[error("{0}")]
+    Refused(Box<Rejection>),
+    #[error("{rejection}")]
+    Symlink { link: Box<proto::v1::Symlink>, rejection: Box<Rejection> },
+    #[error("{address} cannot be reached: {cause}")]
+    Unreachable { address: String, cause: String },
     #[error(
         "no answer from the namenodes within {}: {reason}; check their addresses, and that a majority of them is running",
         humantime::format_duration(*.after)
@@ -133,9 +176,9 @@ pub(crate) enum Fault {
     )]
     NoReplica { block: BlockId, offset: u64, damaged: bool, tried: String },
     #[error(
-        "the pipeline of {block} is down to {left} of at least {wanted} replicas: {reason}; check the datanodes with `ashlar admin status`"
+        "the pipeline of {block} is down to {left} of at least {wanted} replicas: {failed}; check the datanodes with `ashlar admin status`"
     )]
-    PipelineLost { block: BlockId, left: usize, wanted: usize, reason: String },
+    PipelineLost { block: BlockId, left: usize, wanted: usize, failed: Box<transfer::message::Failed> },
     #[error(
         "its last block is still being recovered after {}: a datanode with flushed data is unavailable; `ashlar admin status` shows which",
         humantime::format_duration(*.after)
@@ -146,8 +189,6 @@ pub(crate) enum Fault {
     #[error("snapshots are read-only; copy the file out of the snapshot to change it")]
     ReadOnly,
     #[error("{0}")]
-    UnknownClass(String),
-    #[error("{0}")]
     Broken(String),
     #[error("a deferred change was lost: {0}")]
     ChangeLost(Arc<Fault>),
@@ -157,34 +198,57 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
+    /// Creates a refusal that the client finds by itself.
+    pub(crate) fn refused(class: impl Into<ErrorClass>, problem: impl fmt::Display) -> Self {
+        Rejection::new(class, problem).into()
+    }
+
     pub(crate) fn code(&self) -> Code {
-        match self {
-            Self::Refused { code, .. } => *code,
+        self.class().code()
+    }
+
+    fn class(&self) -> ErrorClass {
+        let code = match self {
+            Self::Refused(rejection) => return rejection.class,
+            Self::ReadOnly => return Reason::ReadOnlySnapshot.into(),
+            Self::ChangeLost(cause) if cause.code() == Code::QuotaExceeded => return cause.class(),
+            Self::ChangeLost(_) => Code::LeaseLost,
             Self::Symlink { .. } => Code::SymbolicLink,
             Self::NoAnswer { .. } | Self::StillRecovering { .. } => Code::TimedOut,
-            Self::Configuration(_) | Self::UnknownClass(_) => Code::InvalidArgument,
-            Self::Closed => Code::Io,
+            Self::Configuration(_) => Code::InvalidArgument,
+            Self::Closed | Self::Unreachable { .. } => Code::Io,
             Self::SessionLost => Code::SessionExpired,
             Self::OutcomeUnknown => Code::Unknown,
             Self::Protocol { .. } => Code::Incompatible,
             Self::NoReplica { damaged: true, .. } => Code::Corrupt,
             Self::NoReplica { damaged: false, .. } | Self::Broken(_) => Code::Io,
             Self::PipelineLost { .. } => Code::NoDatanodes,
-            Self::ChangeLost(cause) if cause.code() == Code::QuotaExceeded => Code::QuotaExceeded,
-            Self::ChangeLost(_) => Code::LeaseLost,
             Self::Delegated => Code::Busy,
-            Self::ReadOnly => Code::NotPermitted,
             Self::Changed => Code::SourceChanged,
-        }
+        };
+        code.into()
     }
 
-    pub(crate) fn refused(error: &proto::v1::Error) -> Self {
-        let code = error.typed_code();
-        let message = if error.message.is_empty() { code.to_string() } else { error.message.clone() };
+    fn rejection(&self) -> Option<&Rejection> {
+        match self {
+            Self::Refused(rejection) | Self::Symlink { rejection, .. } => Some(rejection),
+            _ => None,
+        }
+    }
+}
+
+impl From<Rejection> for Fault {
+    fn from(rejection: Rejection) -> Self {
+        Self::Refused(Box::new(rejection))
+    }
+}
+
+impl From<&proto::v1::Error> for Fault {
+    fn from(error: &proto::v1::Error) -> Self {
+        let rejection = Box::new(error.rejection());
         match &error.symlink {
-            Some(link) => Self::Symlink { link: Box::new(link.clone()), message },
-            None if !error.known_classes.is_empty() => Self::UnknownClass(message),
-            None => Self::Refused { code, message },
+            Some(link) => Self::Symlink { link: link.clone(), rejection },
+            None => Self::Refused(rejection),
         }
     }
 }
@@ -203,17 +267,39 @@ pub(crate) fn broken(problem: impl Into<String>) -> Fault {
 mod tests {
     use super::*;
 
+    fn error(subject: &str, rejection: Rejection) -> Error {
+        Error::new("look at", subject, rejection.into())
+    }
+
     #[test]
-    fn the_thing_is_named_once() {
-        let brief = |subject: &str, reason: &str| {
-            let fault = Fault::Refused { code: Code::NotFound, message: reason.to_owned() };
-            Error::new("look at", subject, fault).brief()
-        };
-        assert_eq!(brief("/a/b", "no such file or directory"), "/a/b: no such file or directory");
-        assert_eq!(brief("/a/b", "/a: no such file or directory"), "/a: no such file or directory");
-        assert_eq!(brief("/a to /b", "/b exists already"), "/b exists already");
-        assert_eq!(brief("[127.0.0.1:1]", "no answer"), "[127.0.0.1:1]: no answer");
-        assert_eq!(brief("/a", "ino_42: permission denied"), "/a: permission denied");
-        assert_eq!(brief("/a", "ino_42 is open"), "/a: ino_42 is open");
+    fn brief_names_the_place_once() {
+        let gone = || Rejection::new(Code::NotFound, "gone");
+        assert_eq!(error("/a/b", gone()).brief(), "/a/b: gone");
+        assert_eq!(error("/a/b", gone().at("/a")).brief(), "/a: gone");
+        assert_eq!(error("/a to /b", gone().of("/b")).brief(), "/b gone");
+        assert_eq!(error("/a", gone().at("ino_42")).brief(), "/a: gone");
+        assert_eq!(error("/a", gone().of("ino_42")).brief(), "/a: ino_42 gone");
+        assert_eq!(error("/a", gone().at("ino_42:/b")).brief(), "/a: ino_42:/b: gone");
+        assert_eq!(error("/a", gone().at("123")).brief(), "/a: 123: gone");
+    }
+
+    #[test]
+    fn remedy_is_removed_from_a_path_with_a_semicolon() {
+        let error = error("/a; b", Rejection::new(Code::Exists, "exists").of("/a; b").remedy("remove it"));
+        assert_eq!(error.brief(), "/a; b exists; remove it");
+        assert_eq!(error.brief_without_remedy(), "/a; b exists");
+    }
+
+    #[test]
+    fn lost_change_keeps_only_the_reason_of_a_quota() {
+        let lost = |reason: Reason| Fault::ChangeLost(Arc::new(Fault::refused(reason, "no"))).class();
+        assert_eq!(lost(Reason::InodeQuota), Reason::InodeQuota.into());
+        assert_eq!(lost(Reason::SafeMode), Code::LeaseLost.into());
+    }
+
+    #[test]
+    fn unreachable_address_is_not_repeated() {
+        let fault = Fault::Unreachable { address: "a:1".to_owned(), cause: "connection refused".to_owned() };
+        assert_eq!(Error::new("ask", "a:1", fault).without_subject(), "cannot be reached: connection refused");
     }
 }

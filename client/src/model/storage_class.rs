@@ -5,6 +5,8 @@ use std::ops::AddAssign;
 use serde::Serialize;
 use types::storage_class::{ClassError, StorageClass};
 
+use types::Reason;
+
 use crate::model::error::Fault;
 
 /// The storage classes of a cluster.
@@ -66,7 +68,7 @@ pub(crate) fn class_name(wire: &str) -> Option<String> {
 pub(crate) fn normalize(name: &str) -> Result<String, Fault> {
     let class = StorageClass { name: name.to_ascii_uppercase(), stages: Vec::new(), ignores_racks: false };
     match class.validate() {
-        Err(error @ ClassError::Name(_)) => Err(Fault::UnknownClass(error.to_string())),
+        Err(error @ ClassError::Name(_)) => Err(Fault::refused(Reason::UnknownClass, error)),
         _ => Ok(class.name),
     }
 }

@@ -167,7 +167,7 @@ impl Objects {
         let version = object.version.map(read_version).transpose()?;
         // An older namenode ignores the version, and returns the current object.
         if version.is_none() && wanted.is_some_and(|wanted| wanted != VersionId::NULL) {
-            return Err(Fault::Refused { code: Code::NotFound, message: "no such version".to_owned() });
+            return Err(Fault::refused(Code::NotFound, "no such version"));
         }
         let is_marker = version.is_some_and(|version| version.is_delete_marker);
         let storage_class = object.attributes.as_ref().and_then(|attributes| class_name(&attributes.storage_class));
@@ -342,7 +342,7 @@ pub(super) fn written(
 ) -> Result<Versioned<Stored>, Fault> {
     if version.is_none() && lock != ObjectLock::default() {
         let message = "the object was stored without its lock, which this cluster does not support".to_owned();
-        return Err(Fault::Refused { code: Code::NotSupported, message });
+        return Err(Fault::refused(Code::NotSupported, message));
     }
     Ok(Versioned { value, version: version.map(read_version).transpose()?, storage_class: None })
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use types::{Code, InodeId};
+use types::{InodeId, Reason};
 
 use super::progress::TransferProgress;
 use crate::boxed;
@@ -38,7 +38,9 @@ pub(super) async fn synchronize(
     if (copy.uid, copy.gid) != (original.uid, original.gid) {
         let owner = AttrChange { uid: Some(original.uid), gid: Some(original.gid), ..AttrChange::default() };
         match target.set_attr(inode, owner).await {
-            Err(error) if error.code() == Code::NotPermitted && !error.is_safe_mode() => progress.add_owner_not_kept(),
+            Err(error) if matches!(error.reason(), Some(Reason::NotOwner | Reason::NotSuperuser)) => {
+                progress.add_owner_not_kept()
+            }
             changed => copy = changed?,
         }
     }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use types::{Code, InodeId, Path};
+use types::{Code, InodeId, Path, Reason};
 
 use super::content::ContentCopier;
 use super::progress::TransferProgress;
@@ -260,7 +260,7 @@ async fn prepare(client: &Client, path: &Path) -> Result<SnapshotDirectory, Erro
         return Ok(directory);
     }
     match client.allow_snapshots(path, DEFAULT_LIMIT).await {
-        Err(error) if error.code() == Code::NotPermitted && !error.is_safe_mode() => Err(not_allowed(&path.to_bytes())),
+        Err(error) if error.reason() == Some(Reason::NotSuperuser) => Err(not_allowed(&path.to_bytes())),
         allowed => allowed,
     }?;
     client.snapshots(path).await?.ok_or_else(|| not_allowed(&path.to_bytes()))
@@ -272,7 +272,7 @@ async fn list(client: &Client, directory: InodeId) -> Result<SnapshotDirectory, 
 
 fn not_allowed(path: &[u8]) -> Error {
     let message = "it does not allow snapshots; the superuser can allow them with `ashlar fs snapshot allow`";
-    refusal("mirror", path, Code::NotPermitted, message.to_owned())
+    refusal("mirror", path, Reason::SnapshotsNotAllowed, message.to_owned())
 }
 
 async fn delete(client: &Client, directory: InodeId, is_obsolete: impl Fn(&Snapshot) -> bool) -> Result<(), Error> {

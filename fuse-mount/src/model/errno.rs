@@ -1,8 +1,7 @@
 //! Why an operation fails, as the kernel is told.
 
 use fuser::Errno;
-use types::{Code, ErrorKind};
-use write_back::Cause;
+use types::{Code, ErrorClass, ErrorKind};
 
 /// A failed operation.
 #[derive(Debug)]
@@ -23,7 +22,7 @@ impl From<write_back::Error> for Failure {
     fn from(error: write_back::Error) -> Self {
         match error {
             write_back::Error::Cluster(error) => Self::Cluster(error),
-            write_back::Error::Engine(cause) => Self::Errno(errno_for(cause)),
+            write_back::Error::Engine(cause) => Self::Errno(errno_for(cause.class())),
         }
     }
 }
@@ -62,67 +61,34 @@ impl Failure {
     pub(crate) fn errno(&self) -> Errno {
         match self {
             Self::Errno(errno) => *errno,
-            Self::Cluster(error) if error.is_read_only() => Errno::EROFS,
-            Self::Cluster(error) => errno_for(error.into()),
+            Self::Cluster(error) => errno_for(error.class()),
         }
     }
 }
 
-fn errno_for(cause: Cause) -> Errno {
-    match cause {
-        Cause::SafeMode => Errno::EROFS,
-        // The other codes with this name ask a client to retry, and are not meant for programs.
-        Cause::Refused(Code::LockConflict) => Errno::EAGAIN,
-        Cause::Refused(code) => named(code.errno_name()),
-        Cause::TooLarge => Errno::EFBIG,
-        Cause::Stalled | Cause::OutcomeUnknown => Errno::EIO,
+/// Returns the errno of a class, or `EIO` for a failure that programs do not expect from a local file system.
+fn errno_for(class: ErrorClass) -> Errno {
+    match (class.code(), class.errno()) {
+        (Code::LockConflict, errno) => Errno::from_i32(errno),
+        (Code::Io, _) | (_, libc::EAGAIN | libc::EPROTO | libc::ETIMEDOUT) => Errno::EIO,
+        (_, errno) => Errno::from_i32(errno),
     }
-}
-
-/// The number behind the name that `types::Code` has for a POSIX caller.
-fn named(name: &str) -> Errno {
-    let number = match name {
-        "EACCES" => libc::EACCES,
-        "EBUSY" => libc::EBUSY,
-        "EDEADLK" => libc::EDEADLK,
-        "EDQUOT" => libc::EDQUOT,
-        "EEXIST" => libc::EEXIST,
-        "EFBIG" => libc::EFBIG,
-        "EINTR" => libc::EINTR,
-        "EINVAL" => libc::EINVAL,
-        "EISDIR" => libc::EISDIR,
-        "ELOOP" => libc::ELOOP,
-        "EMLINK" => libc::EMLINK,
-        "ENAMETOOLONG" => libc::ENAMETOOLONG,
-        "ENODATA" => libc::ENODATA,
-        "ENFILE" => libc::ENFILE,
-        "ENOENT" => libc::ENOENT,
-        "ENOLCK" => libc::ENOLCK,
-        "ENOSPC" => libc::ENOSPC,
-        "ENOTDIR" => libc::ENOTDIR,
-        "ENOTEMPTY" => libc::ENOTEMPTY,
-        "EOPNOTSUPP" => libc::EOPNOTSUPP,
-        "EPERM" => libc::EPERM,
-        "ERANGE" => libc::ERANGE,
-        "ESTALE" => libc::ESTALE,
-        // What a program on a local file system never sees (a protocol, a deadline, a lost lease) is an I/O error there.
-        _ => libc::EIO,
-    };
-    Errno::from_i32(number)
 }
 
 #[cfg(test)]
 mod tests {
+    use types::Reason;
+
     use super::*;
 
-    /// Names that mean something only between the parts of the store.
-    const INTERNAL: [&str; 4] = ["EIO", "EAGAIN", "EPROTO", "ETIMEDOUT"];
-
     #[test]
-    fn every_errno_that_a_program_can_act_on_reaches_it() {
-        for code in Code::ALL {
-            let name = code.errno_name();
-            assert_eq!(named(name) == Errno::EIO, INTERNAL.contains(&name), "{code:?} is {name}");
+    fn only_failures_inside_the_cluster_become_io_errors() {
+        for code in [Code::NotLeader, Code::Busy, Code::Unknown, Code::TimedOut, Code::Incompatible] {
+            assert_eq!(errno_for(code.into()), Errno::EIO, "{code:?}");
         }
+        assert_eq!(errno_for(Reason::AdminConflict.into()), Errno::EIO);
+        assert_eq!(errno_for(Code::LockConflict.into()), Errno::EAGAIN);
+        assert_eq!(errno_for(Code::StaleGeneration.into()), Errno::ESTALE);
+        assert_eq!(errno_for(Reason::SafeMode.into()), Errno::EROFS);
     }
 }

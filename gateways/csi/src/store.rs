@@ -7,7 +7,7 @@ use client::{Client, CreateOptions, MkdirOptions, Quota, Snapshot, TransferProgr
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
-use types::{Code, Path};
+use types::{Code, Path, Reason};
 
 use crate::id::{DATA_DIRECTORY, ResourceId};
 
@@ -200,12 +200,12 @@ fn found<T>(result: Result<T, client::Error>) -> Result<Option<T>, Status> {
 }
 
 fn status(error: client::Error) -> Status {
-    let code = match error.code().errno_name() {
-        _ if error.is_safe_mode() => tonic::Code::Unavailable,
-        "EACCES" | "EPERM" => tonic::Code::PermissionDenied,
-        "EDQUOT" | "ENOSPC" => tonic::Code::ResourceExhausted,
-        "EAGAIN" | "ETIMEDOUT" => tonic::Code::Unavailable,
-        "EOPNOTSUPP" => tonic::Code::FailedPrecondition,
+    let code = match error.errno() {
+        _ if error.reason() == Some(Reason::SafeMode) => tonic::Code::Unavailable,
+        libc::EACCES | libc::EPERM | libc::EROFS => tonic::Code::PermissionDenied,
+        libc::EDQUOT | libc::ENOSPC => tonic::Code::ResourceExhausted,
+        libc::EAGAIN | libc::ETIMEDOUT => tonic::Code::Unavailable,
+        libc::EOPNOTSUPP => tonic::Code::FailedPrecondition,
         _ => tonic::Code::Internal,
     };
     Status::new(code, error.to_string())

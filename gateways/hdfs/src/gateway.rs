@@ -117,6 +117,7 @@ async fn serve(state: Arc<GatewayState>, stream: TcpStream, client: SocketAddr) 
 
 /// Probes the peers, and registers the gateway with the namenodes, where `status` and `doctor` find its problems.
 async fn watch_peers(state: Arc<GatewayState>, address: SocketAddr) {
+    const REMEDY: &str = "start the peer with the hdfs.key of the others, or remove it from `peers` in [hdfs]";
     let name = format!("the HDFS gateway on {} ({address})", state.peers.own.host);
     let mut last_problem = None;
     loop {
@@ -130,7 +131,8 @@ async fn watch_peers(state: Arc<GatewayState>, address: SocketAddr) {
         if problem.is_some() && problem != last_problem {
             warn!(problem, "a peer is unusable");
         }
-        if let Err(error) = state.identity.relay.client().admin().report_gateway(&name, problem.as_deref()).await {
+        let admin = state.identity.relay.client().admin();
+        if let Err(error) = admin.report_gateway_with_remedy(&name, problem.as_deref(), Some(REMEDY)).await {
             debug!(%error, "cannot register the gateway");
         }
         last_problem = problem;

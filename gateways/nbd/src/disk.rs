@@ -11,7 +11,7 @@ use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 use types::{ByteSize, Code, InodeId, Path, SessionId};
-use write_back::{AttributeCache, BufferedFile, Cause, Losses, Outage, Ticket, WriteBack, WriteOrigin};
+use write_back::{AttributeCache, BufferedFile, Losses, Outage, Ticket, WriteBack, WriteOrigin};
 
 use crate::error::ExportError;
 use crate::lease::DiskLease;
@@ -205,11 +205,11 @@ impl Disk {
 
     /// Converts an error of the engine, and fences the server if the session has ended.
     fn failed(&self, error: &write_back::Error) -> RequestError {
-        let Cause::Refused(code) = error.cause() else { return RequestError::new(ErrorCode::Io, error) };
+        let class = error.cause().class();
         if let Some(lease) = &self.lease {
-            lease.observe(code);
+            lease.observe(class.code());
         }
-        let is_full = matches!(code.errno_name(), "ENOSPC" | "EDQUOT" | "EFBIG");
+        let is_full = matches!(class.errno(), libc::ENOSPC | libc::EDQUOT | libc::EFBIG);
         RequestError::new(if is_full { ErrorCode::NoSpace } else { ErrorCode::Io }, error)
     }
 }

@@ -11,6 +11,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The check reads all access keys, so it is repeated less often.
 const REPORTS_PER_CHECK: u32 = 6;
 const WRONG_KEY: &str = "its secrets_key opens none of the secrets in this cluster, so it refuses every signed request";
+const REMEDY: &str = "copy secrets.key from a namenode or another gateway, and restart it";
 
 /// Runs until it is dropped. `name` describes the gateway.
 pub(crate) async fn run(client: Client, sealing: SealingKey, name: String) {
@@ -25,7 +26,7 @@ pub(crate) async fn run(client: Client, sealing: SealingKey, name: String) {
             Err(error) => debug!(%error, "cannot check the secrets key"),
         }
         for _ in 0..REPORTS_PER_CHECK {
-            if let Err(error) = client.admin().report_gateway(&name, problem).await {
+            if let Err(error) = client.admin().report_gateway_with_remedy(&name, problem, Some(REMEDY)).await {
                 debug!(%error, "cannot register the gateway");
             }
             tokio::time::sleep(REPORT_INTERVAL).await;

@@ -13,7 +13,7 @@ const MAX_SERVERS: usize = 1024;
 const MAX_TEXT: usize = 400;
 
 /// By server: the problem, and when it was reported.
-type Warnings = BTreeMap<String, (String, Instant)>;
+type Warnings = BTreeMap<String, (v1::ServerReport, Instant)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct ServerReports(Mutex<Warnings>);
@@ -32,13 +32,14 @@ impl ServerReports {
         let mut warnings = self.unexpired(now);
         let server = printable(&warning.server);
         if warnings.len() < MAX_SERVERS || warnings.contains_key(&server) {
-            warnings.insert(server, (printable(&warning.problem), now));
+            let problem = printable(&warning.problem);
+            let remedy = warning.remedy.as_deref().map(printable);
+            warnings.insert(server.clone(), (v1::ServerReport { server, problem, remedy }, now));
         }
     }
 
     pub(crate) fn current(&self, now: Instant) -> Vec<v1::ServerReport> {
-        let warnings = self.unexpired(now).clone();
-        warnings.into_iter().map(|(server, (problem, _))| v1::ServerReport { server, problem }).collect()
+        self.unexpired(now).values().map(|(report, _)| report.clone()).collect()
     }
 }
 
@@ -50,10 +51,13 @@ mod tests {
     fn warnings_are_bounded_printable_and_expire() {
         let (warnings, now) = (ServerReports::default(), Instant::now());
         for server in 0..2 * MAX_SERVERS {
-            warnings.record(&v1::ServerReport { server: server.to_string(), problem: "\x1bü".repeat(999) }, now);
+            let problem = "\x1bü".repeat(999);
+            let report = v1::ServerReport { server: server.to_string(), remedy: Some(problem.clone()), problem };
+            warnings.record(&report, now);
         }
         let current = warnings.current(now);
         assert_eq!((current.len(), &current[0].problem), (MAX_SERVERS, &"ü".repeat(MAX_TEXT)));
+        assert_eq!(current[0].remedy, Some("ü".repeat(MAX_TEXT)));
         assert_eq!(warnings.current(now + LIFETIME), []);
     }
 }

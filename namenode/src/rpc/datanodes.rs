@@ -222,7 +222,7 @@ impl Datanodes {
                 }
                 Some(Err(error)) => {
                     warn!(host, transfer, %error, "datanode registration refused");
-                    Err(proto::error(error.code(), error))
+                    Err(error.rejection().into())
                 }
                 other => Err(proto::error(Code::Io, format!("unexpected reply to the registration: {other:?}"))),
             },

@@ -86,7 +86,7 @@ pub(super) async fn list(service: &Arc<Service>) -> Result<v1::JobsReply, Status
     let job = |(job, held): (Numbered, _)| {
         let blocker = blocker(service, &job.1, is_repair_paused).filter(|_| leads);
         let job = wire(service, leads, job);
-        v1::Job { held, note: blocker.unwrap_or(job.note.clone()), ..job }
+        v1::Job { held, blocked: Some(blocker.is_some()), note: blocker.unwrap_or(job.note.clone()), ..job }
     };
     Ok(v1::JobsReply {
         jobs: jobs.into_iter().map(job).collect(),
@@ -198,6 +198,7 @@ fn wire(service: &Service, leads: bool, (job, row): Numbered) -> v1::Job {
         _ => 0,
     };
     v1::Job {
+        blocked: Some(false),
         id: job.get(),
         plan: Some(plan),
         owner: row.owner,

@@ -52,7 +52,7 @@ pub(super) fn write(write: v1::WriteExtents, settings: &Settings) -> Result<Writ
     if bytes > settings.files.inline_max.get() {
         let limit = settings.files.inline_max;
         let message = format!("{bytes} bytes exceed the limit of {limit} for inline content; write blocks");
-        return Err(Refused { code: Code::TooLarge, message });
+        return Err(Refused { class: Code::TooLarge.into(), message });
     }
     let block = |wire| block_done(wire, "WriteExtents.blocks");
     Ok(WriteExtents {
@@ -174,7 +174,7 @@ mod tests {
         let asked = |kind| super::super::request(Some(kind), &settings);
         let place = || Some(v1::Where { base: 9, path: Vec::new() });
         let block = || Some(v1::BlockId { inode: 5, number: 1 });
-        let refused = |kind| asked(kind).map_err(|refused| refused.code);
+        let refused = |kind| asked(kind).map_err(|refused| refused.class.code());
         let write = |edits| {
             Kind::WriteExtents(v1::WriteExtents {
                 place: place(),

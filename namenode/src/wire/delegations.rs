@@ -112,11 +112,11 @@ mod tests {
         let changes = vec![v1::DeferredChange { directory: 5, op: Some(op), ..Default::default() }; count];
         let authorize = |named: Option<v1::Principal>| match named {
             Some(named) if named.uid != 0 => Ok(Arc::new(crate::wire::principal(named)?)),
-            _ => Err(Refused { code: Code::NotPermitted, message: String::new() }),
+            _ => Err(Refused { class: Code::NotPermitted.into(), message: String::new() }),
         };
         let read =
             commit_deferred(v1::CommitDeferred { changes, ..Default::default() }, &Settings::default(), authorize);
-        read.map(|(_, audited)| audited.len()).map_err(|refused| refused.code)
+        read.map(|(_, audited)| audited.len()).map_err(|refused| refused.class.code())
     }
 
     #[test]

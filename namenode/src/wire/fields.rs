@@ -27,7 +27,7 @@ pub(super) fn inline_content(
     if content.as_ref().len() as u64 > settings.files.inline_max.get() {
         let (length, limit) = (content.as_ref().len(), settings.files.inline_max);
         let message = format!("{length} bytes exceed the limit of {limit} for inline content; write blocks");
-        return Err(Refused { code: Code::TooLarge, message });
+        return Err(Refused { class: Code::TooLarge.into(), message });
     }
     Ok(content.into())
 }

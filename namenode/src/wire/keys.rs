@@ -78,7 +78,7 @@ pub(super) fn kept(properties: &[u8], attributes: Vec<v1::Attribute>) -> Result<
 
 pub(super) fn too_long() -> Refused {
     let message = "the object metadata is larger than 64 KiB".to_owned();
-    Refused { code: Code::TooLarge, message }
+    Refused { class: Code::TooLarge.into(), message }
 }
 
 pub(super) fn delete_key(wire: v1::DeleteKey, settings: &Settings) -> Result<Command, WireError> {
@@ -123,7 +123,7 @@ pub(super) fn set_bucket_setting(wire: v1::SetBucketSetting) -> Result<Command, 
     };
     if wire.value.as_ref().is_some_and(|value| value.len() > MAX_XATTR) {
         let message = "the bucket setting is larger than 64 KiB".to_owned();
-        return Err(Refused { code: Code::TooLarge, message });
+        return Err(Refused { class: Code::TooLarge.into(), message });
     }
     Ok(Command::SetBucketSetting(SetBucketSetting {
         bucket: label(wire.bucket, "SetBucketSetting.bucket")?,
@@ -260,9 +260,9 @@ mod tests {
         let owner = || Some(v1::publish::Content::Directory(v1::Ownership::default()));
         assert!(publish(wire(owner()), &settings).is_ok());
         let long = v1::Publish { properties: vec![0; MAX_XATTR + 1], ..wire(owner()) };
-        assert_eq!(publish(long, &settings).expect_err("too long").code, Code::TooLarge);
+        assert_eq!(publish(long, &settings).expect_err("too long").class.code(), Code::TooLarge);
         let many = v1::Publish { attributes: vec![v1::Attribute::default(); FEW + 1], ..wire(owner()) };
-        assert_eq!(publish(many, &settings).expect_err("too many").code, Code::TooLarge);
+        assert_eq!(publish(many, &settings).expect_err("too many").class.code(), Code::TooLarge);
         let matches = v1::condition::Kind::Matches(v1::Etags { etags: vec![String::new(); FEW + 1] });
         assert!(condition(v1::Condition { kind: Some(matches) }).is_err());
         assert!(condition(v1::Condition { kind: None }).is_err());
@@ -283,8 +283,8 @@ mod tests {
         }
         let set = |kind, length| v1::SetBucketSetting { bucket: "b".to_owned(), kind, value: Some(vec![0; length]) };
         assert!(set_bucket_setting(set(1, MAX_XATTR)).is_ok());
-        assert_eq!(set_bucket_setting(set(0, 1)).expect_err("no kind").code, Code::InvalidArgument);
-        assert_eq!(set_bucket_setting(set(99, 1)).expect_err("no kind").code, Code::InvalidArgument);
-        assert_eq!(set_bucket_setting(set(1, MAX_XATTR + 1)).expect_err("too long").code, Code::TooLarge);
+        assert_eq!(set_bucket_setting(set(0, 1)).expect_err("no kind").class.code(), Code::InvalidArgument);
+        assert_eq!(set_bucket_setting(set(99, 1)).expect_err("no kind").class.code(), Code::InvalidArgument);
+        assert_eq!(set_bucket_setting(set(1, MAX_XATTR + 1)).expect_err("too long").class.code(), Code::TooLarge);
     }
 }

@@ -86,7 +86,7 @@ pub(crate) fn renewed(answer: Answer, block: BlockId, survivors: &[StorageId], d
 pub(crate) fn refusal(error: &namespace::Error) -> v1::Error {
     let symlink = if let namespace::Error::SymlinkOnTheWay { place, names, target } = error {
         let (base, path) = (place.base.get(), place.path.clone());
-        Some(v1::Symlink { base, path, names: *names, target: target.clone() })
+        Some(Box::new(v1::Symlink { base, path, names: *names, target: target.clone() }))
     } else {
         None
     };
@@ -94,7 +94,7 @@ pub(crate) fn refusal(error: &namespace::Error) -> v1::Error {
         namespace::Error::Class(StorageClassError::Unknown { known, .. }) => known.clone(),
         _ => Vec::new(),
     };
-    v1::Error { symlink, known_classes, ..proto::error(error.code(), error) }
+    v1::Error { symlink, known_classes, ..error.rejection().into() }
 }
 
 fn new_block(block: &NewBlock, datanodes: &Datanodes) -> v1::NewBlock {

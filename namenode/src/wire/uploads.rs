@@ -139,7 +139,7 @@ mod tests {
         let settings = Settings::default();
         let named = || Some(v1::UploadName { bucket: "b".to_owned(), key: b"k".to_vec(), id: 9 });
         let long = v1::CreateUpload { properties: vec![0; MAX_XATTR + 1], ..Default::default() };
-        assert_eq!(create(long).expect_err("too long").code, Code::TooLarge);
+        assert_eq!(create(long).expect_err("too long").class.code(), Code::TooLarge);
         assert!(abort(v1::AbortUpload { upload: None }).is_err());
         let nothing = v1::UploadName { id: 0, ..named().expect("some") };
         assert!(abort(v1::AbortUpload { upload: Some(nothing) }).is_err());
@@ -164,6 +164,6 @@ mod tests {
         };
         assert!(complete(whole(MAX_PARTS, 0), &settings).is_ok());
         assert!(complete(whole(MAX_PARTS + 1, 0), &settings).is_err());
-        assert_eq!(complete(whole(1, MAX_PART_LIST + 1), &settings).expect_err("long").code, Code::TooLarge);
+        assert_eq!(complete(whole(1, MAX_PART_LIST + 1), &settings).expect_err("long").class.code(), Code::TooLarge);
     }
 }

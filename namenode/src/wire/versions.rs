@@ -18,7 +18,7 @@ pub(super) fn set_versioning(wire: v1::SetVersioning) -> Result<Command, WireErr
 
 pub(super) fn set_lifecycle(wire: v1::SetLifecycle) -> Result<Command, Refused> {
     let rules = lifecycle::decode(&wire.rules)
-        .map_err(|error| Refused { code: Code::InvalidArgument, message: error.to_string() })?;
+        .map_err(|error| Refused { class: Code::InvalidArgument.into(), message: error.to_string() })?;
     Ok(SetLifecycle { bucket: label(wire.bucket, "SetLifecycle.bucket")?, rules }.into())
 }
 

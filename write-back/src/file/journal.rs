@@ -15,7 +15,7 @@ use types::{Code, SessionId, Timestamp};
 
 use super::BufferedFile;
 use crate::dirty::Batch;
-use crate::error::{Cause, Error};
+use crate::error::Error;
 use crate::ledger::{JournalLedger, SyncPlan};
 use crate::state::{FileState, FrozenBatch, JournalCheckpoint, OpenJournal};
 
@@ -221,7 +221,7 @@ impl BufferedFile {
 
 /// Makes the errors permanent after which a journal cannot go on: readers would wait for the end of safe mode, and the session is its holder.
 fn without_retry(error: Error) -> Error {
-    let ends_journal = error.cause() == Cause::SafeMode || error.has_code(Code::SessionExpired);
+    let ends_journal = error.is_safe_mode() || error.has_code(Code::SessionExpired);
     if ends_journal { error.cause().into() } else { error }
 }
 

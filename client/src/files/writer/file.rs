@@ -418,8 +418,13 @@ impl FileTask {
                     setups += 1;
                     let patience = if self.begun { REPLACED_WITHIN } else { setups_within(&self.client) };
                     if setups >= SETUPS && began.elapsed() >= patience {
-                        let (wanted, reason) = (self.facts.min_replicas, failed.to_string());
-                        return Err(Fault::PipelineLost { block, left: targets.saturating_sub(1), wanted, reason });
+                        let wanted = self.facts.min_replicas;
+                        return Err(Fault::PipelineLost {
+                            block,
+                            left: targets.saturating_sub(1),
+                            wanted,
+                            failed: Box::new(failed),
+                        });
                     }
                     if let Some(node) = node {
                         self.exclude(node, failed.code);
@@ -523,6 +528,6 @@ pub(super) fn setups_within(client: &Client) -> Duration {
 fn fault(error: PipelineError) -> Fault {
     match error {
         PipelineError::Fault(fault) => fault,
-        PipelineError::Setup { failed, .. } => Fault::Refused { code: failed.code, message: failed.to_string() },
+        PipelineError::Setup { failed, .. } => Fault::refused(failed.code, failed),
     }
 }

@@ -97,7 +97,7 @@ async fn open(client: &Client, inode: InodeId) -> Result<FileJournal, Fault> {
             Ok(journal) => return Ok(journal),
             Err(PipelineError::Setup { node: Some(node), .. }) if exclude.len() + 1 < MAX_SETUPS => exclude.push(node),
             Err(PipelineError::Setup { failed, .. }) => {
-                return Err(Fault::Refused { code: Code::Io, message: failed.to_string() });
+                return Err(Fault::refused(Code::Io, failed));
             }
             Err(PipelineError::Fault(fault)) => return Err(fault),
         }

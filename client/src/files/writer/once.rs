@@ -7,7 +7,7 @@ use tracing::info;
 use transfer::Level;
 use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
-use types::{ByteSize, Code, NodeId};
+use types::{ByteSize, Code, NodeId, Rejection};
 
 use super::file::{NO_TARGETS, SETUPS, setups_within};
 use super::pipeline::{FileFacts, FinishedBlock, Pipeline, PipelineError};
@@ -84,8 +84,8 @@ pub(crate) async fn store(
                 chains += 1;
                 let began = *began.get_or_insert_with(Instant::now);
                 if chains >= SETUPS && began.elapsed() >= setups_within(client) {
-                    let (left, reason) = (targets.saturating_sub(1), failed.to_string());
-                    return Err(Fault::PipelineLost { block, left, wanted: min_replicas, reason });
+                    let left = targets.saturating_sub(1);
+                    return Err(Fault::PipelineLost { block, left, wanted: min_replicas, failed: Box::new(failed) });
                 }
                 excluded.extend(node);
                 if chains >= SETUPS {
@@ -96,14 +96,14 @@ pub(crate) async fn store(
     }
 }
 
-/// Stores a test block durably on a datanode other than `exclude`, reads it, and gives it back. Returns the reason of a failure.
+/// Stores a test block durably on a datanode other than `exclude`, reads it, and gives it back. A failure has the code of the datanode.
 ///
 /// It succeeds without a write if the leader has no target, which is reported otherwise.
 #[boxed]
-pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), String> {
+pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), Rejection> {
     let taken = match allocate_one(client, exclude).await {
         Ok(Some(taken)) => taken,
-        Err(fault) if fault.code() != Code::NoDatanodes => return Err(fault.to_string()),
+        Err(fault) if fault.code() != Code::NoDatanodes => return Err(Rejection::new(fault.code(), fault)),
         Ok(None) | Err(_) => return Ok(()),
     };
     let (inode, session) = (taken.new.block.inode(), taken.session);
@@ -120,9 +120,14 @@ pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), Str
     match write(Pipeline::start(client.clone(), facts, taken.new.clone()), vec![vec![PROBE_BYTE; PROBE_LENGTH].into()])
         .await
     {
-        Ok(_) => read_back(client, &taken.new).await.map_err(|reason| format!("it cannot be read back: {reason}")),
-        Err(PipelineError::Fault(fault)) => Err(fault.to_string()),
-        Err(PipelineError::Setup { failed, .. }) => Err(failed.to_string()),
+        Ok(_) => read_back(client, &taken.new)
+            .await
+            .map_err(|reason| Rejection::new(Code::Io, format!("it cannot be read back: {reason}"))),
+        Err(PipelineError::Fault(ref fault @ Fault::PipelineLost { ref failed, .. })) => {
+            Err(Rejection::new(failed.code, fault))
+        }
+        Err(PipelineError::Fault(fault)) => Err(Rejection::new(fault.code(), fault)),
+        Err(PipelineError::Setup { failed, .. }) => Err(Rejection::new(failed.code, failed)),
     }
 }
 

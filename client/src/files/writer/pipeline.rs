@@ -430,7 +430,7 @@ impl Pipeline {
         }
         let node = self.suspect(&failed);
         if is_fenced {
-            return Fault::Refused { code: failed.code, message: failed.to_string() }.into();
+            return Fault::refused(failed.code, failed).into();
         }
         if !self.ready || self.facts.once {
             return PipelineError::Setup { node, failed };
@@ -440,7 +440,7 @@ impl Pipeline {
 
     fn too_few(&self, left: usize, failed: &Failed) -> Fault {
         let (block, wanted) = (self.block, self.facts.min_replicas);
-        Fault::PipelineLost { block, left, wanted, reason: failed.to_string() }
+        Fault::PipelineLost { block, left, wanted, failed: Box::new(failed.clone()) }
     }
 
     /// Notes that the member that failed is not to be read from first. Gives its node.

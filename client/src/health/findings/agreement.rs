@@ -23,11 +23,13 @@ impl Assessment {
                 let skew = self.signs(datanode.node)?.skew?;
                 Some((name(datanode), skew.saturating_add(observed?), Duration::ZERO))
             });
-        let clocks: Vec<(String, i64, Duration)> = members.chain(datanodes).collect();
+        let mut clocks: Vec<(String, i64, Duration)> = members.collect();
+        let namenodes = clocks.len();
+        clocks.extend(datanodes);
         let mut skews: Vec<i64> = clocks.iter().map(|(_, skew, _)| *skew).collect();
         skews.sort_unstable();
         let Some(middle) = skews.get(skews.len() / 2) else { return };
-        for (who, skew, doubt) in &clocks {
+        for (at, (who, skew, doubt)) in clocks.iter().enumerate() {
             let apart = Duration::from_nanos(skew.abs_diff(*middle));
             if apart > SKEW + *doubt {
                 let way = if skew > middle { "ahead of" } else { "behind" };
@@ -38,7 +40,7 @@ impl Assessment {
                     what,
                     "synchronize its clock with NTP, as on the other hosts",
                 );
-                if who.starts_with("namenode") {
+                if at < namenodes {
                     finding.explains.push(
                         "if it becomes the leader, file times jump and data expires too early or too late".to_owned(),
                     );

@@ -2,7 +2,7 @@
 
 use types::count;
 
-use super::{Assessment, Cause, HealthFinding, LOW_PERCENT};
+use super::{Assessment, Cause, CommandKind, HealthFinding, LOW_PERCENT};
 use crate::admin::status::MemberStatus;
 use crate::health::{AddressOrigin, Answer};
 
@@ -34,7 +34,7 @@ impl Assessment {
             let finding = HealthFinding::unavailable(Cause::NoMajority, what, way_out)
                 .so("nothing can be written, and nothing is repaired")
                 .run("ashlar admin backup --without-leader BACKUP")
-                .run("ashlar restore -c FILE BACKUP");
+                .run_as(CommandKind::Node, "ashlar restore -c FILE BACKUP");
             found.push(finding);
         }
         if let Err(reason) = &self.facts.datanodes {
@@ -118,7 +118,10 @@ impl Assessment {
         let is_local =
             seed.starts_with("localhost:") || seed.parse().is_ok_and(|seed: tls::NodeAddress| seed.is_loopback());
         HealthFinding::degraded(Cause::LostNamenode, what, way_out)
-            .run(format!("ashlar init NEWDIR --join {seed}{}", if is_local { "" } else { " --listen HOST:PORT" }))
+            .run_as(
+                CommandKind::Join,
+                format!("ashlar init NEWDIR --join {seed}{}", if is_local { "" } else { " --listen HOST:PORT" }),
+            )
             .run(format!("ashlar admin raft remove {node}"))
     }
 

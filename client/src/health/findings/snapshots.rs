@@ -66,7 +66,7 @@ mod tests {
     fn failed_snapshot_query_is_a_finding_unless_it_is_unsupported() {
         let findings = |code| {
             let mut cluster = Assessment::from(healthy());
-            let fault = Fault::Refused { code, message: "the reason".to_owned() };
+            let fault = Fault::refused(code, "the reason");
             cluster.record_snapshots(Err(Error::new("list", "the snapshots", fault)));
             cluster.findings()
         };

@@ -25,10 +25,10 @@ impl Assessment {
             });
         }
         for datanode in self.datanodes() {
-            if let Some(reason) = self.failed_writes.get(&datanode.node) {
-                let what = format!("a test write from this machine to {} failed: {reason}", name(datanode));
+            if let Some(failure) = self.failed_writes.get(&datanode.node) {
+                let what = format!("a test write from this machine to {} failed: {failure}", name(datanode));
                 // The leader learns of a full volume with the next heartbeat, and offers it until then.
-                let is_full = reason.contains(&Code::NoSpace.to_string());
+                let is_full = failure.code() == Code::NoSpace;
                 found.push(match is_full {
                     true => HealthFinding::degraded(Cause::FailedWrite, what, "free space on its disks, or add a disk")
                         .caused_by(&NO_SPACE),

@@ -361,11 +361,11 @@ proptest! {
 
 #[test]
 fn failed_test_write_blames_the_network_only_if_the_disk_is_not_full() {
-    let way_out = |reason: String| {
+    let way_out = |code: types::Code| {
         let mut cluster = Assessment::from(healthy());
-        cluster.failed_writes.insert(NodeId::new(3), reason);
+        cluster.failed_writes.insert(NodeId::new(3), types::Rejection::new(code, "it failed"));
         cluster.findings().into_iter().find(|finding| finding.cause == Cause::FailedWrite).expect("a finding").way_out
     };
-    assert!(way_out("it took longer than 15s".to_owned()).contains("MTU"));
-    assert!(way_out(format!("{}: the volume has 2936KiB free", types::Code::NoSpace)).starts_with("free space"));
+    assert!(way_out(types::Code::TimedOut).contains("MTU"));
+    assert!(way_out(types::Code::NoSpace).starts_with("free space"));
 }

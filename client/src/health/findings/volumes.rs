@@ -2,7 +2,7 @@
 
 use types::{ByteSize, count, shell_word};
 
-use super::{Assessment, Cause, HealthFinding, LOW_PERCENT, moment, name};
+use super::{Assessment, Cause, CommandKind, HealthFinding, LOW_PERCENT, moment, name};
 use crate::admin::incidents::IncidentKind;
 use crate::admin::status::{DatanodeReport, Liveness, StorageReport};
 use crate::admin::volumes::{VolumeDetails, VolumeDrain};
@@ -131,5 +131,5 @@ fn dead_disk(datanode: &DatanodeReport, path: &str, failure: Option<&str>) -> He
     let way_out = "if the disk is healthy, mount it writable and restart the datanode; format a replacement disk \
                    first, where FILE is the configuration of the datanode";
     HealthFinding::degraded(Cause::DeadDisk, what, way_out)
-        .run(format!("ashlar datanode -c FILE format {}", shell_word(path)))
+        .run_as(CommandKind::Node, format!("ashlar datanode -c FILE format {}", shell_word(path)))
 }

@@ -66,7 +66,7 @@ impl Deferral {
             metadata.send(Op::CommitDeferred(commit), Scope::Lease(session)).await
         };
         let (fault, reply) = match answer {
-            Ok((Reply::Committed(reply), _)) => (reply.refusal.as_ref().map(Fault::refused), reply),
+            Ok((Reply::Committed(reply), _)) => (reply.refusal.as_ref().map(Fault::from), reply),
             Ok((other, _)) => (Some(Metadata::unexpected(&other)), v1::Committed::default()),
             Err(fault) => (Some(fault), v1::Committed::default()),
         };

@@ -21,7 +21,7 @@ pub(super) fn answer(
     query: &Op,
     target: &Target,
 ) -> Result<Result<Reply, Fault>, Miss> {
-    let refused = |code: Code| Ok(Err(Fault::Refused { code, message: code.to_string() }));
+    let refused = |code: Code| Ok(Err(Fault::refused(code, code)));
     let found = cache.lookup(root, target).or_else(|miss| {
         let below = cache.root_at(target).filter(|_| matches!(query, Op::Stat(_))).ok_or(miss)?;
         cache.attributes(below, below).map(Some)

@@ -6,7 +6,7 @@ use proto::v1::read_snapshot::Query;
 use proto::v1::reply::Result as Reply;
 use types::{Code, InodeId};
 
-use super::{NO_SESSION, find, query_snapshot, reference, refused};
+use super::{NO_SESSION, find, query_snapshot, reference};
 use crate::metadata::{Answer, Metadata, Scope};
 use crate::model::error::Fault;
 use crate::model::snapshot::is_in_snapshot;
@@ -67,7 +67,7 @@ pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Resul
         (Op::OpenKey(open), Some((key, snapshot))) if !key.is_empty() && open.version.unwrap_or(0) == 0 => {
             query_snapshot(metadata, snapshot, Query::OpenKey(v1::OpenKey { key, with_version: false, ..open })).await
         }
-        (Op::OpenKey(_), _) => Err(refused(Code::NotFound, Code::NotFound)),
+        (Op::OpenKey(_), _) => Err(Fault::refused(Code::NotFound, Code::NotFound)),
         (Op::ListKeys(list), Some((prefix, snapshot))) => list_snapshot(metadata, snapshot, list, prefix).await,
         (Op::ListKeys(list), None) => Ok((Reply::KeyPage(list_names(&directory, &list)?), NO_SESSION)),
         _ => Err(Fault::ReadOnly),
@@ -88,7 +88,7 @@ async fn find_of_bucket(
     };
     let Some(base) = base else { return Ok(None) };
     match find(metadata, v1::Where { base, path: Vec::new() }, name).await {
-        Err(Fault::Refused { .. }) => Ok(None),
+        Err(Fault::Refused(_)) => Ok(None),
         found => found,
     }
 }
@@ -119,7 +119,7 @@ async fn list_snapshot(
 /// Lists the names of snapshots as common prefixes.
 fn list_names(directory: &v1::SnapshotDirectory, list: &v1::ListKeys) -> Result<v1::KeyPage, Fault> {
     if list.delimiter != b"/" && !directory.snapshots.is_empty() {
-        return Err(refused(
+        return Err(Fault::refused(
             Code::NotSupported,
             "list the snapshots with the delimiter /, or list one of them by its name",
         ));

@@ -48,10 +48,8 @@ impl SnapshotInodes {
     pub(crate) fn decode(&self, number: InodeId) -> Result<(v1::SnapshotRef, InodeId), Fault> {
         let table = self.0.lock();
         let slot = (number.get() ^ SNAPSHOT_BIT) >> LOW_BITS;
-        let unknown = || Fault::Refused {
-            code: Code::NotFound,
-            message: format!("{number} is not in a snapshot that this client has read"),
-        };
+        let unknown =
+            || Fault::refused(Code::NotFound, format!("{number} is not in a snapshot that this client has read"));
         let (directory, snapshot, high) =
             *usize::try_from(slot).ok().and_then(|slot| table.keys.get(slot)).ok_or_else(unknown)?;
         Ok((v1::SnapshotRef { directory, snapshot }, InodeId::new((high << LOW_BITS) | (number.get() & LOW_MASK))))

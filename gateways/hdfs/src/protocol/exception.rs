@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use types::Code;
+use types::{Code, Reason};
 
 macro_rules! classes {
     ($($name:ident = $java:literal,)+) => {
@@ -75,9 +75,13 @@ pub(crate) type Result<T, E = Exception> = std::result::Result<T, E>;
 impl From<client::Error> for Exception {
     fn from(error: client::Error) -> Self {
         let message = error.brief();
+        match error.reason() {
+            Some(Reason::SafeMode) => return ExceptionClass::SafeMode.with(message),
+            Some(Reason::ReadOnlySnapshot) => return ExceptionClass::SnapshotAccess.with(message),
+            Some(Reason::InodeQuota) => return ExceptionClass::InodeQuota.with(message),
+            _ => {}
+        }
         let class = match error.code() {
-            _ if error.is_safe_mode() => ExceptionClass::SafeMode,
-            _ if error.is_read_only() => ExceptionClass::SnapshotAccess,
             // Programs match the wording of HDFS.
             Code::NotFound => {
                 return ExceptionClass::FileNotFound.with(format!("File does not exist: {}", error.subject()));
@@ -92,9 +96,6 @@ impl From<client::Error> for Exception {
             Code::NotEmpty => ExceptionClass::NotEmpty,
             Code::LeaseHeld => ExceptionClass::AlreadyBeingCreated,
             Code::LeaseLost => ExceptionClass::LeaseExpired,
-            Code::QuotaExceeded if message.contains(" files and directories would be used") => {
-                ExceptionClass::InodeQuota
-            }
             Code::QuotaExceeded => ExceptionClass::SpaceQuota,
             Code::InvalidArgument => ExceptionClass::IllegalArgument,
             Code::NameTooLong => ExceptionClass::InvalidPath,

@@ -69,7 +69,9 @@ pub(crate) async fn create(
             Ok(_) | Err(_) => Err(S3Error::new(S3ErrorCode::BucketAlreadyExists)),
         },
         Err(error) if error.code() == Code::InvalidArgument => Err(S3Error::new(S3ErrorCode::InvalidBucketName)),
-        Err(error) if error.code() == Code::NotPermitted => Err(S3Error::new(S3ErrorCode::BucketAlreadyExists)),
+        Err(error) if error.code() == Code::NotPermitted && !error.is_safe_mode() => {
+            Err(S3Error::new(S3ErrorCode::BucketAlreadyExists))
+        }
         Err(error) => Err(failure::of(error)),
     }
 }

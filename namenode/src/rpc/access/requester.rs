@@ -119,7 +119,7 @@ impl Requester {
     }
 
     fn not_permitted(message: String) -> Refused {
-        Refused { code: Code::NotPermitted, message }
+        Refused { class: Code::NotPermitted.into(), message }
     }
 
     /// Returns the principal that a client names, with the groups that it has in truth; an error if the caller may not act

@@ -87,7 +87,7 @@ fn a_user_acts_for_itself_alone_and_in_its_own_groups() {
     assert_eq!(granted, Principal { uid: 1001, gid: 1001, groups: vec![101] });
 
     let refused = ann.acting_for(root.clone()).expect_err("ann is not root");
-    assert_eq!(refused.code, Code::NotPermitted);
+    assert_eq!(refused.class.code(), Code::NotPermitted);
     assert!(refused.message.contains("user1001") && refused.message.contains("trusted_users"), "{}", refused.message);
     let nobody = Requester::Unidentified("it is gone".into());
     assert!(nobody.acting_for(root.clone()).is_err_and(|refused| refused.message.contains("it is gone")));

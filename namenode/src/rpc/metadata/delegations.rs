@@ -18,7 +18,7 @@ impl Client {
             return Ok(());
         }
         let message = format!("other clients use {directory}; commit each change separately");
-        Err(Refused { code: Code::LeaseHeld, message })
+        Err(Refused { class: Code::LeaseHeld.into(), message })
     }
 
     /// Refuses a write journal for a file that another client has just needed. A retry gets the stored result.
@@ -29,7 +29,7 @@ impl Client {
             return Ok(());
         }
         let message = format!("other clients use {file}; commit each write separately");
-        Err(Refused { code: Code::LeaseHeld, message })
+        Err(Refused { class: Code::LeaseHeld.into(), message })
     }
 
     /// Recalls a new delegation if somebody began to watch the directory while it was committed. A later watch finds its row.

@@ -15,7 +15,7 @@ use proto::v1::op::Kind;
 use proto::{SAFE_MODE, v1};
 use tracing::warn;
 use types::storage_class::ClassId;
-use types::{Code, InodeId, Sequence, SessionId, Timestamp};
+use types::{Code, ErrorClass, InodeId, Reason, Sequence, SessionId, Timestamp};
 
 use super::decode::DecodedOp;
 use super::{Client, Done, End, PendingRequest};
@@ -91,8 +91,8 @@ impl Client {
                 }
                 self.sort(tag, (op.sequence, op.relay), request, principal, &mut sorted)
             });
-            if let Err(Refused { code, message }) = result {
-                let result = Some(v1::reply::Result::Error(proto::error(code, message)));
+            if let Err(Refused { class, message }) = result {
+                let result = Some(v1::reply::Result::Error(proto::error(class, message)));
                 sorted.answered.push(v1::Reply { tag, applied: self.service.state.progress.applied.get(), result });
             }
         }
@@ -274,7 +274,7 @@ impl Client {
                     && !is_allowed_in_safe_mode(&command)
                     && !matches!(query::known_result(&*self.service.state.store, origin), Ok(Some(_)))
                 {
-                    return Err(refused(Code::NotPermitted, SAFE_MODE));
+                    return Err(refused(Reason::SafeMode, SAFE_MODE));
                 }
                 if let Command::RecoverLease(RecoverLease { place, holder, .. })
                 | Command::Append(Append { place, holder }) = &mut command
@@ -442,6 +442,6 @@ const fn is_allowed_in_safe_mode(command: &Command) -> bool {
     }
 }
 
-fn refused(code: Code, message: impl std::fmt::Display) -> Refused {
-    Refused { code, message: message.to_string() }
+fn refused(class: impl Into<ErrorClass>, message: impl std::fmt::Display) -> Refused {
+    Refused { class: class.into(), message: message.to_string() }
 }
