@@ -51,7 +51,14 @@ pub async fn delete(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -
     send(address, "DELETE", path, headers, &[]).await
 }
 
-async fn send(address: SocketAddr, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
+/// Sends a request with any method. Only `POST` and `PUT` may have a body.
+pub async fn send(
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> Result<Answer> {
     let mut head = format!("{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n");
     for (name, value) in headers {
         head.push_str(&format!("{name}: {value}\r\n"));

@@ -15,18 +15,18 @@ use tempfile::TempDir;
 const ANN: u32 = 3001;
 const BOB: u32 = 3002;
 
-fn no_other_users_here() -> Option<&'static str> {
+pub(crate) fn no_other_users_here() -> Option<&'static str> {
     (!rustix::process::geteuid().is_root()).then_some("only root can run programs as other users")
 }
 
 /// The program and a directory that every user can reach.
-struct Public {
+pub(crate) struct Public {
     directory: TempDir,
     program: PathBuf,
 }
 
 impl Public {
-    fn new() -> Result<Self> {
+    pub(crate) fn new() -> Result<Self> {
         let directory = tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o755)).tempdir_in("/tmp")?;
         let program = directory.path().join("ashlar");
         // On another file system than the build.
@@ -47,7 +47,7 @@ impl Public {
         command
     }
 
-    fn run(&self, uid: u32, namenodes: &str, arguments: &[&str]) -> Result<Output> {
+    pub(crate) fn run(&self, uid: u32, namenodes: &str, arguments: &[&str]) -> Result<Output> {
         Ok(self.command(uid).env("ASHLAR_CLUSTER", namenodes).args(arguments).output()?)
     }
 

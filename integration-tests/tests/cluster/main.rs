@@ -51,6 +51,7 @@ mod quickstart;
 mod quota;
 mod racks;
 mod random_writes;
+mod reasons;
 mod relayed_streams;
 mod restart;
 mod sessions;

@@ -12,7 +12,7 @@ use crate::storage_classes::{LENGTH, classes, options, run};
 
 const CLASS: &str = "x-amz-storage-class";
 
-struct S3Session {
+pub(crate) struct S3Session {
     gateway: SocketAddr,
     key: Value,
 }
@@ -24,16 +24,21 @@ impl S3Session {
         let options = options().with("ASHLAR_NAMENODE__TTL_INTERVAL", "1s").set("s3", format!("s3.listen={gateway}"));
         let mut cluster = Cluster::start(options).await?;
         run(&cluster, "admin class set WARM hdd")?;
-        let secrets = cluster.root().join("secrets.key");
-        let create = format!("admin key create --user 0 --json --secrets-key {}", secrets.display());
-        let session = Self { gateway: gateway.parse()?, key: serde_json::from_str(&run(&cluster, &create)?)? };
+        let session = Self::of_user(&cluster, gateway.parse()?, 0)?;
         cluster.spawn("s3")?;
         session.succeed("PUT /lake", &[], b"").await?;
         Ok((cluster, session))
     }
 
+    /// Creates an access key for a user.
+    pub(crate) fn of_user(cluster: &Cluster, gateway: SocketAddr, uid: u32) -> Result<Self> {
+        let secrets = cluster.root().join("secrets.key");
+        let create = format!("admin key create --user {uid} --json --secrets-key {}", secrets.display());
+        Ok(Self { gateway, key: serde_json::from_str(&run(cluster, &create)?)? })
+    }
+
     /// Sends a signed request such as `GET /lake?uploads=`, which needs no escapes.
-    async fn send(&self, request: &str, more: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
+    pub(crate) async fn send(&self, request: &str, more: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
         let (method, target) = request.split_once(' ').context("a method")?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let query: Vec<_> = query.split('&').filter_map(|pair| pair.split_once('=')).collect();
@@ -53,12 +58,7 @@ impl S3Session {
         );
         headers.retain(|(name, _)| *name != "host");
         headers.push(("authorization", &authorization));
-        match method {
-            "HEAD" => http::head(self.gateway, target, &headers).await,
-            "PUT" => http::put(self.gateway, target, &headers, body).await,
-            "POST" => http::post(self.gateway, target, &headers, body).await,
-            _ => http::get(self.gateway, target, &headers).await,
-        }
+        http::send(self.gateway, method, target, &headers, body).await
     }
 
     async fn succeed(&self, request: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
@@ -73,7 +73,7 @@ impl S3Session {
     }
 }
 
-fn elements<'a>(document: &'a str, name: &str) -> Vec<&'a str> {
+pub(crate) fn elements<'a>(document: &'a str, name: &str) -> Vec<&'a str> {
     document.split(&format!("<{name}>")).skip(1).filter_map(|rest| rest.split('<').next()).collect()
 }
 

@@ -1,0 +1,126 @@
+//! Provokes each [`Reason`] through each interface, as `table` lists them.
+
+mod csi;
+mod interfaces;
+mod nbd;
+mod server;
+mod table;
+
+use anyhow::{Context as _, Result, ensure};
+use client::{Client, Reason};
+use futures::future::LocalBoxFuture;
+use integration_tests::{Cluster, Options, Release, no_mounts_here, skipped};
+
+use self::interfaces::{Interfaces, library};
+use self::table::TABLE;
+use crate::local_users::no_other_users_here;
+use crate::storage_classes::{options, run};
+
+/// The account that makes the requests of a row. Version 0.2.0 does not identify `nobody`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Actor {
+    Root = 0,
+    Daemon = 1,
+}
+
+type LibraryCall = for<'a> fn(&'a Client) -> LocalBoxFuture<'a, Result<(), client::Error>>;
+
+/// A step that the superuser takes before the requests of a row.
+#[derive(Clone, Copy)]
+enum Step {
+    Command(&'static str),
+    Library(LibraryCall),
+}
+
+/// A request and the failure that it must have, or `None` if no request of the interface can meet the reason.
+type Cell<Failure> = Option<(&'static str, Failure)>;
+
+struct Row {
+    reason: Reason,
+    /// The lowest cluster level that has the reason.
+    since: u32,
+    actor: Actor,
+    setup: &'static [Step],
+    /// A call, and the errno of its error.
+    library: (LibraryCall, i32),
+    /// Arguments, and a part of the message.
+    command_line: Cell<&'static str>,
+    /// A Python statement in the root of the mount, and its errno.
+    mount: Cell<i32>,
+    /// A Python statement with the file system `fs`, and its errno.
+    python: Cell<i32>,
+    /// A request with an optional header, and its status and code.
+    s3: Cell<&'static str>,
+    /// A request of WebHDFS, and its exception.
+    hdfs: Cell<&'static str>,
+    /// A file that is written and flushed, optionally after a command, and the error number of the protocol.
+    nbd: Cell<u32>,
+    /// Calls and commands that are separated by `; `, and the status of the last.
+    csi: Cell<tonic::Code>,
+}
+
+impl Row {
+    async fn prepare(&self, cluster: &Cluster, client: &Client) -> Result<()> {
+        for step in self.setup {
+            match step {
+                Step::Command(line) => run(cluster, line).map(drop),
+                Step::Library(call) => call(client).await.map_err(Into::into),
+            }
+            .with_context(|| format!("preparing {:?}", self.reason))?;
+        }
+        Ok(())
+    }
+
+    /// Runs the requests of the row. Safe mode refuses the setup of other rows, so it lasts only for these.
+    async fn in_effect<T>(&self, cluster: &Cluster, requests: impl Future<Output = Result<T>>) -> Result<T> {
+        if self.reason != Reason::SafeMode {
+            return requests.await;
+        }
+        run(cluster, "admin safemode enter")?;
+        let outcome = requests.await;
+        run(cluster, "admin safemode leave")?;
+        outcome
+    }
+}
+
+#[test]
+fn every_reason_has_one_row() {
+    assert_eq!(TABLE.iter().map(|row| row.reason).collect::<Vec<_>>(), Reason::ALL);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_interface_reports_each_reason() -> Result<()> {
+    if skipped("every_interface_reports_each_reason", &[no_mounts_here(), no_other_users_here()]) {
+        return Ok(());
+    }
+    let interfaces = Interfaces::start().await?;
+    let client = interfaces.cluster.client().await?;
+    let mut mismatches = Vec::new();
+    for row in TABLE {
+        row.prepare(&interfaces.cluster, &client).await?;
+        let found = interfaces.check(row).await.with_context(|| format!("provoking {:?}", row.reason))?;
+        mismatches.extend(found.into_iter().map(|mismatch| format!("{:?}, {mismatch}", row.reason)));
+    }
+    ensure!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+    client.close().await?;
+    interfaces.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_namenodes_yield_the_same_reasons() -> Result<()> {
+    if skipped("released_namenodes_yield_the_same_reasons", &[no_other_users_here()]) {
+        return Ok(());
+    }
+    for release in Release::ALL {
+        let cluster = Cluster::start(Options { program: Some(release.binary()?), ..options() }).await?;
+        let client = cluster.client().await?;
+        for row in TABLE.iter().filter(|row| row.since <= release.level) {
+            row.prepare(&cluster, &client).await?;
+            let found = row.in_effect(&cluster, library(&cluster, row)).await?;
+            ensure!(found == Some((Some(row.reason), row.library.1)), "{release:?}, {:?}: {found:?}", row.reason);
+        }
+        client.close().await?;
+        cluster.finish(&[]).await?;
+    }
+    Ok(())
+}

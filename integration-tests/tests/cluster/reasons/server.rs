@@ -1,0 +1,27 @@
+//! A process that serves an interface beside the cluster.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+
+/// A running server. It is killed when it is dropped.
+pub(super) struct Server(Child);
+
+impl Server {
+    /// Starts a server, and waits for its ready line.
+    pub(super) fn start(command: &mut Command) -> Result<Self> {
+        let mut server = Self(command.args(["--log-level", "error"]).stdout(Stdio::piped()).spawn()?);
+        let mut lines = BufReader::new(server.0.stdout.as_mut().context("it is piped")?).lines().map_while(Result::ok);
+        ensure!(lines.any(|line| line.contains("is ready")), "{command:?} did not become ready");
+        Ok(server)
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
