@@ -8,6 +8,7 @@ use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Times
 
 use crate::model::incident::{Incident, IncidentKind, IncidentsRow};
 use crate::model::{BlockRow, JournalRow, Policy, PolicyRow, PolicyValue, Rows, View, ViewError, Write, codec, key};
+use crate::rules::inode_numbers;
 
 /// More of anything than a cluster uses between a backup and its loss.
 pub const SKIPPED: u64 = 1_000_000_000_000;
@@ -26,6 +27,8 @@ pub enum RestoreError {
     OtherCluster { found: ClusterId, expected: ClusterId },
     #[error("it contains no cluster")]
     Empty,
+    #[error("a restore skips {SKIPPED} inode numbers, and fewer are left; restore an earlier backup")]
+    InodeNumbersExhausted,
 }
 
 /// What has to be written to the state of `cluster` before it is served again. `now` is the time of the restore.
@@ -36,12 +39,15 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
         Some(found) => return Err(RestoreError::OtherCluster { found, expected: cluster }),
         None => return Err(RestoreError::Empty),
     }
+    system.level = ClusterLevel::HIGHEST;
+    if inode_numbers::available(&system, SKIPPED) < SKIPPED {
+        return Err(RestoreError::InodeNumbersExhausted);
+    }
     system.next_inode = InodeId::new(system.next_inode.get() + SKIPPED);
     system.next_session = SessionId::new(system.next_session.get() + SKIPPED);
     system.next_node = NodeId::new(system.next_node.get() + SKIPPED_NODES);
     let first = system.first_generation.unwrap_or(GenStamp::FIRST);
     system.first_generation = Some(GenStamp::new(first.get() + SKIPPED));
-    system.level = ClusterLevel::HIGHEST;
 
     let (first, last) = (system.time, now.max(system.time));
     let mut incidents = IncidentsRow::load(view)?;

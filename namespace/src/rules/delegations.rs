@@ -10,6 +10,7 @@ use crate::model::limits::MAX_STEP;
 use crate::model::{
     Delegation, DelegationRow, DirectoryRow, HolderRow, InodeRange, QuotaKind, Reservation, Rows, View, ViewError, key,
 };
+use crate::rules::inode_numbers;
 use crate::rules::transaction::Transaction;
 
 /// A holder that has fewer inode numbers left gets so many more.
@@ -87,9 +88,10 @@ pub(crate) fn revoke<V: View>(txn: &mut Transaction<'_, V>, session: SessionId) 
 /// Stores the row of a holder, with enough inode numbers for a full queue.
 pub(crate) fn save<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, mut holder: HolderRow) -> Reservation {
     let left: u64 = holder.inodes.iter().map(|range| range.end.get() - range.start.get()).sum();
-    if left < RESERVED && !holder.directories.is_empty() {
+    let more = inode_numbers::available(&txn.system, RESERVED);
+    if left < RESERVED && more > 0 && !holder.directories.is_empty() {
         let start = txn.system.next_inode;
-        txn.system.next_inode = InodeId::new(start.get() + RESERVED);
+        txn.system.next_inode = InodeId::new(start.get() + more);
         holder.inodes.push(InodeRange { start, end: txn.system.next_inode });
     }
     txn.put(key::holder(session), &holder);

@@ -20,6 +20,7 @@ pub(crate) mod handles;
 pub(crate) mod home;
 pub(crate) mod identities;
 pub(crate) mod incidents;
+pub(crate) mod inode_numbers;
 pub(crate) mod jobs;
 pub(crate) mod journals;
 pub mod key_listing;
