@@ -49,10 +49,7 @@ build_binary() { scripts/binary.sh; }
 
 build_wheel() { scripts/wheel.sh "$CARGO_TARGET_DIR/tested/wheel"; }
 
-build_releases() {
-    local release
-    for release in integration-tests/released/*/; do scripts/released.sh "$(basename "$release")"; done
-}
+build_release() { scripts/released.sh "${ASHLAR_TEST_RELEASE:-$(<integration-tests/released/NEWEST)}"; }
 
 # print_slowest_tests REPORT
 print_slowest_tests() {
@@ -74,13 +71,13 @@ run_tests() {
     return "$status"
 }
 
-# build PROGRAM...: builds `tests`, and what they run: `binary` or `releases`. Fails if no tests can run.
+# build PROGRAM...: builds `tests`, and what they run: `binary` or `release`. Fails if no tests can run.
 build() {
     local name
     for name in "$@"; do
         step "build $name" "build_$name"
-        # Tests can still run without the releases.
-        [ "$step_status" -eq 0 ] || [ "$name" = releases ] || return 1
+        # Tests can still run without the program of the release.
+        [ "$step_status" -eq 0 ] || [ "$name" = release ] || return 1
     done
 }
 
@@ -127,7 +124,7 @@ quick)
     test_if_built quick
     ;;
 all)
-    prepare "lint deny cluster s3 hdfs nbd python web packaging mount semver" binary releases
+    prepare "lint deny cluster s3 hdfs nbd python web packaging mount semver" binary release
     prepare_wheel
     start_steps check_at_low_priority
     test_if_built default
@@ -138,7 +135,7 @@ cli)
     test_if_built cli
     ;;
 cluster)
-    prepare cluster binary releases
+    prepare cluster binary release
     test_if_built cluster
     ;;
 s3 | hdfs | nbd | web)
@@ -146,11 +143,11 @@ s3 | hdfs | nbd | web)
     test_if_built "$1"
     ;;
 mount)
-    prepare "cluster mount" binary releases
+    prepare "cluster mount" binary release
     test_if_built mount
     ;;
 install)
-    prepare packaging binary releases
+    prepare packaging binary release
     test_if_built install
     ;;
 python)
@@ -164,7 +161,7 @@ library)
     test_if_built library
     ;;
 upgrade)
-    prepare "cluster semver" binary releases
+    prepare "cluster semver" binary release
     step "API of the library" scripts/library-api.sh
     test_if_built upgrade
     ;;
