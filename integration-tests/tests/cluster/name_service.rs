@@ -28,7 +28,7 @@ fn commands_resolve_directory_and_cluster_users() -> Result<()> {
     for (name, uid) in [("carol", 5001), ("dave", 6001), ("bob", 1001)] {
         terminal.run(&format!("ashlar fs chown {name}:analysts /data && ashlar fs trash ls --user {name}"))?;
         let stat: Value = serde_json::from_str(&terminal.run("ashlar fs stat --json /data")?)?;
-        ensure!(stat["uid"] == uid && stat["gid"] == 5002, "{name}: {stat}");
+        ensure!(stat[0]["uid"] == uid && stat[0]["gid"] == 5002, "{name}: {stat}");
     }
     let acl = terminal.run("ashlar fs setfacl -m u:carol:r,u:dave:w,g:analysts:x /data && ashlar fs getfacl /data")?;
     for entry in ["user:carol:r--", "user:6001:-w-", "group:analysts:--x"] {
