@@ -24,8 +24,8 @@ search_operations() {
 # `make test` runs only the program of the newest release beside this version.
 test_release() {
     scripts/released.sh "$1" &&
-        ASHLAR_TEST_RELEASE=$1 cargo nextest run --workspace --locked --ignore-rust-version --test upgrade --test mount \
-            -E 'binary(=upgrade) | test(/^(delegations|journal)::/)'
+        ASHLAR_TEST_RELEASE=$1 cargo nextest run --workspace --locked --ignore-rust-version --test upgrade --test mount --test cluster \
+            -E 'binary(=upgrade) | test(/^(delegations|journal)::/) | test(/^reasons::released_/)'
 }
 
 step "tools" scripts/tools.sh nextest cluster mount hdfs_programs packaging

@@ -111,16 +111,14 @@ async fn released_namenodes_yield_the_same_reasons() -> Result<()> {
     if skipped("released_namenodes_yield_the_same_reasons", &[no_other_users_here()]) {
         return Ok(());
     }
-    for release in Release::ALL {
-        let cluster = Cluster::start(Options { program: Some(release.binary()?), ..options() }).await?;
-        let client = cluster.client().await?;
-        for row in TABLE.iter().filter(|row| row.since <= release.level) {
-            row.prepare(&cluster, &client).await?;
-            let found = row.in_effect(&cluster, library(&cluster, row)).await?;
-            ensure!(found == Some((Some(row.reason), row.library.1)), "{release:?}, {:?}: {found:?}", row.reason);
-        }
-        client.close().await?;
-        cluster.finish(&[]).await?;
+    let release = Release::under_test()?;
+    let cluster = Cluster::start(Options { program: Some(release.binary()?), ..options() }).await?;
+    let client = cluster.client().await?;
+    for row in TABLE.iter().filter(|row| row.since <= release.level) {
+        row.prepare(&cluster, &client).await?;
+        let found = row.in_effect(&cluster, library(&cluster, row)).await?;
+        ensure!(found == Some((Some(row.reason), row.library.1)), "{release:?}, {:?}: {found:?}", row.reason);
     }
-    Ok(())
+    client.close().await?;
+    cluster.finish(&[]).await
 }
