@@ -76,7 +76,7 @@ struct Resource {
 }
 
 #[derive(Message)]
-struct Created {
+struct CreateResponse {
     #[prost(message, required, tag = "1")]
     resource: Resource,
 }
@@ -109,12 +109,12 @@ impl Driver {
             capability: Capability { mount: (), access_mode: Number { value: MANY_WRITERS } },
             source: snapshot.map(|id| ContentSource { snapshot: Id { id: id.to_owned() } }),
         };
-        Ok(self.call::<Created>("Controller/CreateVolume", request).await?.resource)
+        Ok(self.call::<CreateResponse>("Controller/CreateVolume", request).await?.resource)
     }
 
     async fn snapshot(&self, volume: &str, name: &str) -> Result<Resource> {
         let request = CreateSnapshot { volume: volume.to_owned(), name: name.to_owned() };
-        Ok(self.call::<Created>("Controller/CreateSnapshot", request).await?.resource)
+        Ok(self.call::<CreateResponse>("Controller/CreateSnapshot", request).await?.resource)
     }
 
     async fn delete(&self, kind: &str, id: &str) -> Result<()> {
