@@ -5,6 +5,7 @@
 
 mod disk;
 mod error;
+mod execution;
 mod exports;
 pub mod fuzzing;
 mod lease;

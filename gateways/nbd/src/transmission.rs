@@ -11,9 +11,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::disk::Disk;
+use crate::execution::execute;
 use crate::listener::{Connection, discard};
-use crate::protocol::failure::RequestError;
-use crate::protocol::reply::{Reply, Response};
+use crate::protocol::reply::Reply;
 use crate::protocol::request::{self, Capabilities, Command, RequestHeader};
 
 /// The most bytes that the requests and unsent replies of one connection hold.
@@ -109,32 +109,6 @@ async fn read_payload(reader: &mut (impl AsyncRead + Unpin), length: u32) -> io:
         }
     }
     Ok(payload.into())
-}
-
-async fn execute(
-    disk: &Disk,
-    header: &RequestHeader,
-    command: Command,
-    payload: Bytes,
-) -> Result<Response, RequestError> {
-    let RequestHeader { offset, length, .. } = *header;
-    let mut response = Response::Done;
-    match command {
-        Command::Read => response = Response::Data(disk.read(offset, length).await?),
-        Command::Write => disk.write(offset, payload).await?,
-        Command::Flush => disk.flush().await?,
-        Command::Punch => disk.punch(offset, length).await?,
-        Command::WriteZeros => disk.write_zeros(offset, length).await?,
-        Command::BlockStatus { max_extents } => {
-            let mut extents = disk.allocation(offset, length).await?;
-            extents.truncate(max_extents);
-            response = Response::Extents(extents);
-        }
-    }
-    if header.needs_flush() {
-        disk.flush().await?;
-    }
-    disk.check_lease().await.map(|()| response)
 }
 
 async fn send_replies(
