@@ -1,73 +1,38 @@
 //! The memory of the servers is bounded.
 
 use std::fs;
-use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use client::CreateOptions;
 use integration_tests::{Cluster, Options, Pattern, Tampering, check_content, no_strace_here, skipped, until};
 use types::Path;
 
-/// All that they have on their way is more than the datanode is given.
+/// Together they send more than the datanode may buffer.
 const WRITERS: u64 = 40;
 const LENGTH: usize = 12 << 20;
-/// All windows of a datanode have 256 MiB, and the process itself wants some.
+/// The write windows of a datanode have 256 MiB in total. The rest is for the process itself.
 const MEMORY: u64 = 352 << 20;
-/// The windows are full, or nearly.
+/// The memory at which the windows are nearly full.
 const FULL: u64 = 200 << 20;
-const GROUPS: &str = "/sys/fs/cgroup/memory";
 
-/// A control group whose processes are killed when they want more memory.
-struct Group(PathBuf);
-
-impl Group {
-    fn missing() -> Option<&'static str> {
-        let here = rustix::process::geteuid().is_root() && std::path::Path::new(GROUPS).join("tasks").exists();
-        (!here).then_some("only root can make control groups, and those of version 1 for memory must be mounted")
-    }
-
-    fn new(name: &str) -> Result<Self> {
-        let group = Self(PathBuf::from(GROUPS).join(format!("{name}-{}", std::process::id())));
-        fs::create_dir(&group.0).context("making a control group")?;
-        group.set("memory.limit_in_bytes", MEMORY)?;
-        Ok(group)
-    }
-
-    fn set(&self, key: &str, value: u64) -> Result<()> {
-        Ok(fs::write(self.0.join(key), value.to_string())?)
-    }
-
-    fn add(&self, pid: u32) -> Result<()> {
-        self.set("cgroup.procs", u64::from(pid))
-    }
-
-    fn holds(&self, pid: u32) -> Result<bool> {
-        Ok(fs::read_to_string(self.0.join("cgroup.procs"))?.trim() == pid.to_string())
-    }
-
-    fn peak(&self) -> Result<u64> {
-        Ok(fs::read_to_string(self.0.join("memory.max_usage_in_bytes"))?.trim().parse()?)
-    }
+/// Returns the peak resident memory of a process in bytes, without the pages of its program.
+fn peak_memory(pid: u32) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let kibibytes = |field: &str| -> Result<u64> {
+        let value = status.lines().find_map(|line| line.strip_prefix(field)?.strip_suffix("kB"));
+        Ok(value.with_context(|| format!("the status has no {field}"))?.trim().parse()?)
+    };
+    Ok(kibibytes("VmHWM:")?.saturating_sub(kibibytes("RssFile:")?) << 10)
 }
 
-impl Drop for Group {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir(&self.0);
-    }
-}
-
-/// Its disk takes nothing for a while, so that everything stays in memory.
+/// The disk is stalled, so that all accepted data stays in memory.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_writers_do_not_take_a_datanode_beyond_its_memory() -> Result<()> {
-    let missing = [Group::missing(), no_strace_here()];
-    if skipped("many_writers_do_not_take_a_datanode_beyond_its_memory", &missing) {
+    if skipped("many_writers_do_not_take_a_datanode_beyond_its_memory", &[no_strace_here()]) {
         return Ok(());
     }
-    // Made first, so that it goes last: a group with a process in it stays.
-    let group = Group::new("ashlar-test")?;
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let pid = cluster.pid("dn1")?;
-    group.add(pid)?;
     let client = cluster.client().await?;
     let path = |writer: u64| Path::parse(format!("/w{writer}").as_bytes());
     let tampering = Tampering::with(pid, "pwrite64", "delay_enter=2s", None).await?;
@@ -84,17 +49,13 @@ async fn many_writers_do_not_take_a_datanode_beyond_its_memory() -> Result<()> {
             client.close().await
         }));
     }
-    until("the windows are full", async || {
-        ensure!(group.holds(pid)?, "the datanode was killed, with {} bytes", group.peak()?);
-        Ok(group.peak()? >= FULL)
-    })
-    .await?;
+    until("the windows are full", async || Ok(peak_memory(pid)? >= FULL)).await?;
     drop(tampering);
     for writer in writers {
         writer.await??;
     }
-    // Its cache is counted, and given back before anybody is killed.
-    ensure!(group.holds(pid)?, "the datanode was killed, with {} bytes", group.peak()?);
+    let peak = peak_memory(pid)?;
+    ensure!(peak <= MEMORY, "the datanode used {peak} bytes");
     for writer in 0..WRITERS {
         check_content(&mut client.open(&path(writer)?).await?, Pattern(writer), LENGTH as u64).await?;
     }
