@@ -7,6 +7,9 @@ pub(super) const CONTEXT_ID: u32 = 1;
 /// The most extents in one reply.
 pub(super) const MAX_EXTENTS: usize = 4096;
 
+/// Holes consist of whole sectors, because QEMU takes the state of a sector from its first byte.
+const SECTOR: u64 = 512;
+
 /// A run of data or a hole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct AllocationExtent {
@@ -25,7 +28,10 @@ impl AllocationExtent {
 ///
 /// `data` has the offsets and lengths of the ranges with data, in order. Unless it `is_complete`, the state after its end is unknown.
 pub(crate) fn describe(range: Range<u64>, data: &[(u64, u64)], is_complete: bool) -> Vec<AllocationExtent> {
-    let boundaries = data.iter().flat_map(|&(offset, length)| [(offset, true), (offset.saturating_add(length), false)]);
+    let boundaries = data.iter().flat_map(|&(offset, length)| {
+        let end = offset.saturating_add(length).checked_next_multiple_of(SECTOR).unwrap_or(u64::MAX);
+        [(offset - offset % SECTOR, true), (end, false)]
+    });
     let mut extents: Vec<AllocationExtent> = Vec::new();
     let mut position = range.start;
     for (end, is_hole) in boundaries.chain(is_complete.then_some((range.end, true))) {
@@ -51,13 +57,20 @@ mod tests {
 
     #[test]
     fn extents_are_clipped_and_merged() {
-        assert_eq!(runs(5..50, &[(0, 10), (10, 10), (40, 100)], true), [(15, false), (20, true), (10, false)]);
+        let data = [(0, 512), (512, 512), (4096, 8192)];
+        assert_eq!(runs(24..5000, &data, true), [(1000, false), (3072, true), (904, false)]);
         assert_eq!(runs(5..50, &[], true), [(45, true)]);
-        assert_eq!(runs(5..50, &[(60, 1)], false), [(45, true)]);
+        assert_eq!(runs(5..50, &[(512, 1)], false), [(45, true)]);
+    }
+
+    #[test]
+    fn sector_with_any_data_is_not_a_hole() {
+        let data = [(1000, 1), (1030, 1), (2047, 2)];
+        assert_eq!(runs(0..4096, &data, true), [(512, true), (2048, false), (1536, true)]);
     }
 
     #[test]
     fn unknown_rest_is_not_reported_as_a_hole() {
-        assert_eq!(runs(0..50, &[(10, 10)], false), [(10, true), (10, false)]);
+        assert_eq!(runs(0..4096, &[(512, 512)], false), [(512, true), (512, false)]);
     }
 }
