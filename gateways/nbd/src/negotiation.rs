@@ -44,6 +44,7 @@ pub(crate) struct Negotiation<'a> {
     refusal: Option<String>,
     /// Set until the client has started TLS, if the server requires it.
     pending_tls: Option<TlsAcceptor>,
+    is_encrypted: bool,
     is_structured: bool,
     /// The export for which the client has selected `base:allocation`.
     allocation_export: Option<Vec<u8>>,
@@ -57,7 +58,16 @@ impl<'a> Negotiation<'a> {
         stop: &'a CancellationToken,
     ) -> Self {
         let deadline = Instant::now() + NEGOTIATION_TIMEOUT;
-        Self { exports, stop, deadline, refusal, pending_tls: tls, is_structured: false, allocation_export: None }
+        Self {
+            exports,
+            stop,
+            deadline,
+            refusal,
+            pending_tls: tls,
+            is_encrypted: false,
+            is_structured: false,
+            allocation_export: None,
+        }
     }
 
     /// Returns `None` if the client leaves without an export. The future must not be dropped.
@@ -67,6 +77,9 @@ impl<'a> Negotiation<'a> {
         let flags = ClientFlags::parse(flags).ok_or_else(|| io::Error::other("the client has set unknown flags"))?;
         loop {
             let (header, option) = self.limited(read_option(&mut stream)).await?;
+            if header.selects_contexts() {
+                self.allocation_export = None;
+            }
             let outcome = match self.apply(option).await {
                 Ok(outcome) => outcome,
                 Err(error) if header.can_be_refused() => OptionOutcome::Reply(vec![OptionReply::Error(error)]),
@@ -77,11 +90,13 @@ impl<'a> Negotiation<'a> {
                 OptionOutcome::Abort => {
                     // Clients need not wait for the reply.
                     drop(self.send(&mut stream, &header.encode(&[OptionReply::Done])).await);
+                    drop(self.limited(stream.shutdown()).await);
                     return Ok(None);
                 }
                 OptionOutcome::StartTls(acceptor) => {
                     self.send(&mut stream, &header.encode(&[OptionReply::Done])).await?;
                     stream = Box::new(self.limited(acceptor.accept(stream)).await?);
+                    self.is_encrypted = true;
                 }
                 OptionOutcome::Select(attachment, capabilities) => {
                     let confirmation = if header.can_be_refused() {
@@ -102,8 +117,9 @@ impl<'a> Negotiation<'a> {
         let mut replies = Vec::new();
         match option? {
             ClientOption::Abort => return Ok(OptionOutcome::Abort),
+            ClientOption::StartTls if self.is_encrypted => return Err(OptionError::Invalid("TLS is already started")),
             ClientOption::StartTls => {
-                let unavailable = || OptionError::Policy("TLS is not configured, or is already started".to_owned());
+                let unavailable = || OptionError::Policy("TLS is not configured".to_owned());
                 return self.pending_tls.take().map(OptionOutcome::StartTls).ok_or_else(unavailable);
             }
             ClientOption::StructuredReplies => self.is_structured = true,
@@ -113,8 +129,11 @@ impl<'a> Negotiation<'a> {
             ClientOption::MetaContext { export, is_selection, matches_allocation } => {
                 if is_selection {
                     self.allocation_export = matches_allocation.then_some(export);
+                } else {
+                    self.exports()?.describe(&export).await.map_err(unavailable)?;
                 }
-                replies.extend(matches_allocation.then_some(OptionReply::AllocationContext));
+                replies
+                    .extend(matches_allocation.then_some(OptionReply::AllocationContext { is_selected: is_selection }));
             }
             ClientOption::List => {
                 let names = self.exports()?.names().await.map_err(unavailable)?;
@@ -167,7 +186,7 @@ async fn read_option(stream: &mut Connection) -> io::Result<(OptionHeader, Resul
     let header = OptionHeader::parse(&header).ok_or_else(|| io::Error::other("an option has a wrong magic number"))?;
     if header.length > option::MAX_DATA {
         discard(stream, header.length).await?;
-        return Ok((header, Err(OptionError::TooLarge)));
+        return Ok((header, Err(header.oversize_error())));
     }
     let mut data = vec![0; header.length as usize];
     stream.read_exact(&mut data).await?;

@@ -14,6 +14,7 @@ pub(crate) const MAX_DATA: u32 = 64 << 10;
 const OPTION_MAGIC: u64 = u64::from_be_bytes(*b"IHAVEOPT");
 const REPLY_MAGIC: u64 = 0x0003_e889_0455_65a9;
 const EXPORT_NAME: u32 = 1;
+const SET_META_CONTEXT: u32 = 10;
 const PREFERRED_BLOCK_SIZE: u32 = 4096;
 
 /// The flags with which a client answers the greeting.
@@ -55,6 +56,19 @@ impl OptionHeader {
     /// Returns whether the protocol has an error reply for this option. If not, the server can only disconnect.
     pub(crate) fn can_be_refused(self) -> bool {
         self.code != EXPORT_NAME
+    }
+
+    /// Returns whether the option replaces the selection of metadata contexts, which it does even if it fails.
+    pub(crate) fn selects_contexts(self) -> bool {
+        self.code == SET_META_CONTEXT
+    }
+
+    /// Returns the error for an option with more than [`MAX_DATA`] bytes.
+    pub(crate) fn oversize_error(self) -> OptionError {
+        match ClientOption::parse(self.code, &[]) {
+            Err(OptionError::Unsupported) => OptionError::Unsupported,
+            _ => OptionError::TooLarge,
+        }
     }
 
     /// Encodes the replies to this option.
@@ -101,7 +115,7 @@ impl ClientOption {
             6 => take_info_request(data).map(Self::Info),
             7 => take_info_request(data).map(Self::Go),
             8 => Some(Self::StructuredReplies),
-            9 | 10 => take_context_request(data, code == 10),
+            9 | SET_META_CONTEXT => take_context_request(data, code == SET_META_CONTEXT),
             _ => return Err(OptionError::Unsupported),
         };
         option.filter(|_| data.is_empty()).ok_or(OptionError::Invalid("the data of the option is malformed"))
@@ -169,7 +183,10 @@ pub(crate) enum OptionReply {
     ExportName(Vec<u8>),
     Export(Capabilities),
     BlockSizes,
-    AllocationContext,
+    /// A context has an id only when it is selected.
+    AllocationContext {
+        is_selected: bool,
+    },
     Error(OptionError),
 }
 
@@ -199,8 +216,8 @@ impl OptionReply {
                 [1, PREFERRED_BLOCK_SIZE, MAX_PAYLOAD].into_iter().for_each(|size| data.put_u32(size));
                 3
             }
-            Self::AllocationContext => {
-                data.put_u32(allocation::CONTEXT_ID);
+            Self::AllocationContext { is_selected } => {
+                data.put_u32(if *is_selected { allocation::CONTEXT_ID } else { 0 });
                 data.put_slice(allocation::CONTEXT_NAME);
                 4
             }
