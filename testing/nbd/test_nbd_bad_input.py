@@ -2,11 +2,12 @@
 
 import re
 import socket
+import ssl
 import struct
 from pathlib import Path
 
 import pytest
-from nbd_servers import NbdServer
+from nbd_servers import NbdServer, run
 
 MIB = 1 << 20
 ERROR = 1 << 31
@@ -28,7 +29,7 @@ class RawClient:
     def option(self, code, data=b""):
         self.send_option(code, data)
         _, echoed, kind, length = struct.unpack(">QIII", self.input.read(20))
-        self.input.read(length)
+        self.reply = self.input.read(length)
         assert echoed == code
         return kind
 
@@ -37,8 +38,11 @@ class RawClient:
         assert struct.unpack_from(">Q", self.input.read(reply_length)) == (64 * MIB,)
         return self
 
+    def header(self, kind, offset, length, flags=0):
+        return struct.pack(">IHHQQI", 0x25609513, flags, kind, 7, offset, length)
+
     def send_request(self, kind, offset, length, flags=0):
-        self.socket.sendall(struct.pack(">IHHQQI", 0x25609513, flags, kind, 7, offset, length) + bytes(length if kind == 1 else 0))
+        self.socket.sendall(self.header(kind, offset, length, flags) + bytes(length if kind == 1 else 0))
 
     def request(self, kind, offset, length, flags=0):
         self.send_request(kind, offset, length, flags)
@@ -55,7 +59,49 @@ def test_bad_options_are_refused(cluster, disk):
     assert client.option(7, b"\xff" * 9) == ERROR | 3
     assert client.option(7, b"\0\0\0\2\xff\n\0\0") == ERROR | 6
     assert client.option(7, bytes(5 * MIB)) == ERROR | 9
+    assert client.option(4242, bytes(MIB)) == ERROR | 1
     assert client.select(134).request(0, 0, 512) == 0
+
+
+def context_request(export):
+    return struct.pack(">I", len(export)) + export + struct.pack(">II", 1, 15) + b"base:allocation"
+
+
+def test_listed_context_has_no_id_and_needs_an_export(cluster, disk):
+    client = RawClient(NbdServer(cluster, disk))
+    assert client.option(9, context_request(b"missing")) == ERROR | 6
+    assert (client.option(9, context_request(b"vm")), client.reply) == (4, b"\0\0\0\0base:allocation")
+
+
+def test_malformed_selection_clears_the_context(cluster, disk):
+    client = RawClient(NbdServer(cluster, disk))
+    assert (client.option(8), client.option(10, context_request(b""))) == (1, 4)
+    client.input.read(20)
+    assert client.option(10, b"rubbish") == ERROR | 3
+    client.select().send_request(7, 0, 512)
+    assert struct.unpack(">6xH12xI", client.input.read(24)) == (1 << 15 | 1, EINVAL)
+
+
+def test_connection_beyond_the_limit_is_refused_with_the_reason(cluster, disk):
+    server = NbdServer(cluster, disk)
+    admitted = [RawClient(server) for _ in range(64)]
+    client = RawClient(server)
+    assert (client.option(7, bytes(6)), client.reply) == (ERROR | 2, b"the limit of 64 connections is reached")
+    assert admitted[-1].select().request(0, 0, 1) == 0
+
+
+def test_tls_starts_once_and_ends_in_order(cluster, disk, tmp_path):
+    key, certificate = tmp_path / "key", tmp_path / "certificate"
+    names = ["-subj", "/CN=server", "-addext", "subjectAltName=DNS:server"]
+    run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", *names, "-keyout", key, "-out", certificate)
+    client = RawClient(NbdServer(cluster, disk, f"--tls-cert={certificate}", f"--tls-key={key}"))
+    assert client.option(5) == 1
+    context = ssl.create_default_context(cafile=certificate)
+    context.options &= ~ssl.OP_IGNORE_UNEXPECTED_EOF
+    client.socket = context.wrap_socket(client.socket, server_hostname="server", suppress_ragged_eofs=False)
+    client.input = client.socket.makefile("rb")
+    assert (client.option(5), client.option(2)) == (ERROR | 3, 1)
+    assert client.input.read() == b""
 
 
 def test_bad_requests_are_refused(cluster, disk):

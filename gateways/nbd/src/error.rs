@@ -17,12 +17,20 @@ pub enum ExportError {
     Unknown(String),
     #[error("{0} is not a regular file")]
     NotFile(Path),
+    #[error("{0} was replaced while a client is connected to it; disconnect that client first")]
+    Replaced(Path),
     #[error(
         "{path} is in use: process {pid} of session {id} has locked it; stop that process, or, if it is dead, run \
          `ashlar admin session end {id}`",
         id = .session.get()
     )]
     InUse { path: Path, session: SessionId, pid: u32 },
+}
+
+impl ExportError {
+    pub(crate) fn unknown(name: &[u8]) -> Self {
+        Self::Unknown(String::from_utf8_lossy(name).into_owned())
+    }
 }
 
 /// The reason for which a server did not start, or did not stop cleanly.

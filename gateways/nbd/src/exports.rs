@@ -1,6 +1,6 @@
 //! The exports of a server: one file, or the files of a directory.
 //!
-//! A single file is locked for as long as the server runs. A file of a directory is locked while a client is connected to it.
+//! A single file is locked until the server stops or the path names another file. A file of a directory is locked while a client is connected to it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,10 +9,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use client::{Attributes, Kind};
 use nonpoison::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
-use types::{InodeId, Name, Path};
+use types::{Code, InodeId, Name, Path};
 
-use crate::disk::{Disk, DiskContext};
+use crate::crash_record::CrashRecords;
+use crate::disk::DiskContext;
 use crate::error::ExportError;
+use crate::served_disk::ServedDisk;
 
 /// The most exports that a listing returns.
 const MAX_LISTED: usize = 10_000;
@@ -22,14 +24,14 @@ type DiskSlot = Arc<tokio::sync::Mutex<Option<SharedDisk>>>;
 
 #[derive(Debug)]
 struct SharedDisk {
-    disk: Arc<Disk>,
+    served: Arc<ServedDisk>,
     connections: usize,
 }
 
 /// The use of a disk by one connection. It must be passed to [`Exports::detach`].
 #[derive(Debug)]
 pub(crate) struct Attachment {
-    pub(crate) disk: Arc<Disk>,
+    pub(crate) served: Arc<ServedDisk>,
     pub(crate) export: ExportInfo,
 }
 
@@ -40,41 +42,54 @@ pub(crate) struct ExportInfo {
     pub(crate) is_read_only: bool,
 }
 
+/// The source of the exports.
+#[derive(Debug)]
+enum ExportRoot {
+    Directory(InodeId),
+    /// The file that is open. The lock is held while a connection attaches.
+    File(tokio::sync::Mutex<InodeId>),
+}
+
 /// The exports, and the disks that are open.
 #[derive(Debug)]
 pub(crate) struct Exports {
     context: DiskContext,
+    records: CrashRecords,
     path: Path,
-    inode: InodeId,
-    is_directory: bool,
+    root: ExportRoot,
     slots: Mutex<HashMap<InodeId, DiskSlot>>,
     has_lost_writes: AtomicBool,
 }
 
 impl Exports {
     /// Resolves `path`, and locks it if it is a file. With `wait`, it waits for a conflicting lock to be released.
-    pub(crate) async fn open(context: DiskContext, path: Path, wait: bool) -> Result<Self, ExportError> {
+    pub(crate) async fn open(
+        context: DiskContext,
+        records: CrashRecords,
+        path: Path,
+        wait: bool,
+    ) -> Result<Self, ExportError> {
         let Attributes { inode, kind, .. } = context.client.stat(&path).await?;
         let mut slots = HashMap::new();
-        match kind {
-            Kind::Directory => {}
+        let root = match kind {
+            Kind::Directory => ExportRoot::Directory(inode),
             Kind::File => {
-                let disk = Arc::new(Disk::open(&context, path.clone(), inode, wait).await?);
-                slots.insert(inode, DiskSlot::new(Some(SharedDisk { disk, connections: 0 }).into()));
+                let served = Arc::new(ServedDisk::open(&context, &records, path.clone(), inode, wait).await?);
+                slots.insert(inode, DiskSlot::new(Some(SharedDisk { served, connections: 0 }).into()));
+                ExportRoot::File(inode.into())
             }
             _ => return Err(ExportError::NotFile(path)),
-        }
-        let (is_directory, slots) = (kind == Kind::Directory, Mutex::new(slots));
-        Ok(Self { context, path, inode, is_directory, slots, has_lost_writes: AtomicBool::new(false) })
+        };
+        Ok(Self { context, records, path, root, slots: Mutex::new(slots), has_lost_writes: AtomicBool::new(false) })
     }
 
     /// Returns the names of the exports. The protocol cannot carry names that are not UTF-8.
     pub(crate) async fn names(&self) -> Result<Vec<Name>, ExportError> {
         let mut names = Vec::new();
-        if self.is_directory {
+        if let ExportRoot::Directory(directory) = self.root {
             let (mut after, mut more) = (Vec::new(), true);
             while more && names.len() < MAX_LISTED {
-                let (entries, has_more) = self.context.client.list_page(self.inode, &after).await?;
+                let (entries, has_more) = self.context.client.list_page(directory, &after).await?;
                 (after, more) = (entries.last().map_or(after, |entry| entry.name.as_bytes().to_vec()), has_more);
                 names.extend(
                     entries.into_iter().filter(|entry| entry.attributes.kind == Kind::File).map(|entry| entry.name),
@@ -90,29 +105,38 @@ impl Exports {
 
     /// Describes an export without locking it.
     pub(crate) async fn describe(&self, name: &[u8]) -> Result<ExportInfo, ExportError> {
-        let (_, attributes) = self.resolve(name).await?;
+        let attributes = match &self.root {
+            ExportRoot::Directory(directory) => self.resolve_entry(*directory, name).await?.1,
+            ExportRoot::File(open) => self.resolve_file(*open.lock().await, name).await?,
+        };
         Ok(ExportInfo { size: attributes.length.get(), is_read_only: self.context.is_read_only(attributes.inode) })
     }
 
     /// Opens an export for a connection. The future must not be dropped.
     pub(crate) async fn attach(&self, name: &[u8]) -> Result<Attachment, ExportError> {
-        let (path, Attributes { inode, .. }) = self.resolve(name).await?;
-        let attached = self.attach_to(self.slot(inode), path, inode).await;
+        let attached = match &self.root {
+            ExportRoot::Directory(directory) => {
+                let (path, attributes) = self.resolve_entry(*directory, name).await?;
+                self.attach_to(path, attributes.inode).await
+            }
+            ExportRoot::File(open) => self.attach_to_file(&mut *open.lock().await, name).await,
+        };
         self.remove_unused_slots();
         attached
     }
 
     /// Ends the use of a disk. The last connection waits until its writes are stored, unless the server stops.
-    pub(crate) async fn detach(&self, Attachment { disk, .. }: Attachment, stop: &CancellationToken) {
-        let slot = self.slot(disk.inode);
+    pub(crate) async fn detach(&self, Attachment { served, .. }: Attachment, stop: &CancellationToken) {
+        let slot = self.slot(served.disk.inode);
         let mut open = slot.lock_owned().await;
         let shared = open.as_mut().expect("an attached disk is open");
         shared.connections -= 1;
         if shared.connections == 0
-            && stop.run_until_cancelled(disk.wait_until_stored()).await.is_some()
-            && self.is_directory
+            && !stop.is_cancelled()
+            && stop.run_until_cancelled(served.wait_until_stored()).await.is_some()
+            && matches!(self.root, ExportRoot::Directory(_))
         {
-            self.close_disk(&disk).await;
+            self.close_disk(&served).await;
             *open = None;
         }
         drop(open);
@@ -124,53 +148,82 @@ impl Exports {
         let slots = std::mem::take(&mut *self.slots());
         for slot in slots.values() {
             if let Some(shared) = slot.lock().await.take() {
-                self.close_disk(&shared.disk).await;
+                self.close_disk(&shared.served).await;
             }
         }
         !self.has_lost_writes.load(Ordering::Relaxed)
     }
 
-    async fn attach_to(&self, slot: DiskSlot, path: Path, inode: InodeId) -> Result<Attachment, ExportError> {
+    /// Attaches to the single file. If the path names another file than `current`, the first connection moves the server to that one.
+    async fn attach_to_file(&self, current: &mut InodeId, name: &[u8]) -> Result<Attachment, ExportError> {
+        let named = self.resolve_file(*current, name).await?.inode;
+        if named == *current {
+            return self.attach_to(self.path.clone(), named).await;
+        }
+        let mut previous = self.slot(*current).lock_owned().await;
+        // The connections of one client must not see different files.
+        if previous.as_ref().is_some_and(|shared| shared.connections > 0) {
+            return Err(ExportError::Replaced(self.path.clone()));
+        }
+        let attachment = self.attach_to(self.path.clone(), named).await?;
+        *current = named;
+        if let Some(shared) = previous.take() {
+            self.close_disk(&shared.served).await;
+        }
+        Ok(attachment)
+    }
+
+    async fn attach_to(&self, path: Path, inode: InodeId) -> Result<Attachment, ExportError> {
+        let slot = self.slot(inode);
         let mut open = slot.lock().await;
         let (shared, size) = match &mut *open {
             Some(shared) => {
-                let size = shared.disk.current_size().await?;
+                let size = shared.served.disk.current_size().await?;
                 (shared, size)
             }
             closed => {
-                let disk = Arc::new(Disk::open(&self.context, path, inode, false).await?);
-                let size = disk.size();
-                (closed.insert(SharedDisk { disk, connections: 0 }), size)
+                let served = Arc::new(ServedDisk::open(&self.context, &self.records, path, inode, false).await?);
+                let size = served.disk.size();
+                (closed.insert(SharedDisk { served, connections: 0 }), size)
             }
         };
         if shared.connections == 0 {
-            shared.disk.clear_failure();
+            shared.served.disk.clear_failure();
         }
         shared.connections += 1;
         Ok(Attachment {
-            disk: shared.disk.clone(),
+            served: shared.served.clone(),
             export: ExportInfo { size, is_read_only: self.context.is_read_only(inode) },
         })
     }
 
-    /// Finds the file of an export. Symbolic links are not followed, because they may lead out of the directory.
-    async fn resolve(&self, name: &[u8]) -> Result<(Path, Attributes), ExportError> {
-        let unknown = || ExportError::Unknown(String::from_utf8_lossy(name).into_owned());
-        let client = &self.context.client;
-        if !self.is_directory {
-            if !name.is_empty() && self.path.last().is_none_or(|own| own.as_bytes() != name) {
-                return Err(unknown());
-            }
-            return Ok((self.path.clone(), client.stat(self.inode).await?));
+    /// Finds the file that the path of a single export names. While it names none, `current` is served if it was only renamed.
+    async fn resolve_file(&self, current: InodeId, name: &[u8]) -> Result<Attributes, ExportError> {
+        if !name.is_empty() && self.path.last().is_none_or(|own| own.as_bytes() != name) {
+            return Err(ExportError::unknown(name));
         }
-        let name = Name::new(name).map_err(|_| unknown())?;
-        let path = self.path.join(name.clone()).map_err(|_| unknown())?;
-        let attributes = client.lstat((self.inode, name)).await.map_err(|error| error.about(&path))?;
+        let client = &self.context.client;
+        match client.stat(&self.path).await {
+            Ok(attributes) if attributes.kind == Kind::File => Ok(attributes),
+            Ok(_) => Err(ExportError::NotFile(self.path.clone())),
+            Err(missing) if missing.code() == Code::NotFound => {
+                let renamed = client.stat(current).await?;
+                if renamed.links > 0 { Ok(renamed) } else { Err(missing.into()) }
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Finds a file of the directory. Symbolic links are not followed, because they may lead out of it.
+    async fn resolve_entry(&self, directory: InodeId, name: &[u8]) -> Result<(Path, Attributes), ExportError> {
+        let entry = Name::new(name).map_err(|_| ExportError::unknown(name))?;
+        let path = self.path.join(entry.clone()).map_err(|_| ExportError::unknown(name))?;
+        let attributes = self.context.client.lstat((directory, entry)).await.map_err(|error| error.about(&path))?;
         if attributes.kind == Kind::File { Ok((path, attributes)) } else { Err(ExportError::NotFile(path)) }
     }
 
-    async fn close_disk(&self, disk: &Disk) {
-        self.has_lost_writes.fetch_or(!disk.close().await, Ordering::Relaxed);
+    async fn close_disk(&self, served: &ServedDisk) {
+        self.has_lost_writes.fetch_or(!served.close().await, Ordering::Relaxed);
     }
 
     fn slot(&self, inode: InodeId) -> DiskSlot {

@@ -3,6 +3,7 @@
 //! A [`Server`] accepts connections, negotiates an export with each client, and applies its requests to the file through the write-back
 //! engine. A lock in the cluster admits one writing server for each file.
 
+mod crash_record;
 mod disk;
 mod error;
 mod execution;
@@ -11,7 +12,10 @@ pub mod fuzzing;
 mod lease;
 mod listener;
 mod negotiation;
+mod ordering;
+mod peer;
 mod protocol;
+mod served_disk;
 mod server;
 mod transmission;
 

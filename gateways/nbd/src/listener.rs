@@ -1,6 +1,7 @@
 //! The listening socket: TCP or Unix.
 
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -9,6 +10,8 @@ use std::{fmt, io};
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+
+use crate::peer::{Peer, PeerIdentity};
 
 /// The silence after which a TCP connection is probed. A dead client would otherwise keep its disk locked.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
@@ -72,6 +75,25 @@ pub(crate) enum Listener {
 pub(crate) enum Accepted {
     Tcp(TcpStream),
     Unix(UnixStream),
+}
+
+impl Accepted {
+    pub(crate) fn peer(&self) -> io::Result<Peer> {
+        let (identity, socket) = match self {
+            Self::Tcp(stream) => (PeerIdentity::Address(stream.peer_addr()?.ip().to_canonical()), stream.as_fd()),
+            Self::Unix(stream) => {
+                (stream.peer_cred()?.pid().map_or(PeerIdentity::Hidden, PeerIdentity::of_process), stream.as_fd())
+            }
+        };
+        Ok(Peer { identity, socket: socket.try_clone_to_owned()? })
+    }
+
+    pub(crate) fn into_connection(self) -> Connection {
+        match self {
+            Self::Tcp(stream) => Box::new(stream),
+            Self::Unix(stream) => Box::new(stream),
+        }
+    }
 }
 
 impl Listener {

@@ -8,6 +8,7 @@ use async_recursion::async_recursion as boxed;
 use client::Client;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_util::sync::CancellationToken;
@@ -15,14 +16,17 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 use types::Path;
 
+use crate::crash_record::CrashRecords;
 use crate::disk::DiskContext;
 use crate::error::ServerError;
 use crate::exports::Exports;
-use crate::listener::{Accepted, Connection, ListenAddress, Listener};
+use crate::listener::{Accepted, ListenAddress, Listener};
 use crate::negotiation::{Negotiation, SelectedExport};
 use crate::transmission;
 
 const MAX_CONNECTIONS: usize = 64;
+/// The most further connections that negotiate in order to receive a refusal. Others are closed.
+const MAX_REFUSED_CONNECTIONS: usize = 64;
 /// The pause after a failed `accept`, which fails again at once if file descriptors have run out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The longest wait to send the end of a TLS stream.
@@ -71,7 +75,8 @@ impl Server {
         let fenced = CancellationToken::new();
         let context =
             DiskContext { client: client.with_op_timeout(timeout), read_only, timeout, fenced: fenced.clone() };
-        let exports = Arc::new(Exports::open(context, path, wait).await?);
+        let records = CrashRecords::new(client.cluster(), &listen);
+        let exports = Arc::new(Exports::open(context, records, path, wait).await?);
         let (listener, address) =
             Listener::bind(&listen).await.map_err(|source| ServerError::Listen { address: listen, source })?;
         Ok(Self { listener, address, exports, tls: tls.map(Arc::new), authenticates_clients, fenced })
@@ -103,27 +108,37 @@ impl Server {
 
     #[boxed]
     async fn accept(&self, connections: &TaskTracker, stop: &CancellationToken) {
+        let seats = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         loop {
-            let (stream, refusal): (Connection, _) = match self.listener.accept().await {
-                Ok(_) if connections.len() >= MAX_CONNECTIONS => {
-                    warn!("connection refused: the limit of {MAX_CONNECTIONS} connections is reached");
-                    continue;
-                }
-                Ok(Accepted::Tcp(stream)) => {
-                    let refusal = if self.authenticates_clients { None } else { check_owner(&stream).err() };
-                    (Box::new(stream), refusal)
-                }
-                Ok(Accepted::Unix(stream)) => (Box::new(stream), None),
+            let accepted = match self.listener.accept().await {
+                Ok(accepted) => accepted,
                 Err(error) => {
                     warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
-            let (exports, tls, stop) = (self.exports.clone(), self.tls.clone().map(TlsAcceptor::from), stop.clone());
+            let admission = match &accepted {
+                Accepted::Tcp(stream) if !self.authenticates_clients => check_owner(stream),
+                Accepted::Tcp(_) | Accepted::Unix(_) => Ok(()),
+            };
+            let seat = admission.and_then(|()| {
+                let reason = || format!("the limit of {MAX_CONNECTIONS} connections is reached");
+                seats
+                    .clone()
+                    .try_acquire_owned()
+                    .map_err(|_| reason())
+                    .inspect_err(|reason| warn!(reason, "connection refused"))
+            });
+            if seat.is_err() && connections.len() >= MAX_CONNECTIONS + MAX_REFUSED_CONNECTIONS {
+                continue;
+            }
+            let exports = self.exports.clone();
+            let tls = self.tls.clone().map(TlsAcceptor::from);
+            let stop = stop.clone();
             connections.spawn(async move {
-                let negotiation = Negotiation::new(&exports, tls, refusal, &stop);
-                match serve(negotiation, stream, &exports, &stop).await {
+                let negotiation = Negotiation::new(&exports, tls, seat.as_ref().err().cloned(), &stop);
+                match serve(negotiation, accepted, &exports, &stop).await {
                     Ok(()) => {}
                     Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                         debug!("the client closed the connection")
@@ -137,13 +152,14 @@ impl Server {
 
 async fn serve(
     negotiation: Negotiation<'_>,
-    stream: Connection,
+    accepted: Accepted,
     exports: &Exports,
     stop: &CancellationToken,
 ) -> io::Result<()> {
-    let Some(selected) = negotiation.run(stream).await? else { return Ok(()) };
+    let peer = Arc::new(accepted.peer()?);
+    let Some(selected) = negotiation.run(accepted.into_connection()).await? else { return Ok(()) };
     let SelectedExport { mut stream, attachment, capabilities, confirmation } = selected;
-    let served = transmission::serve(&mut stream, &confirmation, &attachment.disk, capabilities, stop).await;
+    let served = transmission::serve(&mut stream, &confirmation, &attachment.served, &peer, capabilities, stop).await;
     // A client that waits for the end of the connection then finds its writes stored.
     exports.detach(attachment, stop).await;
     drop(tokio::time::timeout(SHUTDOWN_TIMEOUT, stream.shutdown()).await);

@@ -8,20 +8,21 @@ use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, BufWriter};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tracing::warn;
 
-use crate::disk::Disk;
-use crate::execution::execute;
 use crate::listener::{Connection, discard};
+use crate::peer::Peer;
 use crate::protocol::reply::Reply;
 use crate::protocol::request::{self, Capabilities, Command, RequestHeader};
+use crate::served_disk::{DiskUser, ServedDisk};
 
 /// The most bytes that the requests and unsent replies of one connection hold.
 const MEMORY_BUDGET: u32 = 64 << 20;
 /// The least share of the budget that a request takes. It limits the number of requests.
 const MIN_REQUEST_COST: u32 = 256 << 10;
 const SOCKET_BUFFER: usize = 64 << 10;
-/// The time for which a stopping server still sends replies.
+/// The time for which a stopping server still sends replies after the last request has ended.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
 /// A reply that holds its share of the budget until it is sent, which bounds the queue.
@@ -31,38 +32,53 @@ type QueuedReply = (Reply, OwnedSemaphorePermit);
 pub(crate) async fn serve(
     stream: &mut Connection,
     confirmation: &[u8],
-    disk: &Arc<Disk>,
+    disk: &Arc<ServedDisk>,
+    peer: &Arc<Peer>,
     capabilities: Capabilities,
     stop: &CancellationToken,
 ) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(stream);
     let (replies, queue) = mpsc::unbounded_channel();
-    let budget = Arc::new(Semaphore::new(MEMORY_BUDGET as usize));
+    let running = TaskTracker::new();
     let closing = stop.child_token();
+    let (predecessors, _connected) = disk.order.join(peer);
     let receiving = async {
-        let requests = RequestReader { disk, capabilities, budget: &budget, replies };
-        closing
-            .run_until_cancelled(requests.run(BufReader::with_capacity(SOCKET_BUFFER, reader)))
-            .await
-            .unwrap_or(Ok(()))
+        let requests = RequestReader {
+            user: Arc::new(DiskUser::new(disk.clone(), peer.identity)),
+            capabilities,
+            budget: Arc::new(Semaphore::new(MEMORY_BUDGET as usize)),
+            running: &running,
+            replies,
+        };
+        // Not ended by `closing`: connections that have joined later wait for these predecessors through this one.
+        stop.run_until_cancelled(predecessors.wait()).await;
+        let received = closing.run_until_cancelled(requests.run(BufReader::with_capacity(SOCKET_BUFFER, reader))).await;
+        running.close();
+        running.wait().await;
+        received.unwrap_or(Ok(()))
+    };
+    let grace = async {
+        stop.cancelled().await;
+        running.wait().await;
+        tokio::time::sleep(STOP_GRACE).await;
     };
     let sending = async {
         let _stop_receiving = closing.drop_guard_ref();
         tokio::select! {
             sent = send_replies(BufWriter::with_capacity(SOCKET_BUFFER, writer), confirmation, queue) => sent,
-            () = async { stop.cancelled().await; tokio::time::sleep(STOP_GRACE).await } => Ok(()),
+            () = grace => Ok(()),
         }
     };
     let (received, sent) = tokio::join!(receiving, sending);
-    drop(budget.acquire_many(MEMORY_BUDGET).await);
     received.and(sent)
 }
 
 /// Reads requests and starts them.
 struct RequestReader<'a> {
-    disk: &'a Arc<Disk>,
+    user: Arc<DiskUser>,
     capabilities: Capabilities,
-    budget: &'a Arc<Semaphore>,
+    budget: Arc<Semaphore>,
+    running: &'a TaskTracker,
     replies: mpsc::UnboundedSender<QueuedReply>,
 }
 
@@ -84,12 +100,15 @@ impl RequestReader<'_> {
                 Ok(_) => read_payload(&mut reader, header.payload_length()).await?,
                 Err(_) => discard(&mut reader, header.payload_length()).await.map(|()| Bytes::new())?,
             };
-            let (disk, replies, is_structured) =
-                (self.disk.clone(), self.replies.clone(), self.capabilities.is_structured);
-            tokio::spawn(async move {
+            let user = self.user.clone();
+            let replies = self.replies.clone();
+            let is_structured = self.capabilities.is_structured;
+            let change = header.is_change().then(|| user.served.order.begin_change());
+            self.running.spawn(async move {
+                let _change = change;
                 let result = match command {
-                    Ok(command) => execute(&disk, &header, command, payload).await.inspect_err(|error| {
-                        warn!(path = %disk.path, ?command, offset = header.offset, %error, "request failed");
+                    Ok(command) => user.execute(&header, command, payload).await.inspect_err(|error| {
+                        warn!(path = %user.served.disk.path, ?command, offset = header.offset, %error, "request failed");
                     }),
                     Err(error) => Err(error),
                 };

@@ -143,7 +143,8 @@ impl RequestHeader {
         self.flags & flag != 0
     }
 
-    fn is_change(&self) -> bool {
+    /// Returns whether the request changes the content of the disk.
+    pub(crate) fn is_change(&self) -> bool {
         matches!(self.kind, WRITE | TRIM | WRITE_ZEROES)
     }
 }
