@@ -133,7 +133,8 @@ install_s3() {
 
 install_web() { optional scripts/packages.sh chromium chromium-driver fonts-dejavu-core; }
 
-install_nbd() { optional scripts/packages.sh libnbd-bin python3-libnbd python3-pytest qemu-utils; }
+# Without `file`, nbdinfo prints uninitialized memory as the content of an export.
+install_nbd() { optional scripts/packages.sh file libnbd-bin python3-libnbd python3-pytest qemu-utils; }
 
 install_maturin() {
     scripts/packages.sh python3-venv
