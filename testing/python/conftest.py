@@ -26,3 +26,37 @@ def root(fs):
     path = f"/{uuid.uuid4().hex}"
     fs.mkdir(path)
     return path
+
+
+@pytest.fixture
+def tree(fs, root):
+    """Creates files that contain their own names below `root`, and returns a function that maps the current names to the contents."""
+
+    def create(*names):
+        fs.pipe({f"{root}/{name}": name.encode() for name in names})
+        return lambda: {name.removeprefix(f"{root}/"): fs.cat_file(name).decode() for name in fs.find(root) if fs.isfile(name)}
+
+    return create
+
+
+@pytest.fixture
+def link(cluster, root):
+    return lambda target, name: cluster.run("fs", "ln", "-s", target, f"{root}/{name}")
+
+
+@pytest.fixture
+def stranger(monkeypatch):
+    """A file system of a user who owns nothing."""
+    if os.geteuid() != 0:
+        pytest.skip("only root may act as another user")
+    with monkeypatch.context() as patch:
+        patch.setenv("ASHLAR_CLIENT__USER__UID", "4321")
+        patch.setenv("ASHLAR_CLIENT__USER__GID", "4321")
+        return fsspec.filesystem("ashlar", skip_instance_cache=True)
+
+
+@pytest.fixture(autouse=True)
+def usual_umask():
+    previous = os.umask(0o022)
+    yield
+    os.umask(previous)

@@ -1,8 +1,10 @@
 """pandas, PyArrow, Polars, Dask and DuckDB read and write the same table."""
 
+import gc
 import re
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import dask.dataframe
@@ -26,6 +28,25 @@ def test_pandas(root):
     assert_is_table(pandas.read_csv(f"ashlar://{root}/t.csv.gz"))
     TABLE.to_parquet(f"ashlar://{root}/t", partition_cols=["part"])
     assert_is_table(pandas.read_parquet(f"ashlar://{root}/t"))
+
+
+def test_failed_write_of_pandas_keeps_the_old_file(fs, root):
+    class Unprintable:
+        def __str__(self):
+            raise ValueError("no text")
+
+    def fail(write):
+        with pytest.raises((ValueError, pyarrow.ArrowException)):
+            write(f"ashlar://{root}/t")
+        gc.collect()
+
+    fs.pipe(f"{root}/t", b"old")
+    unprintable = pandas.DataFrame({"a": [Unprintable()]})
+    # The second fails while it starts the file, and the third while it writes rows.
+    for write in [unprintable.to_csv, partial(TABLE.to_parquet, compression="unknown"), partial(TABLE.to_parquet, row_group_size=0)]:
+        with pytest.warns(RuntimeWarning, match="discarded"):
+            fail(write)
+        assert fs.cat(f"{root}/t") == b"old"
 
 
 def test_pyarrow(fs, root):

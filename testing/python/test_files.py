@@ -3,6 +3,7 @@
 import io
 import random
 
+import fsspec
 import numpy
 import pytest
 
@@ -91,3 +92,43 @@ def test_large_local_file_is_copied_both_ways(fs, root, tmp_path):
     fs.put(str(tmp_path / "a"), f"{root}/a")
     fs.get(f"{root}/a", str(tmp_path / "b"))
     assert (tmp_path / "b").read_bytes() == data
+
+
+def test_file_is_downloaded_to_new_directories_and_file_objects(fs, root, tmp_path):
+    fs.pipe(f"{root}/a", b"data")
+    fs.get_file(f"{root}/a", tmp_path / "new/a")
+    fs.get_file(f"{root}/a", first := io.BytesIO())
+    fs.get_file(f"{root}/a", outfile=(second := io.BytesIO()))
+    assert (tmp_path / "new/a").read_bytes() == first.getvalue() == second.getvalue() == b"data"
+
+
+def test_copy_of_an_open_file_has_its_visible_part(fs, root):
+    with fs.open(f"{root}/logs/today", "ab") as log:
+        log.write(data := random.Random(3).randbytes(300_000))
+        log.sync()
+        log.write(b"later")
+        fs.copy(f"{root}/logs", f"{root}/backup", recursive=True)
+        fs.copy(f"{root}/logs/", f"{root}/logs", recursive=True)
+    assert (fs.cat(f"{root}/backup/today"), fs.cat(f"{root}/logs/today")) == (data, data + b"later")
+
+
+def test_block_cache_keeps_one_content(fs, root, tmp_path):
+    fs.pipe(f"{root}/a", data := random.Random(4).randbytes(300_000))
+    cached = fsspec.filesystem("blockcache", target_protocol="ashlar", cache_storage=str(tmp_path))
+    with cached.open(f"{root}/a", block_size=65536) as file:
+        start = file.read(10)
+        fs.pipe(f"{root}/a", bytes(300_000))
+        assert start + file.read() == data
+    fs.rm(f"{root}/a")
+    with fsspec.open(f"blockcache::ashlar://{root}/a", blockcache={"cache_storage": str(tmp_path)}) as file:
+        assert file.read() == data
+
+
+@pytest.mark.parametrize("cache", ["blockcache", "filecache", "simplecache"])
+def test_caches_write_and_read(fs, root, tmp_path, cache):
+    fs.pipe(f"{root}/a", b"old")
+    options = {"urlpath": f"{cache}::ashlar://{root}/a", cache: {"cache_storage": str(tmp_path)}}
+    with fsspec.open(mode="w", **options) as file:
+        file.write("new")
+    with fsspec.open(**options) as file:
+        assert file.read() == fs.cat(f"{root}/a") == b"new"

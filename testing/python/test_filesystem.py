@@ -140,10 +140,11 @@ def test_coroutines_work_in_successive_loops(root):
     "command",
     [
         # fsspec has no types.
-        ["mypy", "--strict", "--ignore-missing-imports", "--allow-subclassing-any", "--package=ashlar"],
+        ["mypy", "--strict", "--config-file=lenient.ini", "--allow-subclassing-any", "--package=ashlar"],
         ["mypy.stubtest", "--mypy-config-file=lenient.ini", "ashlar._native"],
     ],
 )
 def test_types_match_the_code(command, tmp_path):
-    (tmp_path / "lenient.ini").write_text("[mypy]\nignore_missing_imports = true\n")
+    # The types of PyIceberg and its dependencies take many times longer to load than the package.
+    (tmp_path / "lenient.ini").write_text("[mypy]\nignore_missing_imports = true\n[mypy-pyiceberg.*]\nfollow_imports = skip\n")
     subprocess.run([sys.executable, "-m", *command], check=True, cwd=tmp_path)

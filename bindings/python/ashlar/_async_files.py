@@ -1,21 +1,27 @@
 """File objects for coroutines."""
 
+import asyncio
 import os
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 from ._execution import complete
-from ._files import as_bytes, pieces, seek_target
+from ._files import seek_target
 from ._native import Reader, Writer
+from ._writing import Steps, WriteHandle, as_bytes
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
+
+    from ._operations import PathOperations
 
 
 class AsyncFileReader:
     """A file that is open for reading, without a buffer."""
 
-    def __init__(self, reader: Reader) -> None:
+    def __init__(self, fs: "PathOperations", reader: Reader) -> None:
+        # The session ends with the file system.
+        self._fs = fs
         self._reader: Reader | None = reader
         self._position = 0
         self.size: int = reader.info()["size"]
@@ -45,41 +51,51 @@ class AsyncFileReader:
 
 
 class AsyncFileWriter:
-    """A file that is open for writing. A new file is discarded unless it is closed after all writes have succeeded."""
+    """A file that is open for writing, without a buffer. It ends in the same ways as a `FileWriter`. Tasks of one loop may share it."""
 
-    def __init__(self, writer: Writer) -> None:
-        self._writer = writer
-        self._is_incomplete = False
-        self.closed = False
+    def __init__(self, fs: "PathOperations", path: str, mode: str, writer: Writer) -> None:
+        self._lock = asyncio.Lock()
+        self._handle = WriteHandle(self, fs, path, mode, writer)
+
+    @property
+    def closed(self) -> bool:
+        return self._handle.is_closed
+
+    async def _run(self, steps: Steps) -> None:
+        self._handle.check_process()
+        async with self._lock:
+            for operation in steps:
+                await complete(operation)
 
     async def write(self, data: "ReadableBuffer") -> int:
-        if self.closed or self._is_incomplete:
-            raise ValueError("the file is closed, or an earlier write has not completed")
         view = as_bytes(data)
-        self._is_incomplete = True
-        for piece in pieces(view):
-            await complete(self._writer.write(piece))
-        self._is_incomplete = False
+        await self._run(self._handle.send(view))
         return len(view)
 
     async def flush(self) -> None:
-        await complete(self._writer.flush())
+        """Makes appended data visible to readers. A new file stays invisible until it is closed."""
+        await self._run(self._handle.flush())
+
+    async def sync(self) -> None:
+        """Makes appended data visible and durable."""
+        await self._run(self._handle.sync())
 
     async def close(self) -> None:
-        if self.closed:
-            return
-        self.closed = True
-        if self._is_incomplete:
-            await complete(self._writer.abort())
-        # This fails after an abort.
-        await complete(self._writer.close())
+        try:
+            await self._run(self._handle.close())
+        except BaseException:
+            await self._run(self._handle.discard())
+            raise
 
     async def __aenter__(self) -> Self:
+        self._handle.is_in_block = True
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
-        if kind is None:
+        if kind is None or (self._handle.mode == "ab" and not self._handle.is_incomplete):
             await self.close()
         else:
-            self.closed = True
-            await complete(self._writer.abort())
+            await self._run(self._handle.discard())
+
+    def __del__(self) -> None:
+        self._handle.abandon()

@@ -4,7 +4,7 @@ import asyncio
 import functools
 import itertools
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextvars import ContextVar
 from typing import Any, ParamSpec, TypeVar
 from weakref import WeakKeyDictionary
@@ -15,6 +15,7 @@ from ._native import CompletionQueue, Operation
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Item = TypeVar("Item")
 
 _is_inline = ContextVar("ashlar_is_inline", default=False)
 # fsspec does not cancel the tasks that a bulk call has started. They inherit this variable, and stop at their next operation.
@@ -67,8 +68,38 @@ async def complete(operation: Operation[T]) -> T:
     return await _dispatchers[loop].run(operation)
 
 
+async def run_all(function: Callable[[Item], Awaitable[T]], items: Sequence[Item], batch_size: int | None) -> list[T]:
+    """Calls a function for `batch_size` items at a time, or for all if that is -1 or `None`.
+
+    After a failure it starts no more calls, and waits for the running ones: a cancelled change could still take effect later.
+    """
+    if batch_size is not None and batch_size != -1 and batch_size < 1:
+        raise ValueError(f"batch_size is {batch_size}, and must be positive or -1")
+    if len(items) <= 1:
+        return [await function(item) for item in items]
+    if _is_inline.get():
+        return on_loop(run_all)(function, items, batch_size)
+    results: dict[int, T] = {}
+    failures: list[Exception] = []
+    pending = enumerate(items)
+
+    async def work() -> None:
+        for index, item in pending:
+            if failures:
+                return
+            try:
+                results[index] = await function(item)
+            except Exception as error:
+                failures.append(error)
+
+    await asyncio.gather(*(work() for _ in items[: None if batch_size == -1 else batch_size]))
+    if failures:
+        raise failures[0]
+    return [results[index] for index in range(len(items))]
+
+
 def inline(function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, T]:
-    """Returns a synchronous form of a coroutine function that awaits only `complete`. It runs in the caller's thread, without a loop."""
+    """Returns a synchronous form of a coroutine function that awaits only `complete` and `run_all`. It runs in the caller's thread."""
 
     @functools.wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> T:

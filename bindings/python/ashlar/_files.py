@@ -3,11 +3,14 @@
 import errno
 import io
 import os
-from collections.abc import Callable, Iterator
+import threading
+from collections.abc import Callable
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, Self
 
 from ._native import Reader, Writer
+from ._unwinding import failed_block, handled_exception_id
+from ._writing import PIECE, WriteHandle, as_bytes, close_wrappers, wait
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer
@@ -16,18 +19,6 @@ if TYPE_CHECKING:
 
 READ_BUFFER = 64 << 10
 WRITE_BUFFER = 1 << 20
-# The most data that one operation copies.
-PIECE = 8 << 20
-
-
-def as_bytes(data: "ReadableBuffer") -> memoryview:
-    """Returns a flat view of the bytes of any buffer."""
-    view = memoryview(data)
-    return view.cast("B") if view.c_contiguous and view.nbytes else memoryview(view.tobytes())
-
-
-def pieces(view: memoryview) -> Iterator[memoryview]:
-    return (view[start : start + PIECE] for start in range(0, len(view), PIECE))
 
 
 def seek_target(offset: int, whence: int, position: int, size: int) -> int:
@@ -112,102 +103,134 @@ class FileReader(io.BufferedReader):
         return self.__reduce__()
 
 
-class FileWriter(io.BufferedIOBase):
-    """A file that is open for writing, in the process that opened it.
+class WritableStream(io.BufferedIOBase):
+    """A stream that stays open when the finalizer of a wrapper closes it, since that does not mean that its content is complete."""
 
-    A new file appears when it is closed. It is discarded if a write fails, or if its `with` block ends with an exception.
-    """
-
-    def __init__(self, fs: "AshlarFileSystem", path: str, mode: str, writer: Writer, autocommit: bool) -> None:
-        self.fs, self.path, self.name, self.mode = fs, path, path, mode
-        self._writer = writer
-        self._autocommit = autocommit
-        self._process = os.getpid()
-        self._position = writer.start
-        self._buffer = bytearray()
-        self._is_closed = False
-        # Set while data is on its way, so it stays set after any exception.
-        self._is_incomplete = False
-
-    @property
-    def closed(self) -> bool:
-        return self._is_closed
+    _skips_close = False
 
     def writable(self) -> bool:
         return True
+
+    def close(self) -> None:
+        if self._skips_close:
+            self._skips_close = False
+        else:
+            self._close()
+
+    def _close(self) -> None:
+        raise NotImplementedError
+
+    def _dealloc_warn(self, wrapper: object) -> None:
+        """Called by the finalizers of `io.TextIOWrapper` and `io.BufferedWriter`, before they call `close`."""
+        self._skips_close = True
+
+
+class FileWriter(WritableStream):
+    """A file that is open for writing, in the process that opened it. Threads may share it.
+
+    A new file appears when it is closed. It is discarded if a write fails, or if its `with` block ends with an exception.
+    If it is never closed, it is completed only if it replaces no file.
+    """
+
+    def __init__(self, fs: "AshlarFileSystem", path: str, mode: str, writer: Writer, autocommit: bool) -> None:
+        self.fs = fs
+        self.path = self.name = path
+        self.mode = mode
+        self._position = writer.start
+        # A signal handler may use the file too.
+        self._lock = threading.RLock()
+        self._earlier_exception = handled_exception_id()
+        self._handle = WriteHandle(self, fs, path, mode, writer, autocommit)
+
+    @property
+    def closed(self) -> bool:
+        return self._handle.is_closed
 
     def tell(self) -> int:
         return self._position
 
     def write(self, data: "ReadableBuffer") -> int:
-        self._check()
+        handle = self._handle
         view = as_bytes(data)
-        if len(self._buffer) + len(view) < WRITE_BUFFER:
-            self._buffer += view
-        else:
-            self._send(view)
-        self._position += len(view)
+        # A child may have inherited the lock from a thread that it does not have.
+        handle.check_process()
+        with self._lock:
+            handle.check()
+            if len(handle.buffer) + len(view) < WRITE_BUFFER:
+                handle.buffer += view
+            else:
+                wait(handle.send(view))
+            self._position += len(view)
         return len(view)
 
     def flush(self) -> None:
         """Makes appended data visible to readers. A new file stays invisible until it is closed."""
-        if self.mode == "ab" and self._process == os.getpid():
-            self._send()
-            self._writer.flush().wait()
+        if not self._handle.is_inherited:
+            with self._lock:
+                wait(self._handle.flush())
 
     def sync(self) -> None:
         """Makes appended data visible and durable."""
-        if self.mode != "ab":
-            raise io.UnsupportedOperation("a new file is stored when it is closed; open it with mode 'ab' to sync parts of it")
-        self._send()
-        self._writer.sync().wait()
+        self._handle.check_process()
+        with self._lock:
+            wait(self._handle.sync())
 
-    def close(self) -> None:
-        if self._is_closed or self._process != os.getpid():
+    def _close(self) -> None:
+        handle = self._handle
+        if handle.is_inherited:
             return
-        try:
-            self._send()
-        except BaseException:
-            self.discard()
-            raise
-        self._is_closed = True
-        if self._autocommit:
-            self.commit()
+        with self._lock:
+            if handle.is_closed:
+                return
+            if self.mode != "ab" and (block := failed_block(self._earlier_exception)):
+                # Without wrappers, the block of `fsspec.open` is like that of this file.
+                if getattr(block.f_locals.get("self"), "fobjects", None) == [self]:
+                    self.discard()
+                    return
+                self._mark_failed()
+            if handle.is_abandoned and handle.autocommit:
+                handle.abandon()
+                return
+            try:
+                wait(handle.close())
+            except BaseException:
+                self.discard()
+                raise
 
     def commit(self) -> None:
         """Completes a file that was opened in a transaction."""
-        self.close()
-        self._writer.close().wait()
+        if not self.closed:
+            close_wrappers(self)
+            self.close()
+        self._handle.check_process()
+        with self._lock:
+            wait(self._handle.commit())
 
     def discard(self) -> None:
         """Closes the file, and discards it if it is new. Of appended data, at least the flushed part stays."""
-        self._is_closed = True
-        if self._process == os.getpid():
-            self._writer.abort().wait()
+        if self._handle.is_inherited:
+            self._handle.is_closed = True
+            return
+        with self._lock:
+            wait(self._handle.discard())
+
+    def _mark_failed(self) -> None:
+        """Records that the `with` block of a wrapper has ended with an exception."""
+        if self.mode != "ab":
+            self._handle.is_abandoned = True
+
+    def __enter__(self) -> Self:
+        self._handle.is_in_block = True
+        return super().__enter__()
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
-        if kind is None or (self.mode == "ab" and not self._is_incomplete):
+        if kind is None or (self.mode == "ab" and not self._handle.is_incomplete):
             self.close()
         else:
             self.discard()
 
+    def __del__(self) -> None:
+        self._handle.abandon()
+
     def __reduce_ex__(self, protocol: object) -> NoReturn:
         raise TypeError(f"{self.path} is open for writing and cannot be pickled; pass the file system and the path instead")
-
-    def _check(self) -> None:
-        if self._is_closed:
-            raise ValueError("I/O operation on closed file")
-        if self._process != os.getpid():
-            raise OSError(errno.EBADF, "the file is being written by the parent process", self.path)
-        if self._is_incomplete:
-            raise OSError(errno.EIO, "an earlier write failed or was interrupted", self.path)
-
-    def _send(self, view: memoryview | None = None) -> None:
-        self._check()
-        self._is_incomplete = True
-        if self._buffer:
-            self._writer.write(self._buffer).wait()
-            self._buffer.clear()
-        for piece in pieces(view) if view else ():
-            self._writer.write(piece).wait()
-        self._is_incomplete = False

@@ -4,15 +4,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{AppendOptions, AttrChange, Client, CreateOptions, Kind, MkdirOptions};
+use client::{AppendOptions, AttrChange, Attributes, Client, Kind};
 use client_config::{ClientSettings, ConfigError};
 use nonpoison::Mutex;
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use tokio::sync::OnceCell;
-use types::Code;
+use types::{Code, Path};
 
+use crate::copy::copy_file;
+use crate::destination::{self, Destination, FILE_MODE};
 use crate::error::OperationError;
 use crate::operation::Operation;
 use crate::process::{self, ProcessLocal};
@@ -69,9 +71,16 @@ async fn connect(settings: &ClientSettings) -> Result<Client, client::Error> {
     }
 }
 
-/// A new file appears when it is complete, with any missing parents.
-fn new_file(overwrite: bool) -> CreateOptions {
-    CreateOptions { overwrite, parents: true, atomic: true, ..CreateOptions::default() }
+/// Describes a directory entry. A symbolic link to a file has the attributes of that file.
+async fn describe_entry(client: &Client, path: &Path, entry: &Attributes) -> Result<FileInfo, client::Error> {
+    if entry.kind != Kind::Symlink {
+        return Ok(entry.into());
+    }
+    match client.stat(path).await {
+        Ok(target) if target.kind == Kind::File => Ok(FileInfo::from(&target).behind_link()),
+        Err(error) if error.code() == Code::TimedOut => Err(error),
+        _ => Ok(entry.into()),
+    }
 }
 
 #[pymethods]
@@ -96,6 +105,11 @@ impl Connection {
         Ok(Self { settings: Arc::new(settings), client: Mutex::new(None) })
     }
 
+    /// Returns the configured addresses of the namenodes.
+    fn addresses(&self) -> Vec<String> {
+        self.settings.config.namenodes.clone()
+    }
+
     /// Ends the session of this process. A later operation starts a new one.
     fn close(&self) -> Operation {
         let local = self.client.lock().take();
@@ -112,30 +126,36 @@ impl Connection {
         self.operation(py, |client| async move { Ok(FileInfo::from(&client.stat(path.0).await?)) })
     }
 
-    /// Lists a directory. A symbolic link to a file has the attributes of that file.
+    /// Describes a name as a listing of its directory would.
+    fn entry(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
+        self.operation(py, |client| async move {
+            let entry = client.lstat(&path.0).await?;
+            Ok(describe_entry(&client, &path.0, &entry).await?)
+        })
+    }
+
     fn entries(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
         self.operation(py, |client| async move {
-            let (mut listing, mut entries) = (client.list(&path.0).await?, Vec::new());
+            let mut listing = client.list(&path.0).await?;
+            let mut entries = Vec::new();
             while let Some(page) = listing.next_page().await? {
-                for mut entry in page {
-                    if entry.attributes.kind == Kind::Symlink
+                for entry in page {
+                    let info = if entry.attributes.kind == Kind::Symlink
                         && let Ok(link) = path.0.join(entry.name.clone())
-                        && let Ok(target) = client.stat(link).await
-                        && target.kind == Kind::File
                     {
-                        entry.attributes = target;
-                    }
-                    entries.push((name_to_text(&entry.name), FileInfo::from(&entry.attributes)));
+                        describe_entry(&client, &link, &entry.attributes).await?
+                    } else {
+                        FileInfo::from(&entry.attributes)
+                    };
+                    entries.push((name_to_text(&entry.name), info));
                 }
             }
             Ok(entries)
         })
     }
 
-    fn mkdir(&self, py: Python<'_>, path: PathArgument, parents: bool) -> PyResult<Operation> {
-        self.change(py, move |client| async move {
-            client.mkdir(path.0, MkdirOptions { parents, ..MkdirOptions::default() }).await
-        })
+    fn mkdir(&self, py: Python<'_>, path: PathArgument, parents: bool, mode: u32) -> PyResult<Operation> {
+        self.change(py, move |client| async move { destination::make_directory(&client, path.0, parents, mode).await })
     }
 
     fn delete(&self, py: Python<'_>, path: PathArgument, recursive: bool) -> PyResult<Operation> {
@@ -151,7 +171,7 @@ impl Connection {
     }
 
     fn copy(&self, py: Python<'_>, source: PathArgument, target: PathArgument) -> PyResult<Operation> {
-        self.change(py, |client| async move { client.copy(source.0, target.0, new_file(true)).await })
+        self.operation(py, |client| async move { copy_file(client, source.0, target.0).await.map(|()| None::<()>) })
     }
 
     fn touch(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
@@ -167,7 +187,12 @@ impl Connection {
 
     fn put(&self, py: Python<'_>, path: PathArgument, data: PyBuffer<u8>, overwrite: bool) -> PyResult<Operation> {
         let data = data.to_vec(py)?.into();
-        self.change(py, move |client| async move { client.put(path.0, data, new_file(overwrite)).await })
+        self.operation(py, move |client| async move {
+            let destination = Destination::new(client.clone(), path.0, overwrite, FILE_MODE).await?;
+            let file = client.put(&destination.path, data, destination.options.clone()).await?;
+            destination.finish(&file).await?;
+            Ok(None::<()>)
+        })
     }
 
     fn read_ranges(&self, py: Python<'_>, path: PathArgument, ranges: Vec<SliceBounds>) -> PyResult<Operation> {
@@ -182,11 +207,9 @@ impl Connection {
     fn create(&self, py: Python<'_>, path: PathArgument, overwrite: bool) -> PyResult<Operation> {
         let runtime = process::runtime(py)?;
         self.operation(py, move |client| async move {
-            // The cluster checks the name only when the file is complete.
-            if !overwrite && client.lstat(&path.0).await.is_ok() {
-                return Err(OperationError::new(libc::EEXIST, format!("cannot create {}: already exists", path.0)));
-            }
-            Ok(Writer::new(runtime, client.create(path.0, new_file(overwrite)).await?))
+            let destination = Destination::new(client, path.0, overwrite, FILE_MODE).await?;
+            let file = destination.open().await?;
+            Ok(Writer::new(runtime, file, Some(destination)))
         })
     }
 
@@ -196,11 +219,14 @@ impl Connection {
         self.operation(py, move |client| async move {
             let file = match client.append(&path.0, AppendOptions::default()).await {
                 Err(error) if error.code() == Code::NotFound => {
-                    client.create(path.0, CreateOptions { atomic: false, ..new_file(false) }).await?
+                    let (path, _) = destination::follow_link(&client, path.0).await?;
+                    let mut destination = Destination::new(client.clone(), path, false, FILE_MODE).await?;
+                    destination.options.atomic = false;
+                    client.create(destination.path, destination.options).await?
                 }
                 appended => appended?,
             };
-            Ok(Writer::new(runtime, file))
+            Ok(Writer::new(runtime, file, None))
         })
     }
 

@@ -5,6 +5,8 @@
 
 mod completions;
 mod connection;
+mod copy;
+mod destination;
 mod error;
 mod operation;
 mod process;

@@ -42,6 +42,14 @@ pub(crate) struct FileInfo {
     gid: u32,
     mtime: f64,
     ino: u64,
+    islink: bool,
+}
+
+impl FileInfo {
+    /// Marks these as the attributes of the file that a symbolic link leads to.
+    pub(crate) fn behind_link(self) -> Self {
+        Self { islink: true, ..self }
+    }
 }
 
 impl From<&Attributes> for FileInfo {
@@ -53,7 +61,8 @@ impl From<&Attributes> for FileInfo {
             _ => ("other", 0),
         };
         let Attributes { mode, uid, gid, mtime, inode, .. } = *attributes;
-        Self { kind, size, mode, uid, gid, mtime: seconds(mtime), ino: inode.get() }
+        let islink = attributes.kind == Kind::Symlink;
+        Self { kind, size, mode, uid, gid, mtime: seconds(mtime), ino: inode.get(), islink }
     }
 }
 

@@ -8,6 +8,7 @@ use pyo3::prelude::*;
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 
+use crate::destination::Destination;
 use crate::error::OperationError;
 use crate::operation::Operation;
 use crate::process::ProcessLocal;
@@ -17,14 +18,20 @@ use crate::process::ProcessLocal;
 #[pyclass(frozen, module = "ashlar._native")]
 pub(crate) struct Writer {
     file: ProcessLocal<Arc<Mutex<Option<FileWriter>>>>,
+    /// `None` for an append.
+    destination: ProcessLocal<Option<Destination>>,
     /// The length of the file when it was opened.
     #[pyo3(get)]
     start: u64,
 }
 
 impl Writer {
-    pub(crate) fn new(runtime: &'static Runtime, file: FileWriter) -> Self {
-        Self { start: file.position(), file: ProcessLocal::new(runtime, Arc::new(Mutex::new(Some(file)))) }
+    pub(crate) fn new(runtime: &'static Runtime, file: FileWriter, destination: Option<Destination>) -> Self {
+        Self {
+            start: file.position(),
+            file: ProcessLocal::new(runtime, Arc::new(Mutex::new(Some(file)))),
+            destination: ProcessLocal::new(runtime, destination),
+        }
     }
 
     /// Returns an operation that takes the file, and keeps it only if `step` returns it.
@@ -59,7 +66,14 @@ impl Writer {
     }
 
     fn close(&self) -> PyResult<Operation> {
-        self.operation(|file| async move { file.close().await.map(|_| None) })
+        let destination = self.destination.get()?.clone();
+        self.operation(|file| async move {
+            let closed = file.close().await?;
+            if let Some(destination) = destination {
+                destination.finish(&closed).await?;
+            }
+            Ok(None)
+        })
     }
 
     /// Discards a new file, or ends an append with the data that was stored. It succeeds if the file is already aborted.
