@@ -145,7 +145,7 @@ install_maturin() {
 install_python() {
     install_maturin
     once from_pypi python pytest==9.2.0 fsspec==2026.9.0 pandas==3.1.2 pyarrow==26.0.1 polars==2.1.0 duckdb==1.5.5 \
-        'dask[dataframe]==2026.11.0' mypy==2.5.0
+        'dask[dataframe]==2026.11.0' mypy==2.5.0 datasets==5.2.0 'pyiceberg[sql-sqlite]==0.12.0'
 }
 
 # debian_root DIRECTORY PACKAGE...: a minimal Debian system, without package sources.
