@@ -93,11 +93,9 @@ def test_first_connection_gets_the_file_that_replaced_the_disk(cluster, director
     assert "is in use" in NbdServer(cluster, disk).failure()[1]
 
 
-def test_renamed_disk_is_served_and_removed_disk_is_not(cluster, directory, disk):
+def test_removed_disk_is_not_served(cluster, disk):
     uri = NbdServer(cluster, disk).uri()
-    cluster.run("fs", "mv", disk, f"{directory}/renamed")
-    connect(uri).shutdown()
-    cluster.run("fs", "rm", f"{directory}/renamed")
+    cluster.run("fs", "rm", disk)
     with pytest.raises(nbd.Error):
         connect(uri)
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use client::{Attributes, Kind};
 use nonpoison::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
-use types::{Code, InodeId, Name, Path};
+use types::{InodeId, Name, Path};
 
 use crate::crash_record::CrashRecords;
 use crate::disk::DiskContext;
@@ -107,7 +107,7 @@ impl Exports {
     pub(crate) async fn describe(&self, name: &[u8]) -> Result<ExportInfo, ExportError> {
         let attributes = match &self.root {
             ExportRoot::Directory(directory) => self.resolve_entry(*directory, name).await?.1,
-            ExportRoot::File(open) => self.resolve_file(*open.lock().await, name).await?,
+            ExportRoot::File(_) => self.resolve_file(name).await?,
         };
         Ok(ExportInfo { size: attributes.length.get(), is_read_only: self.context.is_read_only(attributes.inode) })
     }
@@ -156,7 +156,7 @@ impl Exports {
 
     /// Attaches to the single file. If the path names another file than `current`, the first connection moves the server to that one.
     async fn attach_to_file(&self, current: &mut InodeId, name: &[u8]) -> Result<Attachment, ExportError> {
-        let named = self.resolve_file(*current, name).await?.inode;
+        let named = self.resolve_file(name).await?.inode;
         if named == *current {
             return self.attach_to(self.path.clone(), named).await;
         }
@@ -197,21 +197,13 @@ impl Exports {
         })
     }
 
-    /// Finds the file that the path of a single export names. While it names none, `current` is served if it was only renamed.
-    async fn resolve_file(&self, current: InodeId, name: &[u8]) -> Result<Attributes, ExportError> {
+    /// Finds the file that the path of a single export names.
+    async fn resolve_file(&self, name: &[u8]) -> Result<Attributes, ExportError> {
         if !name.is_empty() && self.path.last().is_none_or(|own| own.as_bytes() != name) {
             return Err(ExportError::unknown(name));
         }
-        let client = &self.context.client;
-        match client.stat(&self.path).await {
-            Ok(attributes) if attributes.kind == Kind::File => Ok(attributes),
-            Ok(_) => Err(ExportError::NotFile(self.path.clone())),
-            Err(missing) if missing.code() == Code::NotFound => {
-                let renamed = client.stat(current).await?;
-                if renamed.links > 0 { Ok(renamed) } else { Err(missing.into()) }
-            }
-            Err(error) => Err(error.into()),
-        }
+        let attributes = self.context.client.stat(&self.path).await?;
+        if attributes.kind == Kind::File { Ok(attributes) } else { Err(ExportError::NotFile(self.path.clone())) }
     }
 
     /// Finds a file of the directory. Symbolic links are not followed, because they may lead out of it.
