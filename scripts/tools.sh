@@ -47,6 +47,12 @@ from_pypi() {
     python3 -m venv --clear "$tools/$1" && "$tools/$1/bin/pip" install --quiet --disable-pip-version-check "${@:2}"
 }
 
+# from_pypi_with_debian DIRECTORY PACKAGE...: as from_pypi, with Debian's interpreter and its modules.
+from_pypi_with_debian() {
+    /usr/bin/python3 -m venv --clear --system-site-packages "$tools/$1" &&
+        "$tools/$1/bin/pip" install --quiet --disable-pip-version-check "${@:2}"
+}
+
 # from_npm DIRECTORY PACKAGE...
 from_npm() {
     npm install --silent --no-audit --no-fund --prefix "$tools/$1" "${@:2}"
@@ -146,6 +152,13 @@ install_python() {
     install_maturin
     once from_pypi python pytest==9.2.0 fsspec==2026.9.0 pandas==3.1.2 pyarrow==26.0.1 polars==2.1.0 duckdb==1.5.5 \
         'dask[dataframe]==2026.11.0' mypy==2.5.0 datasets==5.2.0 'pyiceberg[sql-sqlite]==0.12.0'
+}
+
+# The clients of the interface thrasher. Only Debian has the bindings of libnbd.
+install_thrasher() {
+    install_maturin
+    scripts/packages.sh acl curl python3-libnbd
+    once from_pypi_with_debian thrasher pytest==9.2.0 fsspec==2026.9.0 boto3==1.44.5 hdfs-native==0.13.3
 }
 
 # debian_root DIRECTORY PACKAGE...: a minimal Debian system, without package sources.

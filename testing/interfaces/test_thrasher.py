@@ -1,0 +1,157 @@
+"""Each check of the thrasher fails when an interface is broken on purpose."""
+
+import errno
+import os
+import threading
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+from thrasher import trial
+from thrasher.checks import Check
+from thrasher.expected import Row, check_row
+from thrasher.interfaces import INTERFACES
+from thrasher.interfaces.base import Reader
+from thrasher.interfaces.python import Python
+from thrasher.operations.names import Chmod
+from thrasher.search import Focus, explore, replay, shrink
+from thrasher.steps import Step, parse_steps
+from thrasher.users import ROOT
+from thrasher.world import running_world
+
+STEPS = parse_steps("""
+    owner python Write(path='a', size=200000, fill=1)
+    owner python Mkdir(path='d')
+    owner python Write(path='d/b', size=100, fill=2)
+    owner python Chmod(path='d/b', mode='600')
+    stranger python Read(path='d/b')
+    stranger python Append(path='a', size=1, fill=3)
+    owner python List(path='')
+    root python Usage(path='')
+    owner python OpenReader(slot=0, path='a', size=10)
+    owner python Write(path='a', size=200000, fill=4)
+    owner python FinishReader(slot=0)
+    owner python Move(source='d/*', target='')
+""")
+
+
+class LosesLastByte(Python):
+    def write(self, path, data):
+        super().write(path, data[:-1])
+
+
+class RemovesOnFailure(Python):
+    def append(self, path, data):
+        self.world.observer.rm_file(self.absolute(path))
+        raise PermissionError(errno.EACCES, "permission denied")
+
+
+class DeletesWhatItMoves(Python):
+    def move(self, source, target):
+        self.remove(source)
+
+
+class ReopensByName(Python):
+    def open_reader(self, path):
+        position = 0
+
+        def read(size):
+            nonlocal position
+            data = self.read(path)[position : None if size < 0 else position + size]
+            position += len(data)
+            return data
+
+        return Reader(read, lambda: None)
+
+
+class ReadsAsRoot(Python):
+    def read(self, path):
+        return Python(self.world, self.root, ROOT).read(path)
+
+
+class RefusesTheOwner(Python):
+    def mkdir(self, path):
+        raise PermissionError(errno.EACCES, "permission denied")
+
+
+class HidesDirectories(Python):
+    def listing(self, path):
+        return {name: size for name, size in super().listing(path).items() if size is not None}
+
+
+class IgnoresModes(Python):
+    def chmod(self, path, mode):
+        pass
+
+
+class NamesNoCause(Python):
+    def read(self, path):
+        raise OSError(errno.EIO, "internal error")
+
+
+class CountsOneMore(Python):
+    def usage(self, path):
+        return super().usage(path) + 1
+
+
+@pytest.fixture(scope="module")
+def world():
+    with running_world(os.environ["ASHLAR"]) as world:
+        yield world
+
+
+def test_intact_interface_passes(world):
+    assert replay(world, STEPS) is None
+
+
+@pytest.mark.parametrize(
+    ("broken", "check", "operation"),
+    [
+        (LosesLastByte, Check.CONSERVATION, "Write"),
+        (RemovesOnFailure, Check.CONSERVATION, "Append"),
+        (DeletesWhatItMoves, Check.CONSERVATION, "Move"),
+        (ReopensByName, Check.ONE_VERSION, "FinishReader"),
+        (ReadsAsRoot, Check.PERMISSIONS, "Read"),
+        (RefusesTheOwner, Check.PERMISSIONS, "Mkdir"),
+        (HidesDirectories, Check.AGREEMENT, "List"),
+        (IgnoresModes, Check.AGREEMENT, "Chmod"),
+        (NamesNoCause, Check.TERMINATION, "Read"),
+        (CountsOneMore, Check.SPACE, "Usage"),
+    ],
+)
+def test_break_violates_its_check(world, monkeypatch, broken, check, operation):
+    monkeypatch.setitem(INTERFACES, "python", broken)
+    failure = replay(world, STEPS)
+    assert (failure.violation.check, type(failure.steps[-1].operation).__name__) == (check, operation)
+
+
+def test_hung_call_violates_termination(world, monkeypatch):
+    released = threading.Event()
+    monkeypatch.setattr(Python, "mkdir", lambda self, path: released.wait())
+    monkeypatch.setattr(trial, "DEADLINE_SECONDS", 0.1)
+    failure = replay(world, parse_steps("owner python Mkdir(path='d')"))
+    released.set()
+    assert isinstance(failure.violation, trial.Hung)
+
+
+def test_search_finds_and_shrinks_a_break(world, monkeypatch):
+    monkeypatch.setitem(INTERFACES, "python", IgnoresModes)
+    failures = (explore(world, seed, Focus(["python"], ["acls"]), Counter()) for seed in range(20))
+    failure = shrink(world, next(filter(None, failures)))
+    assert isinstance(failure.steps[-1].operation, Chmod)
+    assert len(failure.steps) <= 4
+
+
+def test_row_must_fail_as_it_states(world, monkeypatch):
+    row = Row("sums are too high", Check.SPACE, step="Usage", detail="reports", after=["Mkdir"], witness=STEPS[:8])
+    assert "no longer fails" in check_row(world, row)
+    monkeypatch.setitem(INTERFACES, "python", CountsOneMore)
+    assert check_row(world, row) is None
+    assert "another way" in check_row(world, replace(row, after=["Copy"]))
+
+
+def test_steps_survive_printing():
+    step = Step.parse("root cli Move(source='a\\udcff b', target=\"it's\")")
+    assert Step.parse(str(step)) == step
+    with pytest.raises(ValueError, match="not an operation"):
+        Step.parse("root cli exit()")

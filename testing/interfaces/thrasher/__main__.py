@@ -1,0 +1,128 @@
+"""The command line."""
+
+import argparse
+import itertools
+import logging
+import os
+import sys
+import time
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+
+from .expected import Row, check_row, load_regressions, load_rows
+from .features.registry import FEATURES
+from .interfaces import INTERFACES
+from .search import Coverage, Failure, Focus, explore, replay, shrink
+from .steps import parse_steps
+from .trial import Hung
+from .world import World, running_world
+
+DIRECTORY = Path(__file__).parent.parent
+# Trials leave their data in memory until their cluster ends.
+SEEDS_PER_WORLD = 50
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="run.sh", description="Runs random steps through all interfaces, and compares with a local file system.")
+    parser.add_argument("--seed", type=int, default=1, help="the first seed")
+    parser.add_argument("--seeds", type=int, default=0, help="the number of seeds")
+    parser.add_argument("--seconds", type=float, help="instead of --seeds: start seeds for this time")
+    parser.add_argument("--all-pairs", action="store_true", help="fail if a pair of interface and feature never ran")
+    parser.add_argument("--interfaces", nargs="+", choices=INTERFACES, default=(), help="use these in every seed")
+    parser.add_argument("--features", nargs="+", choices=FEATURES, default=(), help="use these in every seed")
+    parser.add_argument("--recorded", action="store_true", help="replay the witnesses of expected.toml, and regressions.toml")
+    parser.add_argument("--replay", type=Path, nargs="+", metavar="FILE", help="replay the steps in each file, one on each line")
+    parser.add_argument("--no-shrink", action="store_true", help="print failures as they were found")
+    parser.add_argument("--verbose", action="store_true", help="print each step before it runs")
+    return parser.parse_args()
+
+
+def check_recorded(world: World, rows: list[Row]) -> Iterator[str]:
+    yield from filter(None, (check_row(world, row) for row in rows))
+    for claim, steps in load_regressions(DIRECTORY / "regressions.toml").items():
+        if failure := replay(world, steps):
+            yield f"the regression test {claim!r} fails:\n{failure}"
+
+
+class Search:
+    def __init__(self, arguments: argparse.Namespace, rows: list[Row]) -> None:
+        self.arguments = arguments
+        self.rows = rows
+        self.focus = Focus(arguments.interfaces, arguments.features)
+        self.coverage: Coverage = Counter()
+        self.known: Counter[str] = Counter()
+        self.count = 0
+
+    def seeds(self) -> Iterator[int]:
+        if self.arguments.seconds is None:
+            return iter(range(self.arguments.seed, self.arguments.seed + self.arguments.seeds))
+        end = time.monotonic() + self.arguments.seconds
+        return itertools.takewhile(lambda _: time.monotonic() < end, itertools.count(self.arguments.seed))
+
+    def run(self, world: World, seeds: Iterator[int]) -> Iterator[str]:
+        """Yields the failures that the table lacks."""
+        for seed in seeds:
+            self.count += 1
+            yield from self.report(world, f"seed {seed}", explore(world, seed, self.focus, self.coverage))
+
+    def report(self, world: World, origin: str, failure: Failure | None) -> Iterator[str]:
+        if not failure or self.is_known(failure):
+            return
+        if isinstance(failure.violation, Hung):
+            # The call still runs, and would disturb other trials.
+            sys.exit(f"FAILED: {origin}:\n{failure}")
+        if not self.arguments.no_shrink:
+            failure = shrink(world, failure)
+        if not self.is_known(failure):
+            yield f"{origin}:\n{failure}"
+
+    def is_known(self, failure: Failure) -> bool:
+        causes = [row.cause for row in self.rows if row.matches(failure)]
+        self.known.update(causes[:1])
+        return bool(causes)
+
+    def print_report(self) -> None:
+        print(f"{self.count} seeds. Steps of each interface while a feature was in use:")
+        print(" " * 14 + "".join(f"{interface:>12}" for interface in INTERFACES))
+        for feature in FEATURES:
+            print(f"{feature:14}" + "".join(f"{self.coverage[interface, feature]:12}" for interface in INTERFACES))
+        for cause, count in self.known.most_common():
+            print(f"expected failure, {count} seeds: {cause}")
+
+
+def find_problems(arguments: argparse.Namespace) -> Iterator[str]:
+    ashlar = os.environ["ASHLAR"]
+    rows = load_rows(DIRECTORY / "expected.toml")
+    search = Search(arguments, rows)
+    if arguments.replay:
+        with running_world(ashlar) as world:
+            for path in arguments.replay:
+                yield from search.report(world, str(path), replay(world, parse_steps(path.read_text())))
+    if arguments.recorded:
+        with running_world(ashlar) as world:
+            yield from check_recorded(world, rows)
+    seeds = search.seeds()
+    for first in seeds:
+        with running_world(ashlar) as world:
+            yield from search.run(world, itertools.chain([first], itertools.islice(seeds, SEEDS_PER_WORLD - 1)))
+    if search.count:
+        search.print_report()
+    if arguments.all_pairs:
+        yield from (f"no step of {pair[0]} ran with {pair[1]}" for pair in itertools.product(INTERFACES, FEATURES) if not search.coverage[pair])
+
+
+def main() -> int:
+    arguments = parse_arguments()
+    if arguments.verbose:
+        logging.basicConfig(format="%(relativeCreated)8d ms  %(message)s")
+        logging.getLogger(__package__).setLevel(logging.INFO)
+    status = 0
+    for problem in find_problems(arguments):
+        print(f"FAILED: {problem}\n".encode(errors="backslashreplace").decode(), flush=True)
+        status = 1
+    return status
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,1 @@
+"""The features, of which each seed selects some. `registry` lists them."""

@@ -1,0 +1,38 @@
+"""The features, by their names in the report."""
+
+from .acls import Acls
+from .base import Feature
+from .coding import Coding
+from .holes import Holes
+from .interruptions import Interruptions
+from .lifecycle import Lifecycle
+from .links import Links
+from .mirror import Mirror
+from .object_lock import ObjectLock
+from .quotas import Quotas
+from .readers import Readers
+from .snapshots import Snapshots
+from .time_to_live import TimeToLive
+from .trash import Trash
+from .umask import Umask
+from .versions import Versions
+from .writers import Writers
+
+FEATURES: dict[str, type[Feature]] = {
+    "readers": Readers,
+    "writers": Writers,
+    "interruptions": Interruptions,
+    "snapshots": Snapshots,
+    "versions": Versions,
+    "lock": ObjectLock,
+    "lifecycle": Lifecycle,
+    "coding": Coding,
+    "quotas": Quotas,
+    "mirror": Mirror,
+    "trash": Trash,
+    "ttl": TimeToLive,
+    "acls": Acls,
+    "links": Links,
+    "holes": Holes,
+    "umask": Umask,
+}

@@ -1,0 +1,21 @@
+"""The interfaces, by the names that steps use."""
+
+from .base import Interface
+from .command_line import CommandLine
+from .hdfs import Hdfs
+from .mount import DeferringMount, Mount
+from .nbd import Nbd
+from .python import Python
+from .s3 import S3
+from .webhdfs import WebHdfs
+
+INTERFACES: dict[str, type[Interface]] = {
+    "mount": Mount,
+    "mount-fsync": DeferringMount,
+    "cli": CommandLine,
+    "python": Python,
+    "s3": S3,
+    "hdfs": Hdfs,
+    "webhdfs": WebHdfs,
+    "nbd": Nbd,
+}

@@ -1,0 +1,94 @@
+"""`ashlar fs`."""
+
+import errno
+import json
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+from ..tree import name_of
+from ..users import User
+from ..world import World
+from .base import Dialect, Interface, Listing
+
+ERRORS = {
+    "permission denied": errno.EACCES,
+    "quota exceeded": errno.EDQUOT,
+    "violated the protocol": errno.EIO,
+    "internal error": errno.EIO,
+    "panicked": errno.EIO,
+}
+
+
+def command_error(output: str) -> OSError:
+    return OSError(next((code for text, code in ERRORS.items() if text in output), errno.EINVAL), output.strip())
+
+
+class CommandLine(Interface):
+    dialect = Dialect(enters_directories=True, expands_patterns=True)
+
+    def __init__(self, world: World, root: str, user: User) -> None:
+        super().__init__(world, root, user)
+        self.relay = world.relay("cli")
+        self._environment = {"ASHLAR_CONFIG": str(world.config(user, self.relay))}
+
+    def run(self, *arguments: str, data: bytes = b"") -> bytes:
+        """Runs a command of `ashlar`, and returns its output."""
+        done = subprocess.run([self.world.ashlar, *arguments], input=data, env=self._environment, check=False, capture_output=True)
+        if done.returncode != 0:
+            raise command_error(os.fsdecode(done.stderr))
+        return done.stdout
+
+    def accepts(self, method: str, paths: tuple[str, ...], sizes: Listing) -> bool:
+        # Both commands create a missing file, or ignore it.
+        return method not in ("append", "truncate") or paths[0] in sizes
+
+    def read(self, path: str) -> bytes:
+        with tempfile.TemporaryDirectory() as directory:
+            self.run("fs", "get", self.absolute(path), f"{directory}/file")
+            return Path(directory, "file").read_bytes()
+
+    def write(self, path: str, data: bytes) -> None:
+        self.run("fs", "put", "--force", "--no-target-directory", "-", self.absolute(path), data=data)
+
+    def append(self, path: str, data: bytes) -> None:
+        self.run("fs", "append", "-", self.absolute(path), data=data)
+
+    def truncate(self, path: str, size: int) -> None:
+        self.run("fs", "truncate", f"--size={size}", self.absolute(path))
+
+    def listing(self, path: str) -> Listing:
+        entries = json.loads(self.run("fs", "ls", "--json", self.absolute(path)))
+        paths = [os.fsdecode(bytes.fromhex(entry["path_hex"])) if "path_hex" in entry else entry["path"] for entry in entries]
+        return {name_of(path): entry["length"] if entry["kind"] == "file" else None for path, entry in zip(paths, entries, strict=True)}
+
+    def usage(self, path: str) -> int:
+        return int(json.loads(self.run("fs", "du", "-s", "--json", self.absolute(path)))[0]["bytes"])
+
+    def mkdir(self, path: str) -> None:
+        self.run("fs", "mkdir", self.absolute(path))
+
+    def remove(self, path: str) -> None:
+        self.run("fs", "rm", "--recursive", "--skip-trash", self.absolute(path))
+
+    def move(self, source: str, target: str) -> None:
+        self.run("fs", "mv", "--force", self.absolute(source), self.absolute(target))
+
+    def copy(self, source: str, target: str) -> None:
+        self.run("fs", "cp", "--recursive", "--force", self.absolute(source), self.absolute(target))
+
+    def link(self, source: str, target: str) -> None:
+        self.run("fs", "ln", self.absolute(source), self.absolute(target))
+
+    def chmod(self, path: str, mode: int) -> None:
+        self.run("fs", "chmod", f"{mode:05o}", self.absolute(path))
+
+    def grant(self, path: str, user: User, permissions: str) -> None:
+        self.run("fs", "setfacl", "-m", f"u:{user.uid}:{permissions}", self.absolute(path))
+
+    def create_snapshot(self, name: str) -> None:
+        self.run("fs", "snapshot", "create", self.root, name)
+
+    def delete_snapshot(self, name: str) -> None:
+        self.run("fs", "snapshot", "rm", "--yes", self.root, name)

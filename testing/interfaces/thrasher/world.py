@@ -1,0 +1,153 @@
+"""The cluster, gateways and mounts that trials share."""
+
+import gc
+import itertools
+import json
+import os
+import re
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+import fsspec
+from cluster import Cluster
+from ports import reserve_ports
+from stores import wait_until
+
+from .relay import Relay
+from .users import OWNER, ROOT, USERS, User
+
+# Three datanodes are the fewest that can store a stripe.
+DATANODES = 3
+REPLICATION = 2
+SETTINGS = {
+    "ASHLAR_NAMENODE__REPLICATION": str(REPLICATION),
+    # Files of a few MiB then have several blocks.
+    "ASHLAR_NAMENODE__BLOCK_SIZE": "1MiB",
+    # Open readers rely on the grace period.
+    "ASHLAR_NAMENODE__DELETE_GRACE": "10m",
+    "ASHLAR_NAMENODE__CODING_INTERVAL": "1s",
+    "ASHLAR_NAMENODE__TTL_INTERVAL": "1s",
+    # Compaction would make the number of extents depend on the time.
+    "ASHLAR_NAMENODE__COMPACTION_INTERVAL": "1d",
+    "ASHLAR_DATANODE__DIRECT_WRITES": "false",
+}
+
+
+def unmount(point: Path) -> None:
+    # A mount that has failed or was interrupted is gone already.
+    subprocess.run(["umount", "--force", "--lazy", point], check=False, stderr=subprocess.DEVNULL)
+
+
+class World(Cluster):
+    """A cluster whose gateways and mounts start when an interface first needs them."""
+
+    def __init__(self, ashlar: str, directory: Path, memory: Path) -> None:
+        super().__init__(ashlar, memory / "cluster", nodes=1, datanodes=DATANODES)
+        self.directory = directory
+        self._numbers = itertools.count()
+        self._relays: dict[str, Relay] = {}
+        self.callback(lambda: [relay.close() for relay in self._relays.values()])
+        self._addresses: dict[str, str] = {}
+        self._file_systems: dict[Path, fsspec.AbstractFileSystem] = {}
+        # A file system ends its session when it is collected, and would wait for a cluster that has stopped.
+        self.callback(gc.collect)
+        self.callback(self._file_systems.clear)
+        self._keys: dict[User, tuple[str, str]] = {}
+        self._namenode = re.findall(r"127\.0\.0\.1:\d+", (self.root / "client.toml").read_text())[0]
+
+    def spawn(self, name: str, *arguments: str) -> None:
+        with self.log(name).open("a") as log:
+            self.processes[name] = subprocess.Popen([self.ashlar, *arguments], env=os.environ | SETTINGS, stdout=log, stderr=subprocess.STDOUT)
+
+    def create_bucket(self) -> str:
+        """Returns the directory of a new bucket, in which all users can write."""
+        name = f"trial-{next(self._numbers)}"
+        self.run("object", "mb", name, ASHLAR_CONFIG=str(self.config(OWNER)))
+        self.observer.chmod(f"/s3/{name}", 0o777)
+        return f"/s3/{name}"
+
+    def relay(self, name: str) -> Relay:
+        if name not in self._relays:
+            self._relays[name] = Relay(int(self._namenode.rpartition(":")[2]))
+        return self._relays[name]
+
+    def config(self, user: User, relay: Relay | None = None) -> Path:
+        """Returns the configuration of a client that acts as the user."""
+        address = relay.address if relay else self._namenode
+        path = self.root / f"client-{user.name}-{address}.toml"
+        if not path.exists():
+            path.write_text(f'namenodes = ["{address}"]\n[client]\nuser = {{ uid = {user.uid}, gid = {user.gid} }}\n')
+        return path
+
+    def file_system(self, user: User, relay: Relay | None = None) -> fsspec.AbstractFileSystem:
+        config = self.config(user, relay)
+        if config not in self._file_systems:
+            self._file_systems[config] = fsspec.filesystem("ashlar", config=str(config), skip_instance_cache=True)
+        return self._file_systems[config]
+
+    @property
+    def observer(self) -> fsspec.AbstractFileSystem:
+        """The client with which trials read the state of the cluster."""
+        return self.file_system(ROOT)
+
+    def access_key(self, user: User) -> tuple[str, str]:
+        if user not in self._keys:
+            key = json.loads(self.run("admin", "key", "create", f"--user={user.name}", "--json"))
+            self._keys[user] = key["access_key"], key["secret_key"]
+        return self._keys[user]
+
+    def gateway(self, role: str, relay: Relay | None = None) -> str:
+        """Returns the address of the gateway `s3` or `hdfs`."""
+        if role not in self._addresses:
+            address = f"127.0.0.1:{reserve_ports()}"
+            config = self.root / f"node-{role}.toml"
+            text = config.read_text().replace(self._namenode, relay.address if relay else self._namenode)
+            config.write_text(re.sub(r"(?m)^listen = .*$", f'listen = "{address}"', text))
+            self.spawn(role, role, f"--config={config}")
+            wait_until(f"the gateway {role} is ready", lambda: self.check() or "is ready on" in self.log(role).read_text())
+            self._addresses[role] = address
+        return self._addresses[role]
+
+    def clear_losses(self) -> None:
+        """Takes the error with which a mount reports lost data to the next `fsync`, so that it does not reach another trial."""
+        for point in self.root.glob("mount-*/"):
+            descriptor = os.open(point, os.O_RDONLY)
+            with suppress(OSError):
+                os.fsync(descriptor)
+            os.close(descriptor)
+
+    def mount_point(self, durability: str) -> Path:
+        point = self.root / f"mount-{durability}"
+        if point.name not in self.processes:
+            point.mkdir()
+            self.callback(unmount, point)
+            # The kernel's caches follow other clients with a delay, which would make a step's result depend on the time.
+            options = f"allow_other,attr_timeout=0s,durability={durability}"
+            self.spawn(point.name, "mount", "--foreground", f"--config={self.root}/client.toml", "-o", options, str(point))
+            wait_until(f"{point} is mounted", lambda: self.check() or point.is_mount())
+        return point
+
+
+@contextmanager
+def running_world(ashlar: str) -> Iterator[World]:
+    # The groups of root would count for every user.
+    os.setgroups([])
+    os.umask(0o022)
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        # No trial loses power, so none needs to wait for a disk.
+        memory = directory / "memory"
+        subprocess.run(["mount", "--mkdir", "--types=tmpfs", "--options=size=32g,mode=755", "tmpfs", memory], check=True)
+        stack.callback(unmount, memory)
+        world = stack.enter_context(World(ashlar, directory, memory))
+        world.directory.chmod(0o755)
+        world.start()
+        world.run("fs", "mkdir", "-p", "/s3")
+        world.run("fs", "chmod", "1777", "/s3")
+        for user in USERS.values():
+            if user != ROOT:
+                world.run("admin", "user", "add", user.name, f"--uid={user.uid}", f"--gid={user.gid}")
+        yield world
