@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Searches for faults for hours: `make test-long`. LONG_SECONDS scales the searches; the default of 3600 gives about five hours.
+# Searches for faults for hours: `make test-long`. LONG_SECONDS scales the searches; the default of 3600 gives about six hours.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
@@ -28,7 +28,7 @@ test_release() {
             -E 'binary(=upgrade) | test(/^(delegations|journal)::/) | test(/^reasons::released_/)'
 }
 
-step "tools" scripts/tools.sh nextest cluster mount hdfs_programs packaging
+step "tools" scripts/tools.sh nextest cluster mount hdfs_programs packaging thrasher
 step "build" scripts/binary.sh
 [ "$step_status" -eq 0 ] || finish_steps
 
@@ -41,6 +41,11 @@ done
 first_seed=$((RANDOM * 100000))
 step "thrasher" search "ASHLAR_THRASHER_SECONDS=$seconds" thrasher ""
 step "operator thrasher" search_operations
+# A shorter run may miss a rare pair.
+pairs=()
+[ "$seconds" -lt 1200 ] || pairs=(--all-pairs)
+step "wheel" scripts/wheel.sh "$CARGO_TARGET_DIR/tested/wheel"
+step "interface thrasher" scripts/isolate.sh testing/interfaces/run.sh --seed "$first_seed" --seconds "$seconds" "${pairs[@]}"
 step "simulation" cargo run "${sim[@]}" -- --seeds "$first_seed..$((first_seed + 3 * seconds))"
 step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" cluster what_clients_see
 step "deferred changes" search "ASHLAR_DEFERRED_HISTORIES=$seconds" cluster deferred_changes_have_the_results

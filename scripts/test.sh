@@ -124,7 +124,7 @@ quick)
     test_if_built quick
     ;;
 all)
-    prepare "lint deny cluster s3 hdfs nbd python web packaging mount semver" binary release
+    prepare "lint deny cluster s3 hdfs nbd python thrasher web packaging mount semver" binary release
     prepare_wheel
     start_steps check_at_low_priority
     test_if_built default
@@ -155,6 +155,11 @@ python)
     prepare_wheel
     test_if_built python
     ;;
+interfaces)
+    prepare thrasher binary
+    prepare_wheel
+    test_if_built interfaces
+    ;;
 library)
     prepare semver binary
     step "API of the library" scripts/library-api.sh
@@ -166,7 +171,7 @@ upgrade)
     test_if_built upgrade
     ;;
 *)
-    echo "usage: $0 quick|all|cli|cluster|hdfs|install|library|mount|nbd|python|s3|upgrade|web" >&2
+    echo "usage: $0 quick|all|cli|cluster|hdfs|install|interfaces|library|mount|nbd|python|s3|upgrade|web" >&2
     exit 2
     ;;
 esac

@@ -97,6 +97,16 @@ fn python_package_serves_data_tools() -> Result<()> {
 }
 
 #[test]
+fn interfaces_agree_with_a_local_file_system() -> Result<()> {
+    run("interfaces/run.sh --recorded --seeds 15", &[])
+}
+
+#[test]
+fn interfaces_thrasher_detects_deliberate_breaks() -> Result<()> {
+    run("interfaces/run.sh self-test", &[])
+}
+
+#[test]
 fn install_packages_work_under_systemd() -> Result<()> {
     run("install/run.sh packages", &[])
 }
