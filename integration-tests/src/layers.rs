@@ -44,7 +44,7 @@ const HDFS_GATEWAY: Layers = &[
 const NAMENODE: Layers = &[
     ("member", &[]),
     ("state", &["member", "clock", "queue", "metrics", "settings"]),
-    ("clients", &["queue", "state"]),
+    ("clients", &["clock", "queue", "state"]),
 ];
 
 const FUSE_MOUNT: Layers = &[

@@ -1,11 +1,91 @@
-//! The wall clock, for timestamps in commands.
+//! The wall clock, for timestamps in commands, and the clock that measures the silence of peers.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::Weak;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use nonpoison::Mutex;
+use tracing::warn;
 use types::Timestamp;
+
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
+/// The most time that counts between two ticks. The remainder is a pause.
+const MAX_TICK_GAP: Duration = Duration::from_secs(1);
 
 /// The leader's stamp. Never compared with a clock; `apply` keeps it from running backwards.
 pub(crate) fn wall_clock() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::EPOCH.saturating_add(since)
+}
+
+/// A monotonic clock that stops while this process is suspended, and thus cannot receive heartbeats.
+///
+/// It stops [`MAX_TICK_GAP`] after its last tick, so a thread that resumes before the ticking task also sees no jump. Its instants
+/// must not be compared with those of [`Instant::now`].
+#[derive(Debug, Default)]
+pub(crate) struct RunningClock(Mutex<Ticks>);
+
+#[derive(Debug, Default)]
+struct Ticks {
+    last: Option<Instant>,
+    /// The sum of the pauses before `last`.
+    paused: Duration,
+}
+
+impl Ticks {
+    /// Returns the length of the pause that lasts until `now`.
+    fn current_pause(&self, now: Instant) -> Duration {
+        self.last.map_or(Duration::ZERO, |last| now.saturating_duration_since(last + MAX_TICK_GAP))
+    }
+
+    fn read(&self, now: Instant) -> Instant {
+        now - self.paused - self.current_pause(now)
+    }
+
+    /// Records a tick, and returns the length of the pause that it ends.
+    fn tick(&mut self, now: Instant) -> Duration {
+        let pause = self.current_pause(now);
+        self.paused += pause;
+        self.last = Some(now);
+        pause
+    }
+}
+
+impl RunningClock {
+    pub(crate) fn now(&self) -> Instant {
+        self.0.lock().read(Instant::now())
+    }
+
+    /// Returns the running time since an earlier result of [`Self::now`].
+    pub(crate) fn since(&self, earlier: Instant) -> Duration {
+        self.now().saturating_duration_since(earlier)
+    }
+
+    /// Ticks until the clock is dropped. Must run on the runtime that receives the heartbeats.
+    pub(crate) async fn run(clock: Weak<Self>) {
+        while let Some(pause) = clock.upgrade().map(|clock| clock.0.lock().tick(Instant::now())) {
+            if pause > MAX_TICK_GAP {
+                warn!(?pause, "this process was suspended; the pause does not count as silence of its peers");
+            }
+            tokio::time::sleep(TICK_INTERVAL).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_counts_as_one_gap_before_and_after_the_next_tick() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut ticks = Ticks::default();
+        ticks.tick(at(0));
+        ticks.tick(at(1));
+        assert_eq!(ticks.read(at(2)), at(2));
+        assert_eq!(ticks.read(at(100)), at(2));
+        ticks.tick(at(100));
+        assert_eq!(ticks.read(at(100)), at(2));
+        assert_eq!(ticks.read(at(101)), at(3));
+    }
 }

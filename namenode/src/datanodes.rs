@@ -27,7 +27,7 @@ use tls::PublicKey;
 use tracing::warn;
 use types::{ByteSize, ClusterId, NodeId, StorageId};
 
-use crate::clock::wall_clock;
+use crate::clock::{RunningClock, wall_clock};
 use crate::diagnostics::HeartbeatDiagnostics;
 use crate::settings::Settings;
 use crate::tokens::Tokens;
@@ -136,6 +136,8 @@ struct DatanodeTable {
 pub(crate) struct Datanodes {
     known: Mutex<DatanodeTable>,
     classes: RwLock<Arc<ClassTable>>,
+    /// The source of all instants in this struct.
+    clock: Arc<RunningClock>,
     /// The silence of a node that has not been heard yet counts from then.
     started: Instant,
     suspect_after: Duration,
@@ -174,11 +176,12 @@ const MAX_DUPLICATES: usize = 8;
 
 impl Datanodes {
     /// Fails with the reason if there is a rack map that cannot be read.
-    pub(crate) fn open(cluster: ClusterId, settings: &Settings) -> Result<Self, String> {
+    pub(crate) fn open(cluster: ClusterId, settings: &Settings, clock: Arc<RunningClock>) -> Result<Self, String> {
         Ok(Self {
             known: Mutex::default(),
             classes: RwLock::default(),
-            started: Instant::now(),
+            started: clock.now(),
+            clock,
             suspect_after: settings.datanodes.suspect_after,
             dead_after: settings.datanodes.dead_after,
             repair_after: settings.repair.repair_after,
@@ -202,7 +205,7 @@ impl Datanodes {
 
     /// Takes the rows of the state.
     pub(crate) fn load(&self, rows: Vec<NodeRow>) {
-        let (mut known, now) = (self.known(), Instant::now());
+        let (mut known, now) = (self.known(), self.clock.now());
         known.listed = rows.iter().map(|row| (row.id, known.listed.get(&row.id).copied().unwrap_or(now))).collect();
         known.rows = rows.into_iter().map(|row| (row.id, row)).collect();
     }
@@ -271,7 +274,7 @@ impl Datanodes {
     }
 
     fn is_running(&self, heard: &DatanodeEntry) -> bool {
-        !heard.stopped && heard.at.elapsed() < self.suspect_after
+        !heard.stopped && self.clock.since(heard.at) < self.suspect_after
     }
 
     /// Takes in a heartbeat. False: the node is not known as it is now, and is to register again. One that came back at
@@ -287,7 +290,7 @@ impl Datanodes {
         if moved || storages.iter().any(|report| !row.storages.contains(&report.storage)) {
             return false;
         }
-        let at = Instant::now();
+        let at = self.clock.now();
         if heard_any.replace(at).is_some_and(|before| at - before > self.suspect_after) {
             *silence_ended = Some(at);
         }
@@ -328,7 +331,7 @@ impl Datanodes {
     }
 
     fn held(&self, heard: &DatanodeEntry) -> Option<Held> {
-        heard.stability.held(self.started.elapsed())
+        heard.stability.held(self.clock.since(self.started))
     }
 
     /// What is to be thought of a node, if it is lost after `dead_after`.
@@ -351,10 +354,11 @@ impl Datanodes {
     /// members differ only if a connection is blocked.
     pub(crate) fn heard_and_silent(&self) -> [Vec<NodeId>; 2] {
         let known = self.known();
-        let heard = known.heard.iter().filter(|(_, heard)| heard.at.elapsed() < self.suspect_after / 2);
+        let heard = known.heard.iter().filter(|(_, heard)| self.clock.since(heard.at) < self.suspect_after / 2);
         let last_sign =
             |(node, listed): (&NodeId, &Instant)| (*node, known.heard.get(node).map_or(*listed, |heard| heard.at));
-        let silent = known.listed.iter().map(last_sign).filter(|(_, at)| at.elapsed() > self.suspect_after + RECONNECT);
+        let silent =
+            known.listed.iter().map(last_sign).filter(|(_, at)| self.clock.since(*at) > self.suspect_after + RECONNECT);
         [heard.map(|(node, _)| *node).collect(), silent.map(|(node, _)| node).collect()]
     }
 
@@ -370,9 +374,9 @@ impl Datanodes {
             known.rows.values().filter(is_same).filter(speaks).find(|row| row.transfer != registration.transfer);
         let (node, address) = elsewhere.map(|row| (row.id, row.transfer.clone()))?;
         let duplicates = known.duplicates.entry(node).or_default();
-        duplicates.retain(|_, asked| asked.elapsed() < DUPLICATE);
+        duplicates.retain(|_, asked| self.clock.since(*asked) < DUPLICATE);
         if duplicates.len() < MAX_DUPLICATES {
-            let before = duplicates.insert(registration.transfer.clone(), Instant::now());
+            let before = duplicates.insert(registration.transfer.clone(), self.clock.now());
             // It asks several times a second.
             if before.is_none() {
                 warn!(%node, address, transfer = registration.transfer, "duplicate datanode identity");
@@ -382,7 +386,7 @@ impl Datanodes {
     }
 
     fn silence(&self, heard: Option<&DatanodeEntry>) -> Duration {
-        heard.map_or(self.started, |heard| heard.at).elapsed()
+        self.clock.since(heard.map_or(self.started, |heard| heard.at))
     }
 
     /// The storages that are not failed, by what is known of their nodes.
@@ -570,7 +574,7 @@ impl Datanodes {
                 duplicates: known.duplicates.get(&row.id).map_or_else(Vec::new, |duplicates| {
                     let lately = duplicates
                         .iter()
-                        .filter(|(address, asked)| asked.elapsed() < DUPLICATE && **address != row.transfer);
+                        .filter(|(address, asked)| self.clock.since(**asked) < DUPLICATE && **address != row.transfer);
                     lately.map(|(address, _)| address.clone()).collect()
                 }),
                 stopped: heard.is_some_and(|heard| heard.stopped),

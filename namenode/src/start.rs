@@ -15,6 +15,7 @@ use crate::clients::locks::LockQueue;
 use crate::clients::server_reports::ServerReports;
 use crate::clients::sessions::Sessions;
 use crate::clients::watches::Watches;
+use crate::clock::RunningClock;
 use crate::datanodes::Datanodes;
 use crate::leader::{self, ApplyObserver, Event, Leader, LeaderStatus};
 use crate::member::failure::Failures;
@@ -80,7 +81,9 @@ pub(crate) fn open(
 
     let store = Arc::new(Store::open(&home.state(), settings.member.cache)?);
     let access = Arc::new(AccessControl::new(&config, Arc::clone(&store)).map_err(StartError::Config)?);
-    let datanodes = Arc::new(open_datanodes(&config, &store)?);
+    let clock = Arc::new(RunningClock::default());
+    runtime.spawn(RunningClock::run(Arc::downgrade(&clock)));
+    let datanodes = Arc::new(open_datanodes(&config, &store, clock.clone())?);
     let member = open_member(config, &identity, &store, failures)?;
 
     let progress = Arc::new(Progress::counting(metrics.log.clone()));
@@ -126,7 +129,7 @@ pub(crate) fn open(
     };
     let (audit, audit_thread) =
         AuditLog::start(settings.audit.audit, settings.audit_target(), &store, metrics.audit.clone(), failures)?;
-    let sessions = Arc::new(Sessions::default());
+    let sessions = Arc::new(Sessions::new(clock));
     let status = Arc::new(LeaderStatus::new(watches.clone()));
     let context = leader::Context::new(
         raft.handle(),
@@ -168,9 +171,9 @@ pub(crate) fn open(
 }
 
 /// The datanodes as the state has them.
-fn open_datanodes(config: &Config, store: &Store) -> Result<Datanodes, StartError> {
+fn open_datanodes(config: &Config, store: &Store, clock: Arc<RunningClock>) -> Result<Datanodes, StartError> {
     let unreadable = |error: ViewError| StoreError::Rocks { action: "read", reason: error.to_string() };
-    let datanodes = Datanodes::open(config.cluster, &config.settings).map_err(StartError::Config)?;
+    let datanodes = Datanodes::open(config.cluster, &config.settings, clock).map_err(StartError::Config)?;
     datanodes.load(namespace::query::nodes(store).map_err(unreadable)?);
     datanodes.load_keys(namespace::query::keyed_nodes(store).map_err(unreadable)?);
     datanodes.load_drains(namespace::query::draining_volumes(store).map_err(unreadable)?);

@@ -2,23 +2,32 @@
 //! and gives every session its whole time again.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nonpoison::{Mutex, MutexGuard};
 use types::SessionId;
 
+use crate::clock::RunningClock;
+
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
+    /// Measures all timeouts of clients.
+    pub(crate) clock: Arc<RunningClock>,
     heard: Mutex<HashMap<SessionId, Instant>>,
 }
 
 impl Sessions {
+    pub(crate) fn new(clock: Arc<RunningClock>) -> Self {
+        Self { clock, heard: Mutex::default() }
+    }
+
     fn heard(&self) -> MutexGuard<'_, HashMap<SessionId, Instant>> {
         self.heard.lock()
     }
 
     pub(crate) fn touch(&self, session: SessionId) {
-        self.heard().insert(session, Instant::now());
+        self.heard().insert(session, self.clock.now());
     }
 
     /// A new leader begins.
@@ -28,7 +37,7 @@ impl Sessions {
 
     /// Of the sessions that exist, those not heard for `timeout`. One seen for the first time counts as heard now.
     pub(crate) fn silent(&self, existing: &[SessionId], timeout: Duration) -> Vec<SessionId> {
-        let now = Instant::now();
+        let now = self.clock.now();
         let mut heard = self.heard();
         let silent = |session: &&SessionId| now.duration_since(*heard.entry(**session).or_insert(now)) > timeout;
         existing.iter().filter(silent).copied().collect()
@@ -36,7 +45,7 @@ impl Sessions {
 
     /// How long a session has not been heard. One that this leader has never heard counts as heard now.
     pub(crate) fn silence(&self, session: SessionId) -> Duration {
-        let now = Instant::now();
+        let now = self.clock.now();
         now.duration_since(*self.heard().entry(session).or_insert(now))
     }
 

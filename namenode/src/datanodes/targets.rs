@@ -59,7 +59,10 @@ impl Datanodes {
     /// Returns why a block cannot be placed on datanodes that respond, if so.
     pub(crate) fn write_refusal(&self, request: &PlacementRequest<'_>) -> Option<v1::WriteRefusal> {
         let NotEnoughDatanodes { have, least, block_size, .. } = self.place(request, Liveness::Held).err()?;
-        let full = self.place(&PlacementRequest { block_size: ByteSize::ZERO, ..*request }, Liveness::Held).is_ok();
+        let has_hosts =
+            self.place(&PlacementRequest { block_size: ByteSize::ZERO, ..*request }, Liveness::Held).is_ok();
+        // A datanode that restarts will bring its free space back.
+        let full = has_hosts && self.place(request, Liveness::Suspect).is_err();
         let (have, block_size) = (have as u64, block_size.human());
         let hosts = match full {
             true => format!("{} space for a block of {block_size}", types::count(have, "host has", "hosts have")),

@@ -6,7 +6,7 @@ use super::*;
 const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 
 fn datanodes(settings: &Settings) -> Datanodes {
-    Datanodes::open(CLUSTER, settings).expect("there is no map, or a good one")
+    Datanodes::open(CLUSTER, settings, Arc::default()).expect("there is no map, or a good one")
 }
 
 fn storage(node: u64) -> StorageId {
@@ -264,6 +264,19 @@ fn only_volumes_in_service_count_as_writable() {
     datanodes.hear(heartbeat(2, 99));
     assert_eq!(datanodes.writable(&wish(2, &[]))[1], ByteSize::ZERO);
     assert_eq!(datanodes.write_refusal(&wish(2, &[])).map(|refusal| refusal.full), Some(true));
+}
+
+#[test]
+fn restarting_datanode_with_space_keeps_the_cluster_from_being_full() {
+    let datanodes = datanodes(&Settings::default());
+    datanodes.load((1..=2).map(row).collect());
+    datanodes.hear(heartbeat(1, 50));
+    let is_full =
+        || datanodes.write_refusal(&PlacementRequest { least: 1, ..wish(1, &[]) }).map(|refusal| refusal.full);
+    datanodes.hear(Heartbeat { stopping: true, ..heartbeat(2, 500) });
+    assert_eq!(is_full(), Some(false));
+    datanodes.hear(Heartbeat { stopping: true, ..heartbeat(2, 50) });
+    assert_eq!(is_full(), Some(true));
 }
 
 #[test]

@@ -6,7 +6,7 @@
 //!    again from the state.
 //! 2. Every change is a proposal, and a change that is proposed twice does no harm.
 //! 3. No replica is deleted or given up at the beginning of a term (`delete_holdoff`).
-//! 4. A session is silent once it has been silent for its whole time-out *with this leader*.
+//! 4. A session is silent once it has been silent for its whole time-out *with this leader*, not counting pauses of its process.
 //! 5. A replica is damaged when its own datanode reports it: what others cannot use may have been damaged on its way to them.
 
 mod context;

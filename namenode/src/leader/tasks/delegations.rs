@@ -2,7 +2,7 @@
 //! recalled when the policy for new files changes.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use namespace::command::{CloseJournal, RevokeDelegations};
 use namespace::policy::{self, Policy};
@@ -52,7 +52,7 @@ impl Task for Delegations {
     }
 
     fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
-        let (recalls, now) = (&ctx.status.recalls, Instant::now());
+        let (recalls, now) = (&ctx.status.recalls, ctx.sessions.clock.now());
         if ctx.safe_mode {
             recalls.recall(&delegation::below(&ctx.store.state().snapshot(), InodeId::ROOT)?, now);
             recalls.recall(&journal::all(&ctx.store.state().snapshot())?, now);

@@ -40,7 +40,7 @@ impl Lifecycle {
                 ctx.status.counters.done(BackgroundTask::Lifecycle, removed as usize);
             }
             Some(Err(Error::Delegated { delegations })) => {
-                ctx.status.recalls.recall(&delegations, Instant::now());
+                ctx.status.recalls.recall(&delegations, ctx.sessions.clock.now());
                 self.waiting = Some(command);
             }
             outcome => debug!(?outcome, bucket = command.bucket, "cannot expire objects"),

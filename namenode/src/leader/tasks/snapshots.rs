@@ -1,7 +1,6 @@
 //! Runs the snapshot schedules of directories. A run that is refused is repeated until it succeeds.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use namespace::command::{Command, Reply, RunSnapshotSchedule};
 use namespace::view::ViewError;
@@ -63,7 +62,7 @@ impl Task for SnapshotSchedules {
                 }
                 Ok(_) => {}
                 Err(Error::Delegated { delegations }) => {
-                    ctx.status.recalls.recall(&delegations, Instant::now());
+                    ctx.status.recalls.recall(&delegations, ctx.sessions.clock.now());
                     self.waiting.push(run);
                 }
                 Err(error) if self.failing.insert(schedule) => {

@@ -78,7 +78,7 @@ impl Task for Ttl {
 fn remove(ctx: &Context, command: RemoveAged) -> Option<RemoveAged> {
     match ctx.propose(vec![command.clone().into()]).pop()?.err()? {
         Error::Delegated { delegations } => {
-            ctx.status.recalls.recall(&delegations, Instant::now());
+            ctx.status.recalls.recall(&delegations, ctx.sessions.clock.now());
             Some(command)
         }
         error => {

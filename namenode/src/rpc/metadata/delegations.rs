@@ -1,7 +1,5 @@
 //! What a stream does about delegations: those that its client asks for, and those that are in its way.
 
-use std::time::Instant;
-
 use namespace::command::Origin;
 use namespace::delegation::Delegation;
 use namespace::{Error, query};
@@ -14,7 +12,7 @@ use crate::wire::{self, Refused};
 impl Client {
     /// Refuses the delegation of a directory that other clients use.
     pub(super) fn check_uncontended(&self, directory: InodeId, session: SessionId) -> Result<(), Refused> {
-        if !self.service.leader.recalls.is_contended(directory, session, Instant::now()) {
+        if !self.service.leader.recalls.is_contended(directory, session, self.service.clients.sessions.clock.now()) {
             return Ok(());
         }
         let message = format!("other clients use {directory}; commit each change separately");
@@ -23,7 +21,7 @@ impl Client {
 
     /// Refuses a write journal for a file that another client has just needed. A retry gets the stored result.
     pub(super) fn check_not_recalled(&self, file: InodeId, origin: Origin) -> Result<(), Refused> {
-        if !self.service.leader.recalls.is_paused(file, origin.session, Instant::now())
+        if !self.service.leader.recalls.is_paused(file, origin.session, self.service.clients.sessions.clock.now())
             || matches!(query::known_result(&*self.service.state.store, origin), Ok(Some(_)))
         {
             return Ok(());
@@ -37,7 +35,10 @@ impl Client {
         if let Some(session) = self.identity.session
             && self.service.clients.watches.request_unwatch(directory, session)
         {
-            self.service.leader.recalls.recall(&[Delegation { directory, session }], Instant::now());
+            self.service
+                .leader
+                .recalls
+                .recall(&[Delegation { directory, session }], self.service.clients.sessions.clock.now());
         }
     }
 
@@ -52,7 +53,7 @@ impl Client {
             // The client may be the holder, which only the stream of its session shows.
             v1::Error { delegated: true, ..busy }
         } else if self.leadership.borrow().serving {
-            self.service.leader.recalls.recall(&delegations, Instant::now());
+            self.service.leader.recalls.recall(&delegations, self.service.clients.sessions.clock.now());
             busy
         } else {
             proto::error(Code::NotLeader, "only the leader can recall a delegation; try another namenode")
