@@ -36,7 +36,7 @@ pub(crate) struct NbdArgs {
     /// If another server has the file, wait until it stops or its session ends
     #[arg(long)]
     wait: bool,
-    /// Fail a request after this time without progress
+    /// Fail a request that has not completed after this time
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = humantime::parse_duration)]
     timeout: Duration,
     /// Require TLS, with this certificate chain (PEM)

@@ -154,21 +154,22 @@ def test_server_that_lost_its_lease_acknowledges_nothing(cluster, disk, command)
     assert cluster.run("fs", "cat", disk)[:5] == "newer"
 
 
-def test_lost_write_fails_the_flush_of_every_connection(cluster, directory, disk):
-    server = NbdServer(cluster, disk)
+def test_lost_write_fails_the_flush_of_every_connection(cluster, disk, monkeypatch):
+    cluster.run("fs", "chmod", "666", disk)
+    with monkeypatch.context() as environment:
+        environment.setenv("ASHLAR_CLIENT__USER__UID", "4242")
+        environment.setenv("ASHLAR_CLIENT__USER__GID", "4242")
+        server = NbdServer(cluster, disk)
     handles = [connect(server.uri()) for _ in range(2)]
-    # A quota counts the length of a file, so only a write that extends it is refused.
-    cluster.run("fs", "truncate", "--size=0", disk)
-    cluster.run("fs", "quota", "--space=1MiB", directory)
+    cluster.run("fs", "chmod", "644", disk)
     handles[0].pwrite(b"x" * MIB, 0)
     for handle in handles * 2:
         with pytest.raises(nbd.Error) as failure:
             handle.flush()
-        assert failure.value.errno == "ENOSPC"
+        assert failure.value.errno == "EIO"
     for handle in handles:
         handle.shutdown()
-    cluster.run("fs", "quota", "--space=1GiB", directory)
-    cluster.run("fs", "truncate", "--size=64MiB", disk)
+    cluster.run("fs", "chmod", "666", disk)
     connect(server.uri()).pwrite(b"x" * MIB, 0, nbd.CMD_FLAG_FUA)
     assert server.stop() == 1
 

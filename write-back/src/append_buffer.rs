@@ -3,11 +3,13 @@
 //! The data of one call is committed in one piece. An interface splits a long call into writes of [`MAX_WRITE`] bytes, so after such a
 //! write the buffer waits for the next one.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 
 use crate::actor::WriteOrigin;
+use crate::dirty::Piece;
 
 /// The size of the writes into which an interface splits a long call.
 pub const MAX_WRITE: u32 = 1 << 20;
@@ -33,8 +35,8 @@ pub(crate) struct AppendBuffer {
     pending_writes: u64,
     /// The number of writes that were ever accepted.
     accepted: u64,
-    /// The bytes of the commit that is under way.
-    in_flight: u64,
+    /// The data of the commit that is under way.
+    in_flight: Bytes,
     /// A task commits the pending data.
     has_committer: bool,
     /// When the last write arrived, if its call may continue.
@@ -57,7 +59,18 @@ impl AppendBuffer {
 
     /// Returns the bytes that are not known to be stored.
     pub(crate) fn bytes(&self) -> u64 {
-        self.pending.len() as u64 + self.in_flight
+        (self.pending.len() + self.in_flight.len()) as u64
+    }
+
+    /// Returns the buffered data within `range` of a file that ends at `end` without it.
+    pub(crate) fn pieces(&self, end: u64, range: Range<u64>) -> impl Iterator<Item = (u64, Piece)> {
+        let parts = [(end, &self.in_flight[..]), (end + self.in_flight.len() as u64, &self.pending[..])];
+        parts.into_iter().filter_map(move |(start, data)| {
+            let from = range.start.max(start);
+            let to = range.end.min(start + data.len() as u64);
+            let part = || Bytes::copy_from_slice(&data[(from - start) as usize..(to - start) as usize]);
+            (from < to).then(|| (from, Piece::Data(part())))
+        })
     }
 
     pub(crate) fn accepted(&self) -> u64 {
@@ -102,14 +115,14 @@ impl AppendBuffer {
         }
         self.is_awaited = false;
         let data = self.pending.split().freeze();
-        self.in_flight = data.len() as u64;
+        self.in_flight = data.clone();
         let (writes, origin) = (std::mem::take(&mut self.pending_writes), std::mem::take(&mut self.origin));
         Some(AppendBatch { data, writes, origin })
     }
 
     /// Records that the commit of the last batch has ended.
     pub(crate) fn finish_commit(&mut self) {
-        self.in_flight = 0;
+        self.in_flight = Bytes::new();
     }
 }
 

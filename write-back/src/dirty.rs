@@ -2,11 +2,12 @@
 //!
 //! What programs write gathers in *runs*: ranges that do not overlap. To be stored, runs are frozen into a *batch*,
 //! and what is written after that lies above it. Batches are stored side by side, and committed in their order.
+//! A *hole* is a range that is to be punched. It lies below the runs that are frozen with it, and above earlier batches.
 //!
 //! Invariants, cited by tests:
 //! 1. A read sees the newest byte of each offset: of the runs, else of the newest batch that has it.
 //! 2. A batch never changes. It is let go when the cluster has it, and not before.
-//! 3. What is held is counted exactly: each byte of a run or batch once.
+//! 3. What is held is counted exactly: each byte of a run or batch once, and [`HOLE_COST`] for each hole.
 
 mod run;
 
@@ -21,6 +22,8 @@ use run::Run;
 const GROWN: usize = 1 << 20;
 const LARGE_WRITE: usize = 512 << 10;
 pub(crate) const PAGE: usize = 4096;
+/// The memory that a hole is charged. Each needs a command of its own, so this limits the work that a flush can find.
+pub(crate) const HOLE_COST: usize = 64 << 10;
 
 /// Returns whether bytes are worth packets of their own, which datanodes can write directly.
 pub(crate) fn is_sent_as_is(data: &[u8]) -> bool {
@@ -32,6 +35,7 @@ pub(crate) fn is_sent_as_is(data: &[u8]) -> bool {
 pub(crate) struct Dirty {
     /// By offset. Copied runs touch only if the two together would be too long. Adopted ones that touch count as one run.
     runs: BTreeMap<u64, Run>,
+    holes: Vec<Range<u64>>,
     /// No run is longer. Spares each small write a search for runs to freeze.
     longest_run: usize,
     /// Oldest first.
@@ -41,30 +45,45 @@ pub(crate) struct Dirty {
 }
 
 /// Runs on their way.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Batch {
     pub(crate) id: u64,
     /// By offset, without overlaps.
     pub(crate) runs: Vec<(u64, Bytes)>,
+    /// Older than the runs that they overlap.
+    pub(crate) holes: Vec<Range<u64>>,
 }
 
 impl Batch {
     pub(crate) fn bytes(&self) -> u64 {
-        self.runs.iter().map(|(_, data)| data.len() as u64).sum()
+        self.runs.iter().map(|(_, data)| data.len() as u64).sum::<u64>() + (self.holes.len() * HOLE_COST) as u64
     }
 
     pub(crate) fn end(&self) -> u64 {
         self.runs.last().map_or(0, |(offset, data)| offset + data.len() as u64)
     }
+}
 
-    /// Returns the parts of the runs within a range.
-    pub(crate) fn slices(&self, range: Range<u64>) -> impl Iterator<Item = (u64, Bytes)> {
-        let first = self.runs.partition_point(|(start, run)| end_of(*start, run) <= range.start);
-        self.runs[first..].iter().take_while(move |(start, _)| *start < range.end).map(move |(start, run)| {
-            let (from, to) = (range.start.max(*start), range.end.min(end_of(*start, run)));
-            (from, run.slice(index(from - start)..index(to - start)))
-        })
-    }
+/// The content that a read finds in memory at some offset.
+#[derive(Debug)]
+pub(crate) enum Piece {
+    Data(Bytes),
+    /// A hole of this length.
+    Zeros(usize),
+}
+
+/// Returns the parts of sorted runs within a range.
+pub(crate) fn slices(runs: &[(u64, Bytes)], range: Range<u64>) -> impl Iterator<Item = (u64, Bytes)> {
+    let first = runs.partition_point(|(start, run)| end_of(*start, run) <= range.start);
+    runs[first..].iter().take_while(move |(start, _)| *start < range.end).map(move |(start, run)| {
+        let (from, to) = (range.start.max(*start), range.end.min(end_of(*start, run)));
+        (from, run.slice(index(from - start)..index(to - start)))
+    })
+}
+
+/// Returns the parts of holes within a range.
+fn overlaps(holes: &[Range<u64>], range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    holes.iter().map(move |hole| hole.start.max(range.start)..hole.end.min(range.end)).filter(|part| !part.is_empty())
 }
 
 fn end_of(offset: u64, run: &[u8]) -> u64 {
@@ -134,6 +153,35 @@ impl Dirty {
         self.runs.insert(offset, Run::Adopted(data));
     }
 
+    /// Replaces a range with a hole. It does not extend the file.
+    pub(crate) fn punch(&mut self, range: Range<u64>) {
+        self.cut(range.start, range.end);
+        match self.holes.last_mut() {
+            Some(last) if last.start <= range.end && range.start <= last.end => {
+                *last = last.start.min(range.start)..last.end.max(range.end);
+            }
+            _ => {
+                self.holes.push(range);
+                self.bytes += HOLE_COST as u64;
+            }
+        }
+    }
+
+    /// Returns the changed ranges that overlap `range`, oldest first, each with whether it holds data or is a hole.
+    pub(crate) fn changes(&self, range: Range<u64>) -> Vec<(Range<u64>, bool)> {
+        let hole = |hole| (hole, false);
+        let run = |start, run: &[u8]| (start..end_of(start, run), true);
+        let mut changes = Vec::new();
+        for batch in &self.batches {
+            changes.extend(overlaps(&batch.holes, range.clone()).map(hole));
+            changes.extend(slices(&batch.runs, range.clone()).map(|(start, data)| run(start, &data)));
+        }
+        changes.extend(overlaps(&self.holes, range.clone()).map(hole));
+        let first = self.runs.range(..=range.start).next_back().map_or(range.start, |(start, _)| *start);
+        changes.extend(self.runs.range(first..range.end).map(|(start, data)| run(*start, data)));
+        changes
+    }
+
     /// Takes `[from, to)` out of the runs.
     fn cut(&mut self, from: u64, to: u64) {
         let first = self.runs.range(..from).next_back().filter(|(start, run)| end_of(**start, run) > from);
@@ -154,19 +202,24 @@ impl Dirty {
 
     /// What is held of a range, to be laid over what the cluster has of it, in this order. It must be taken before the
     /// cluster is asked: a batch may be committed and let go meanwhile.
-    pub(crate) fn pieces(&self, offset: u64, length: u64) -> Vec<(u64, Bytes)> {
+    pub(crate) fn pieces(&self, offset: u64, length: u64) -> Vec<(u64, Piece)> {
         let end = offset.saturating_add(length);
         let part = |start: u64, run: &[u8]| {
             let (from, to) = (start.max(offset), end_of(start, run).min(end));
             (from < to).then(|| (from, index(from - start)..index(to - start)))
         };
         let mut pieces = Vec::new();
-        for (start, run) in self.batches.iter().flat_map(|batch| &batch.runs) {
-            pieces.extend(part(*start, run).map(|(from, range)| (from, run.slice(range))));
+        let zeros = |hole: Range<u64>| (hole.start, Piece::Zeros(index(hole.end - hole.start)));
+        for batch in &self.batches {
+            pieces.extend(overlaps(&batch.holes, offset..end).map(zeros));
+            pieces.extend(slices(&batch.runs, offset..end).map(|(start, data)| (start, Piece::Data(data))));
         }
+        pieces.extend(overlaps(&self.holes, offset..end).map(zeros));
         let first = self.runs.range(..=offset).next_back().map_or(offset, |(start, _)| *start);
         for (start, run) in self.runs.range(first..end.max(first)) {
-            pieces.extend(part(*start, run).map(|(from, range)| (from, Bytes::copy_from_slice(&run[range]))));
+            pieces.extend(
+                part(*start, run).map(|(from, range)| (from, Piece::Data(Bytes::copy_from_slice(&run[range])))),
+            );
         }
         pieces
     }
@@ -207,7 +260,7 @@ impl Dirty {
         true
     }
 
-    /// Freezes runs: all of them, or those of at least `shortest` bytes. Nothing if there are none.
+    /// Freezes runs: all of them, or those of at least `shortest` bytes. Nothing if there are none. A batch takes all holes.
     pub(crate) fn freeze(&mut self, shortest: usize) -> Option<Batch> {
         if !self.may_have_run_of(shortest) {
             return None;
@@ -219,11 +272,12 @@ impl Dirty {
         });
         let long = groups.filter(|group| group.iter().map(|(_, run)| run.len()).sum::<usize>() >= shortest);
         let taken: Vec<u64> = long.flatten().map(|(at, _)| **at).collect();
-        if taken.is_empty() {
+        if taken.is_empty() && (shortest > 0 || self.holes.is_empty()) {
             return None;
         }
         let run = |at: u64| (at, self.runs.remove(&at).expect("just listed").freeze());
-        let batch = Batch { id: self.next_batch, runs: taken.into_iter().map(run).collect() };
+        let runs = taken.into_iter().map(run).collect();
+        let batch = Batch { id: self.next_batch, runs, holes: std::mem::take(&mut self.holes) };
         self.next_batch += 1;
         self.batches.push_back(batch.clone());
         Some(batch)
@@ -238,11 +292,15 @@ impl Dirty {
     }
 }
 
-/// Lays pieces over `buffer`, which begins at `offset` in the file.
-pub(crate) fn overlay(pieces: &[(u64, Bytes)], offset: u64, buffer: &mut [u8]) {
-    for (start, data) in pieces {
-        let at = index(start - offset);
-        buffer[at..at + data.len()].copy_from_slice(data);
+/// Lays pieces over `buffer`, which begins at `offset` in the file. Holes may reach beyond its end.
+pub(crate) fn overlay(pieces: &[(u64, Piece)], offset: u64, buffer: &mut [u8]) {
+    for (start, piece) in pieces {
+        let at = index(start - offset).min(buffer.len());
+        let rest = &mut buffer[at..];
+        match piece {
+            Piece::Data(data) => rest[..data.len()].copy_from_slice(data),
+            Piece::Zeros(length) => rest.iter_mut().take(*length).for_each(|byte| *byte = 0),
+        }
     }
 }
 

@@ -1,6 +1,8 @@
 //! Errors of the engine.
 
-use types::{Code, ErrorClass, Reason};
+use types::{Code, ErrorClass};
+
+use crate::verdict::is_temporary;
 
 /// A failed operation on a buffered file.
 #[derive(Debug, thiserror::Error)]
@@ -18,18 +20,23 @@ pub enum Error {
 pub enum Cause {
     #[error("{}", describe(*.0))]
     Refused(ErrorClass),
+    /// Earlier data is kept and retried until this refusal ends.
+    #[error("{}", describe(*.0))]
+    Blocked(ErrorClass),
     #[error("no data was stored within the timeout")]
     Stalled,
     #[error("the write is too large")]
     TooLarge,
     #[error("cannot determine whether an append was applied")]
     OutcomeUnknown,
+    #[error("the file is being emptied")]
+    Superseded,
 }
 
 fn describe(class: ErrorClass) -> String {
     match class.reason() {
         Some(reason) => reason.to_string(),
-        None => format!("the cluster refused the data ({:?})", class.code()),
+        None => format!("the cluster refused the data: {}", class.code()),
     }
 }
 
@@ -37,9 +44,9 @@ impl Cause {
     /// Returns the code and the reason under which the failure is reported.
     pub fn class(self) -> ErrorClass {
         match self {
-            Self::Refused(class) => class,
+            Self::Refused(class) | Self::Blocked(class) => class,
             Self::TooLarge => Code::TooLarge.into(),
-            Self::Stalled | Self::OutcomeUnknown => Code::Io.into(),
+            Self::Stalled | Self::OutcomeUnknown | Self::Superseded => Code::Io.into(),
         }
     }
 }
@@ -53,8 +60,13 @@ impl Error {
         }
     }
 
-    pub(crate) fn is_safe_mode(&self) -> bool {
-        self.cause().class().reason() == Some(Reason::SafeMode)
+    /// Returns whether the same operation may succeed later.
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Self::Cluster(error) => is_temporary(error),
+            Self::Engine(Cause::Blocked(_) | Cause::Stalled) => true,
+            Self::Engine(Cause::Refused(_) | Cause::TooLarge | Cause::OutcomeUnknown | Cause::Superseded) => false,
+        }
     }
 
     /// Returns whether a request of this operation failed with `code`.

@@ -7,6 +7,7 @@
 //! 1. At most [`MAX_UNCOMMITTED`] records are behind the checkpoint.
 //! 2. No record is appended while an earlier batch has unsynced bytes. After a recovery these would overwrite the record.
 //! 3. If the journal is recovered, a batch stores exactly its bytes that no durable record holds.
+//! 4. A batch has either records or holes. A hole has no record, and punching it advances no checkpoint.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,7 +15,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use types::journal::{MAX_RECORD, MAX_UNCOMMITTED};
 
-use crate::dirty::Batch;
+use crate::dirty::{Batch, slices};
+use crate::range_set::RangeSet;
 
 /// The records that start a batch, so that a sync rarely waits for the checkpoint.
 const RECORDS_PER_BATCH: usize = MAX_UNCOMMITTED / 2;
@@ -22,24 +24,9 @@ const RECORDS_PER_BATCH: usize = MAX_UNCOMMITTED / 2;
 /// The ranges that some writes have touched.
 #[derive(Debug, Default)]
 struct WriteSet {
-    /// The end of each range by its start. They do not overlap or touch.
-    ranges: BTreeMap<u64, u64>,
-    /// The offset of the first append. The bytes from there on belong at the end of the file.
-    appended_from: Option<u64>,
-}
-
-impl WriteSet {
-    fn add(&mut self, Range { mut start, mut end }: Range<u64>) {
-        while let Some((&from, &to)) = self.ranges.range(..=end).next_back().filter(|(_, to)| **to >= start) {
-            self.ranges.remove(&from);
-            (start, end) = (start.min(from), end.max(to));
-        }
-        self.ranges.insert(start, end);
-    }
-
-    fn ranges(&self) -> impl Iterator<Item = Range<u64>> {
-        self.ranges.iter().map(|(start, end)| *start..*end)
-    }
+    ranges: RangeSet,
+    /// The subset that was appended, and thus belongs at the end of the file.
+    appended: RangeSet,
 }
 
 /// The writes that one batch contains.
@@ -50,33 +37,46 @@ pub(crate) struct BatchWrites {
     unsynced: WriteSet,
 }
 
-/// The bytes of a batch that are still to be stored after its journal was recovered.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct BatchRemainder {
+/// A part of a batch that is still to be stored after its journal was recovered.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum RemainderPart {
     /// Bytes at fixed offsets.
-    pub(crate) runs: Vec<(u64, Bytes)>,
-    /// Appended bytes in their order, each with the offset at which the recovery may have placed them.
-    pub(crate) appends: Vec<(Option<u64>, Bytes)>,
+    Runs(Vec<(u64, Bytes)>),
+    /// Appended bytes, with the offset at which the recovery may have placed them.
+    Append(Option<u64>, Bytes),
 }
 
 impl BatchWrites {
-    /// Returns the part of `batch` that a journal of length `durable` does not hold (invariant 3).
-    pub(crate) fn remainder(&self, batch: &Batch, durable: u64) -> BatchRemainder {
+    /// Returns the runs of `batch` that a journal of length `durable` does not hold (invariant 3), in the order in which to store them.
+    pub(crate) fn remainder(&self, batch: &Batch, durable: u64) -> Vec<RemainderPart> {
         let in_doubt = self.journaled.iter().filter(|(end, _)| *end > durable).map(|(_, writes)| (writes, true));
-        let (mut fixed, mut appends) = (WriteSet::default(), Vec::new());
+        let mut fixed = RangeSet::default();
+        let mut appends = Vec::new();
         for (writes, is_in_doubt) in in_doubt.chain([(&self.unsynced, false)]) {
-            for Range { start, end } in writes.ranges() {
-                let split = writes.appended_from.unwrap_or(end).clamp(start, end);
-                if start < split {
-                    fixed.add(start..split);
-                }
-                if split < end {
-                    let data: Vec<Bytes> = batch.slices(split..end).map(|(_, data)| data).collect();
-                    appends.push((is_in_doubt.then_some(split), data.concat().into()));
-                }
+            let mut placed = writes.ranges.clone();
+            for range in writes.appended.iter() {
+                placed.remove(range.clone());
+                appends.push((range, is_in_doubt));
             }
+            placed.iter().for_each(|range| fixed.add(range));
         }
-        BatchRemainder { runs: fixed.ranges().flat_map(|range| batch.slices(range)).collect(), appends }
+        let fixed: Vec<_> = fixed.iter().flat_map(|range| slices(&batch.runs, range)).collect();
+        let runs_within = |range| {
+            let runs: Vec<_> = slices(&fixed, range).collect();
+            (!runs.is_empty()).then_some(RemainderPart::Runs(runs))
+        };
+        let mut parts = Vec::new();
+        let mut start = 0;
+        for (range, is_in_doubt) in appends {
+            // Writes beyond an append wait for it, because they would move the end of the file.
+            let end = range.end.max(start);
+            parts.extend(runs_within(start..end));
+            let data: Vec<Bytes> = slices(&batch.runs, range.clone()).map(|(_, data)| data).collect();
+            parts.push(RemainderPart::Append(is_in_doubt.then_some(range.start), data.concat().into()));
+            start = end;
+        }
+        parts.extend(runs_within(start..u64::MAX));
+        parts
     }
 }
 
@@ -87,7 +87,7 @@ pub(crate) enum SyncPlan {
     Append(Vec<Range<u64>>),
     /// Wait for the commit of the batches below this id.
     WaitFor(u64),
-    /// The unsynced bytes are too many for the journal.
+    /// The unsynced bytes are too many for the journal, or include a hole.
     Commit,
 }
 
@@ -98,6 +98,7 @@ pub(crate) struct JournalLedger {
     open: BatchWrites,
     /// The number of records in `open`.
     open_records: usize,
+    has_open_holes: bool,
     /// The number of records of each batch that may be uncommitted, by its id.
     frozen_records: BTreeMap<u64, usize>,
     /// The id that follows the last batch with unsynced bytes.
@@ -107,25 +108,37 @@ pub(crate) struct JournalLedger {
 impl JournalLedger {
     /// Starts a ledger at a moment when all dirty data is in the batches below `next_batch`.
     pub(crate) fn new(next_batch: u64) -> Self {
-        Self { open: BatchWrites::default(), open_records: 0, frozen_records: BTreeMap::new(), barrier: next_batch }
+        Self {
+            open: BatchWrites::default(),
+            open_records: 0,
+            has_open_holes: false,
+            frozen_records: BTreeMap::new(),
+            barrier: next_batch,
+        }
     }
 
     pub(crate) fn record_write(&mut self, range: Range<u64>, is_append: bool) {
-        if range.is_empty() {
-            return;
-        }
         if is_append {
-            self.open.unsynced.appended_from.get_or_insert(range.start);
+            self.open.unsynced.appended.add(range.clone());
         }
-        self.open.unsynced.add(range);
+        self.open.unsynced.ranges.add(range);
+    }
+
+    /// Returns whether the writes since the last batch have records. They must be frozen before a hole is added (invariant 4).
+    pub(crate) fn has_open_records(&self) -> bool {
+        self.open_records > 0
+    }
+
+    pub(crate) fn record_hole(&mut self) {
+        self.has_open_holes = true;
     }
 
     /// Plans a sync, given that the batches below `committed` have ended.
     pub(crate) fn plan_sync(&mut self, committed: u64) -> SyncPlan {
         self.frozen_records.retain(|batch, _| *batch >= committed);
-        let ranges: Vec<Range<u64>> = self.open.unsynced.ranges().take(RECORDS_PER_BATCH + 1).collect();
+        let ranges: Vec<Range<u64>> = self.open.unsynced.ranges.iter().take(RECORDS_PER_BATCH + 1).collect();
         let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
-        if ranges.len() > RECORDS_PER_BATCH || bytes > MAX_RECORD.into() {
+        if self.has_open_holes || ranges.len() > RECORDS_PER_BATCH || bytes > MAX_RECORD.into() {
             return SyncPlan::Commit;
         }
         if committed < self.barrier {
@@ -140,14 +153,14 @@ impl JournalLedger {
     /// Records that the planned ranges are in the journal, which now has this length. Returns whether a batch is due.
     pub(crate) fn record_append(&mut self, length: u64) -> bool {
         let writes = std::mem::take(&mut self.open.unsynced);
-        self.open_records += writes.ranges.len();
+        self.open_records += writes.ranges.iter().len();
         self.open.journaled.push((length, writes));
         self.open_records >= RECORDS_PER_BATCH
     }
 
     /// Records that all dirty runs have become the batch `id`. Returns its writes.
     pub(crate) fn freeze(&mut self, id: u64) -> BatchWrites {
-        if !self.open.unsynced.ranges.is_empty() {
+        if std::mem::take(&mut self.has_open_holes) || !self.open.unsynced.ranges.is_empty() {
             self.barrier = id + 1;
         }
         self.frozen_records.insert(id, std::mem::take(&mut self.open_records));

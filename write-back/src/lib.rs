@@ -13,10 +13,14 @@ mod ledger;
 mod losses;
 mod memory;
 mod outage;
+mod plan;
+mod range_set;
+mod renewal;
 mod state;
 mod store;
 mod sync_rate;
 mod uploader;
+mod verdict;
 mod write_back;
 
 // Rust compiles the future of an `async fn` again in every crate that awaits it, unless it is boxed; see decision 0099.
@@ -26,8 +30,10 @@ pub use actor::{Actor, WriteOrigin};
 pub use append_buffer::MAX_WRITE;
 pub use cache::{AttributeCache, Ticket};
 pub use error::{Cause, Error};
-pub use file::BufferedFile;
+pub use file::{BufferedFile, DataMap};
 pub use losses::Losses;
 pub use outage::Outage;
+pub use renewal::{Confirmation, SessionRenewal};
 pub use uploader::FOREVER;
+pub use verdict::is_temporary;
 pub use write_back::WriteBack;

@@ -54,12 +54,12 @@ impl Losses {
 
     /// Records that a file has lost written data.
     pub(crate) fn add(&self, inode: InodeId, error: &Error) {
-        let mut record = self.record();
-        record.total += 1;
-        // A file that another client has removed has nothing to lose.
+        // A removed file has nothing to lose.
         if error.has_code(Code::NotFound) {
             return;
         }
+        let mut record = self.record();
+        record.total += 1;
         if record.unsynced.len() < MAX_FILES {
             record.unsynced.insert(inode, error.cause());
         }

@@ -1,6 +1,6 @@
 //! The memory limit of dirty data.
 
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 use types::ByteSize;
 
 /// A smaller limit would block writers whose writes have the maximum size.
@@ -12,12 +12,14 @@ pub(crate) struct MemoryBudget {
     permits: Semaphore,
     limit: usize,
     exhausted: Notify,
+    /// The bytes of blocked files, which may stay for a long time.
+    pinned: watch::Sender<u64>,
 }
 
 impl MemoryBudget {
     pub(crate) fn new(limit: ByteSize) -> Self {
         let limit = usize::try_from(limit.max(MIN_LIMIT).get()).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
-        Self { permits: Semaphore::new(limit), limit, exhausted: Notify::new() }
+        Self { permits: Semaphore::new(limit), limit, exhausted: Notify::new(), pinned: watch::Sender::new(0) }
     }
 
     /// Reserves memory if enough is free.
@@ -37,6 +39,17 @@ impl MemoryBudget {
 
     pub(crate) fn used(&self) -> u64 {
         self.limit.saturating_sub(self.permits.available_permits()) as u64
+    }
+
+    /// Records that the blocked bytes of one file have changed from `old` to `new`.
+    pub(crate) fn repin(&self, old: u64, new: u64) {
+        self.pinned.send_modify(|pinned| *pinned = *pinned - old + new);
+    }
+
+    /// Resolves while blocked files hold more than half of the memory.
+    pub(crate) async fn mostly_pinned(&self) {
+        let half = self.limit as u64 / 2;
+        self.pinned.subscribe().wait_for(|pinned| *pinned > half).await.expect("the sender is in this budget");
     }
 
     /// Resolves when a writer has to wait for memory.

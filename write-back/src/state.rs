@@ -1,5 +1,6 @@
 //! The state of a buffered file: its dirty data, and the cached view of its stored content.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
@@ -61,6 +62,8 @@ pub(crate) struct FileState {
     pub(crate) attributes: Attributes,
     /// The ticket of the request for `attributes`, or for an older version of which all changes are known.
     pub(crate) attributes_ticket: Option<Ticket>,
+    /// The `ctime` that the last commit of this file set, or else that at its opening.
+    pub(crate) last_commit: Timestamp,
     /// When the newest dirty byte was written.
     pub(crate) written_at: Option<SystemTime>,
     /// When the oldest dirty byte was written. With a journal, the time of the last batch if that is later.
@@ -76,6 +79,10 @@ pub(crate) struct FileState {
     pub(crate) block_map_version: u64,
     /// The first permanent failure to store data.
     pub(crate) failed: Option<Cause>,
+    /// The share of this file in the pinned memory of the budget.
+    pub(crate) pinned_bytes: u64,
+    /// Dirty data is dropped instead of stored, because the file is about to be emptied.
+    pub(crate) is_discarding: bool,
     pub(crate) frozen_batches: u64,
     pub(crate) journal: Option<OpenJournal>,
     pub(crate) sync_rate: SyncRate,
@@ -89,6 +96,7 @@ impl FileState {
         Self {
             dirty: Dirty::default(),
             appends: AppendBuffer::default(),
+            last_commit: attributes.ctime,
             attributes,
             attributes_ticket: None,
             written_at: None,
@@ -99,6 +107,8 @@ impl FileState {
             superseded_map: None,
             block_map_version: 0,
             failed: None,
+            pinned_bytes: 0,
+            is_discarding: false,
             frozen_batches: 0,
             journal: None,
             sync_rate: SyncRate::default(),
@@ -137,8 +147,21 @@ impl FileState {
         (self.dirty.bytes() - before, [of_other_session, self.freeze(MAX_RUN)])
     }
 
+    /// Buffers a hole. Returns the batch that had to be frozen before it.
+    pub(crate) fn punch(&mut self, range: Range<u64>, session: Option<SessionId>) -> Option<FrozenBatch> {
+        let has_records = self.journal.as_ref().is_some_and(|open| open.ledger.has_open_records());
+        let earlier = if has_records || self.session != session { self.freeze(0) } else { None };
+        self.session = session;
+        self.dirty.punch(range);
+        if let Some(open) = &mut self.journal {
+            open.ledger.record_hole();
+        }
+        self.record_write(0);
+        earlier
+    }
+
     /// Returns the length of the file without the data in the append buffer.
-    fn end_of_runs(&self) -> u64 {
+    pub(crate) fn end_of_runs(&self) -> u64 {
         self.attributes.length.get().max(self.dirty.end())
     }
 
@@ -165,6 +188,7 @@ impl FileState {
         self.invalidate_block_map();
         self.block_map = before.and_then(|map| {
             let written = batch.runs.iter().map(|(offset, data)| *offset..offset + data.len() as u64);
+            let written = written.chain(batch.holes.iter().cloned());
             Some(BlockMap { reader: Arc::new(map.reader.after_commit(committed, written)?), is_derived: true, ..map })
         });
     }

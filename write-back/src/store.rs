@@ -1,26 +1,25 @@
-//! Stores a batch in two phases: the upload of its blocks, concurrently with other batches, and then the commit, in order.
+//! Packs runs into blocks and uploads them, and appends data.
 
 use bytes::{Bytes, BytesMut};
 use client::{Attributes, Client, ContentOptions, Copies, Edit, StoredBlock, Written};
 use futures::future::try_join_all;
-use types::{Code, InodeId};
+use types::InodeId;
 
 use crate::boxed;
-use crate::dirty::{Batch, PAGE, is_sent_as_is};
+use crate::dirty::{PAGE, is_sent_as_is};
 use crate::error::Error;
-use crate::state::JournalCheckpoint;
 
-/// Edits of one commit; the namenode takes as many.
-const EDITS: usize = 1024;
 /// Runs share a block of up to so many bytes: the longest run, and the write that may have taken it beyond that.
 const SHARED: usize = 17 << 20;
+/// The most blocks of one append. A session may hold 1,024 uncommitted blocks.
+const MAX_APPENDED_BLOCKS: usize = 256;
 
 /// The file that a batch is for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CommitTarget {
-    inode: InodeId,
+    pub(crate) inode: InodeId,
     /// The last known length.
-    length: u64,
+    pub(crate) length: u64,
     copies: Copies,
     block_size: usize,
 }
@@ -31,44 +30,31 @@ impl CommitTarget {
         let (inode, length) = (attributes.inode, attributes.length.get());
         Self { inode, length, copies: attributes.copies(), block_size }
     }
-}
 
-/// A batch that is ready to be committed.
-#[derive(Debug)]
-pub(crate) enum PreparedBatch {
-    /// Small enough to be stored inline, unless the commit finds that the file has grown.
-    Inline(Vec<(u64, Bytes)>),
-    /// One commit each.
-    Blocks(Vec<(Vec<StoredBlock>, Vec<Edit>)>),
-}
-
-/// Uploads the blocks of a batch, unless it may be stored inline.
-#[boxed]
-pub(crate) async fn prepare(
-    client: &Client,
-    target: CommitTarget,
-    batch: &Batch,
-    may_be_inline: bool,
-) -> Result<PreparedBatch, Error> {
-    let inline_max = client.defaults().inline_max.get();
-    if may_be_inline && batch.end() <= inline_max && target.length <= inline_max && batch.runs.len() <= EDITS {
-        return Ok(PreparedBatch::Inline(batch.runs.clone()));
+    /// Returns the maximum length of a block that runs share.
+    pub(crate) fn longest_block(self) -> usize {
+        self.block_size.clamp(1, SHARED)
     }
-    store(client, target, &batch.runs).await.map(PreparedBatch::Blocks)
+
+    /// Returns the maximum length of the data of one [`append`].
+    pub(crate) fn longest_append(self) -> usize {
+        self.longest_block() * MAX_APPENDED_BLOCKS
+    }
 }
 
-async fn store(
-    client: &Client,
-    target: CommitTarget,
-    runs: &[(u64, Bytes)],
-) -> Result<Vec<(Vec<StoredBlock>, Vec<Edit>)>, Error> {
+/// Uploaded blocks, and the edits that place them in the file.
+#[derive(Debug)]
+pub(crate) struct Upload {
+    pub(crate) blocks: Vec<StoredBlock>,
+    pub(crate) edits: Vec<Edit>,
+}
+
+/// Uploads the runs of one commit.
+pub(crate) async fn upload(client: &Client, target: CommitTarget, runs: &[(u64, Bytes)]) -> Result<Upload, Error> {
     let client = &client.for_blocks_of(target.inode);
-    let commits = runs.chunks(EDITS).map(async |runs| {
-        let packed = pack(runs, SHARED.min(target.block_size));
-        let blocks = packed.blocks.into_iter().map(|pieces| client.store_block_from(pieces, target.copies, None));
-        Ok::<_, Error>((try_join_all(blocks).await?, packed.edits))
-    });
-    try_join_all(commits).await
+    let packed = pack(runs, target.longest_block());
+    let blocks = packed.blocks.into_iter().map(|pieces| client.store_block_from(pieces, target.copies, None));
+    Ok(Upload { blocks: try_join_all(blocks).await?, edits: packed.edits })
 }
 
 /// Runs as blocks.
@@ -121,42 +107,6 @@ fn pack(runs: &[(u64, Bytes)], longest: usize) -> Packed {
     packed
 }
 
-#[boxed]
-pub(crate) async fn commit(
-    client: &Client,
-    target: CommitTarget,
-    prepared: PreparedBatch,
-    checkpoint: Option<&JournalCheckpoint>,
-    options: ContentOptions,
-) -> Result<Attributes, Error> {
-    let commits = match prepared {
-        PreparedBatch::Blocks(commits) => commits,
-        PreparedBatch::Inline(runs) => {
-            let edit = |(offset, content): &(u64, Bytes)| Edit::Bytes { offset: *offset, content: content.clone() };
-            let edits: Vec<_> = runs.iter().map(edit).collect();
-            match client.commit(target.inode, Vec::new(), &edits, false, options).await {
-                // It is longer than it was, or holds blocks.
-                Err(error) if matches!(error.code(), Code::StoredOtherwise | Code::TooLarge) => {
-                    store(client, target, &runs).await?
-                }
-                done => return Ok(done?.attributes),
-            }
-        }
-    };
-    let (mut attributes, count) = (None, commits.len());
-    for (number, (blocks, edits)) in (1..).zip(commits) {
-        attributes = Some(match checkpoint {
-            Some(JournalCheckpoint { journal, position, .. }) => {
-                // Only the whole batch supersedes the records.
-                let position = if number == count { *position } else { 0 };
-                journal.commit(client, (blocks, &edits), position, options).await?
-            }
-            None => client.commit(target.inode, blocks, &edits, false, options).await?.attributes,
-        });
-    }
-    Ok(attributes.expect("a batch is never empty"))
-}
-
 /// Appends data in one piece. A file that is known to be in blocks is not looked at first.
 #[boxed]
 pub(crate) async fn append(
@@ -165,8 +115,7 @@ pub(crate) async fn append(
     data: Bytes,
     options: ContentOptions,
 ) -> Result<Written, client::Error> {
-    if target.length <= client.defaults().inline_max.get() || !(1..=SHARED.min(target.block_size)).contains(&data.len())
-    {
+    if target.length <= client.defaults().inline_max.get() || !(1..=target.longest_block()).contains(&data.len()) {
         return client.append_whole(target.inode, data, options).await;
     }
     let edit = Edit::Block { offset: 0, length: data.len() as u64, block: 0, block_offset: 0 };

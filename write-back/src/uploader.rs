@@ -1,11 +1,11 @@
 //! Retries and timeouts of uploads.
 //!
-//! Written data is kept until the cluster has stored it or refuses it permanently, through an outage of any length. After a timeout,
-//! callers that wait for it get an error, and the upload is still retried.
+//! Written data is kept until the cluster has stored it or refuses it for a final reason, however long that takes. After a timeout,
+//! or at once if the cluster blocks it, callers that wait for it get an error, and the upload is still retried.
 
 use std::future::Future;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use client::Client;
@@ -13,15 +13,30 @@ use futures::future::BoxFuture;
 use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tracing::{debug, warn};
-use types::{Code, InodeId, SessionId};
+use types::{Code, ErrorClass, InodeId, SessionId, Timestamp};
 
 use crate::error::{Cause, Error};
 use crate::outage::Outage;
+use crate::renewal::SessionRenewal;
+use crate::verdict::Verdict;
 
 /// An `op_timeout` that no outage reaches: a commit that was sent gets its one reply, however late.
 pub const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 const MAX_CONCURRENT_UPLOADS: usize = 8;
+/// The most blocks that wait for the commits of earlier batches. They must leave those enough of the 1,024 that a session may hold.
+const MAX_EARLY_BLOCKS: usize = 128;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval doubles up to this while data is blocked, because each attempt uploads it again.
+const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The errors after which an attempt is repeated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RetryPolicy {
+    /// For data that only this engine has. A refusal that is not final blocks the file.
+    UntilFinal,
+    /// For a caller that can handle a refusal.
+    WhileTransient,
+}
 
 /// The file whose data is being uploaded.
 pub(crate) trait UploadSource: Sync {
@@ -29,8 +44,13 @@ pub(crate) trait UploadSource: Sync {
 
     fn replication(&self) -> u8;
 
+    fn last_commit(&self) -> Timestamp;
+
     /// Fails the callers that wait for the file, until some of its data is stored.
-    fn stall(&self, cause: Cause);
+    fn stall(&self);
+
+    /// Fails those callers and new writes with a refusal, or ends that.
+    fn set_blocked(&self, class: Option<ErrorClass>);
 }
 
 /// Runs the uploads of all files.
@@ -40,12 +60,14 @@ pub(crate) struct Uploader {
     client: Client,
     /// The same client, bound to the session under which locks are held.
     session_client: Mutex<Option<(SessionId, Client)>>,
+    pub(crate) renewal: OnceLock<Arc<dyn SessionRenewal>>,
     outage: Arc<Outage>,
     /// The time that callers wait while no file makes progress.
     pub(crate) timeout: Duration,
     /// When the cluster last stored or refused a batch.
     last_progress: Mutex<Instant>,
     slots: Semaphore,
+    early_blocks: Semaphore,
 }
 
 impl Uploader {
@@ -53,10 +75,12 @@ impl Uploader {
         Self {
             client: client.with_op_timeout(FOREVER),
             session_client: Mutex::default(),
+            renewal: OnceLock::new(),
             outage,
             timeout,
             last_progress: Mutex::new(Instant::now()),
             slots: Semaphore::new(MAX_CONCURRENT_UPLOADS),
+            early_blocks: Semaphore::new(MAX_EARLY_BLOCKS),
         }
     }
 
@@ -65,9 +89,21 @@ impl Uploader {
         self.slots.acquire().await.expect("the semaphore is never closed")
     }
 
+    /// Waits until so many blocks may be uploaded before the turn of their batch.
+    pub(crate) async fn early_upload(&self, blocks: usize) -> SemaphorePermit<'_> {
+        let blocks = u32::try_from(blocks).expect("a plan uploads few blocks at a time");
+        self.early_blocks.acquire_many(blocks).await.expect("the semaphore is never closed")
+    }
+
+    /// Starts to probe the namenodes after a timeout.
+    pub(crate) fn suspect_outage(&self) {
+        self.outage.suspect();
+    }
+
     /// Returns the client that stores data. With a session, its requests fail once that session has expired.
     pub(crate) fn client(&self, session: Option<SessionId>) -> Client {
         let Some(session) = session else { return self.client.clone() };
+        let session = self.renewal.get().map_or(session, |renewal| renewal.session());
         let mut cached = self.session_client.lock();
         match &*cached {
             Some((of, client)) if *of == session => client.clone(),
@@ -99,53 +135,75 @@ impl Uploader {
         }
     }
 
-    /// Repeats an attempt to store data until it succeeds or fails permanently.
+    /// Runs [`Self::repeat`] for accepted data, and stalls the file after each timeout.
     pub(crate) async fn retry<'a, T>(
         &self,
         file: &impl UploadSource,
         session: Option<SessionId>,
+        policy: RetryPolicy,
         attempt: impl Fn() -> BoxFuture<'a, Result<T, Error>>,
     ) -> Result<T, Error> {
-        let mut attempts = pin!(async {
-            loop {
-                match attempt().await {
-                    Err(error) if self.is_transient(file, &error, session).await => {
-                        debug!(inode = %file.inode(), %error, "written data is not stored yet");
-                        // Safe mode may last for hours. Callers do not wait for its end.
-                        if error.is_safe_mode() {
-                            file.stall(error.cause());
-                        }
-                        tokio::time::sleep(RETRY_INTERVAL).await;
-                    }
-                    result => return result,
-                }
-            }
-        });
+        self.watch(file, self.repeat(file, session, policy, attempt)).await
+    }
+
+    /// Waits for the storing of accepted data, and stalls the file after each timeout.
+    pub(crate) async fn watch<F: Future>(&self, file: &impl UploadSource, storing: F) -> F::Output {
+        let mut storing = pin!(storing);
         loop {
-            if let Ok(result) = self.while_progressing(&mut attempts).await {
+            if let Ok(result) = self.while_progressing(&mut storing).await {
                 return result;
             }
             warn!(inode = %file.inode(), "written data cannot be stored now and is kept in memory");
             // Repeated, because storing another batch of the file ends the stall.
-            file.stall(Cause::Stalled);
-            self.outage.suspect();
+            file.stall();
+            self.suspect_outage();
         }
     }
 
-    /// Returns whether a later attempt may succeed.
-    async fn is_transient(&self, file: &impl UploadSource, error: &Error, session: Option<SessionId>) -> bool {
-        let Error::Cluster(error) = error else { return false };
-        match error.code() {
-            _ if error.is_safe_mode() => true,
-            // Blocks that a session held expire with it and are uploaded again, unless the session had the lock of the writer.
-            Code::SessionExpired => match session {
-                Some(session) => self.client.confirm_session(session).await.is_ok(),
-                None => true,
-            },
-            Code::Unknown | Code::TimedOut | Code::Busy | Code::NoSuchBlock => true,
-            Code::NoDatanodes => !self.is_full(file.replication()).await,
-            _ => false,
+    /// Repeats an attempt until it succeeds, or fails with an error that the policy does not cover.
+    pub(crate) async fn repeat<'a, T>(
+        &self,
+        file: &impl UploadSource,
+        session: Option<SessionId>,
+        policy: RetryPolicy,
+        attempt: impl Fn() -> BoxFuture<'a, Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let mut interval = RETRY_INTERVAL;
+        loop {
+            let error = match attempt().await {
+                Err(Error::Cluster(error)) => error,
+                result => return result,
+            };
+            let verdict = self.verdict(file, error.class(), session).await;
+            let is_blocked = verdict == Verdict::Blocked;
+            match (verdict, policy) {
+                (Verdict::Final, _) | (Verdict::Blocked, RetryPolicy::WhileTransient) => return Err(error.into()),
+                (Verdict::Transient, RetryPolicy::WhileTransient) => {}
+                (_, RetryPolicy::UntilFinal) => file.set_blocked(is_blocked.then(|| error.class())),
+            }
+            debug!(inode = %file.inode(), %error, "written data is not stored yet");
+            tokio::time::sleep(interval).await;
+            interval = if is_blocked { MAX_RETRY_INTERVAL.min(interval * 2) } else { RETRY_INTERVAL };
         }
+    }
+
+    /// Returns the verdict on an error, and queries the cluster where the code is ambiguous.
+    async fn verdict(&self, file: &impl UploadSource, class: ErrorClass, session: Option<SessionId>) -> Verdict {
+        match class.code() {
+            // Blocks that a session held expire with it and are uploaded again, unless the session had the lock of the writer.
+            Code::SessionExpired if !self.has_lost_lock(file, session).await => Verdict::Transient,
+            Code::NoDatanodes if !self.is_full(file.replication()).await => Verdict::Transient,
+            _ => Verdict::of(class),
+        }
+    }
+
+    async fn has_lost_lock(&self, file: &impl UploadSource, session: Option<SessionId>) -> bool {
+        let Some(session) = session else { return false };
+        let confirmed = match self.renewal.get() {
+            Some(renewal) => renewal.confirm(file.last_commit()).await,
+            None => self.client.confirm_session(session).await,
+        };
+        confirmed.is_err_and(|error| error.code() == Code::SessionExpired)
     }
 
     /// Returns whether only space is missing for a block with this replication.

@@ -1,10 +1,11 @@
 //! The handle of the engine, and the background task that stores old dirty data.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use client::{Attributes, Client};
 use futures::future::join_all;
+use tokio::time::Instant;
 use tracing::warn;
 use types::{ByteSize, InodeId};
 
@@ -13,6 +14,7 @@ use crate::file::{BufferedFile, FileContext};
 use crate::losses::Losses;
 use crate::memory::MemoryBudget;
 use crate::outage::Outage;
+use crate::renewal::SessionRenewal;
 use crate::uploader::Uploader;
 
 /// The age at which dirty data is stored without a flush.
@@ -22,7 +24,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The write-back engine of one interface. Its files share a memory limit and the upload slots.
 #[derive(Debug)]
-pub struct WriteBack(Arc<FileContext>);
+pub struct WriteBack {
+    context: Arc<FileContext>,
+    /// The end of the wait for blocked data, which all calls of [`Self::drain`] share.
+    drain_deadline: OnceLock<Instant>,
+}
 
 impl WriteBack {
     /// Starts an engine that buffers at most `memory`. Callers get an error after `timeout` without progress.
@@ -38,32 +44,37 @@ impl WriteBack {
         let uploader = Uploader::new(client, outage, timeout);
         let context = Arc::new(FileContext::new(client.clone(), cache, MemoryBudget::new(memory), uploader));
         tokio::spawn(store_in_background(Arc::downgrade(&context)));
-        Arc::new(Self(context))
+        Arc::new(Self { context, drain_deadline: OnceLock::new() })
+    }
+
+    /// Lets buffered data outlive its session if the lock can be taken again. The engine must have only one file.
+    pub fn renew_sessions_with(&self, renewal: Arc<dyn SessionRenewal>) {
+        self.context.uploader.renewal.set(renewal).expect("an engine has one lock");
     }
 
     /// Creates the buffer of a file. The caller must not create a second one while the first exists.
     pub fn open(&self, attributes: Attributes) -> Arc<BufferedFile> {
-        BufferedFile::new(self.0.clone(), attributes)
+        BufferedFile::new(self.context.clone(), attributes)
     }
 
     /// Returns the record of data that was accepted and then refused by the cluster.
     pub fn losses(&self) -> &Arc<Losses> {
-        &self.0.losses
+        &self.context.losses
     }
 
     /// Returns the bytes of all files that are written and not stored.
     pub fn dirty_bytes(&self) -> u64 {
-        self.0.memory.used()
+        self.context.memory.used()
     }
 
     /// Returns whether any file has dirty data.
     pub fn is_dirty(&self) -> bool {
-        !self.0.dirty().is_empty()
+        !self.context.dirty().is_empty()
     }
 
     /// Stores all data that is dirty now. Failures are reported through the files.
     pub async fn flush(&self) {
-        join_all(self.0.dirty_files().iter().map(BufferedFile::flush)).await;
+        join_all(self.context.dirty_files().iter().map(BufferedFile::flush)).await;
     }
 
     /// Stores all dirty data, unless that times out.
@@ -71,21 +82,33 @@ impl WriteBack {
     /// Returns the number of files that have lost written data or still have unstored data, plus the number of such deferred changes.
     pub async fn drain(&self) -> usize {
         self.flush().await;
+        self.wait_for_blocked_files().await;
         self.close_journals().await;
-        let unstored = self.0.dirty_files();
+        let unstored = self.context.dirty_files();
         for file in &unstored {
             warn!(inode = %file.inode, "written data is not stored");
         }
-        let client = self.0.client.with_op_timeout(self.0.uploader.timeout);
+        let client = self.context.client.with_op_timeout(self.context.uploader.timeout);
         if let Err(error) = client.sync_changes(InodeId::ROOT).await {
             warn!(%error, "deferred changes are not committed");
         }
-        self.0.losses.total() + unstored.len() + client.uncommitted_changes()
+        self.context.losses.total() + unstored.len() + client.uncommitted_changes()
+    }
+
+    async fn wait_for_blocked_files(&self) {
+        let mut files = self.context.dirty_files();
+        files.retain(|file| file.is_blocked());
+        if files.is_empty() {
+            return;
+        }
+        let deadline = *self.drain_deadline.get_or_init(|| Instant::now() + self.context.uploader.timeout);
+        warn!(files = files.len(), "waiting until the cluster takes the written data");
+        drop(tokio::time::timeout_at(deadline, join_all(files.iter().map(BufferedFile::wait_until_stored))).await);
     }
 
     /// Closes all write journals, so that other clients need not wait for their recovery.
     async fn close_journals(&self) {
-        let files: Vec<Arc<BufferedFile>> = self.0.journals().values().cloned().collect();
+        let files: Vec<Arc<BufferedFile>> = self.context.journals().values().cloned().collect();
         files.iter().for_each(|file| file.close_journal());
         drop(tokio::time::timeout(CLOSE_TIMEOUT, join_all(files.iter().map(|file| file.journal_closed()))).await);
     }

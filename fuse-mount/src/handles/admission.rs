@@ -112,12 +112,12 @@ impl Admission {
         }
     }
 
-    /// Returns whether a write may stay in memory, and charges it to the budgets. Its data is in memory already.
+    /// Returns whether a write may stay in memory, and charges it to the budgets.
     pub(crate) async fn may_buffer(&self, directories: &[InodeId], length: u64, copies: u64) -> bool {
+        let charge = length * copies;
         let mut fits = true;
         for limit in limits(directories) {
-            // A new sample includes the write.
-            let charge = if self.refresh(limit, copies).await { 0 } else { length * copies };
+            self.refresh(limit, copies).await;
             let mut samples = self.samples();
             let Some(sample) = samples.get_mut(&limit) else { continue };
             match &mut sample.budget {
@@ -129,8 +129,8 @@ impl Admission {
         fits || self.outage.is_declared()
     }
 
-    /// Takes a new sample if the last one is old, and returns whether it did. Without an answer, the last one stays.
-    async fn refresh(&self, limit: Limit, copies: u64) -> bool {
+    /// Takes a new sample if the last one is old. Without an answer, the last one stays.
+    async fn refresh(&self, limit: Limit, copies: u64) {
         {
             let mut samples = self.samples();
             if samples.len() >= REMEMBERED {
@@ -138,16 +138,16 @@ impl Admission {
             }
             let sample = samples.entry(limit).or_insert(Sample { taken: None, budget: Budget::UNLIMITED });
             if sample.taken.is_some_and(|taken| taken.elapsed() < FRESH) {
-                return false;
+                return;
             }
             // Concurrent writes go on with the old budget.
             sample.taken = Some(Instant::now());
         }
         // Boxed, so that the future of every write stays small.
-        Box::pin(self.replace_sample(limit, copies)).await
+        Box::pin(self.replace_sample(limit, copies)).await;
     }
 
-    async fn replace_sample(&self, limit: Limit, copies: u64) -> bool {
+    async fn replace_sample(&self, limit: Limit, copies: u64) {
         // Read first: data that is stored meanwhile counts twice, rather than not at all.
         let unstored = self.write_back.dirty_bytes().saturating_mul(copies);
         let budget = tokio::select! {
@@ -156,14 +156,13 @@ impl Admission {
             budget = tokio::time::timeout(PATIENCE, self.sample(limit)) => budget.ok().flatten(),
         };
         let mut samples = self.samples();
-        let Some(sample) = samples.get_mut(&limit) else { return false };
+        let Some(sample) = samples.get_mut(&limit) else { return };
         sample.taken = Some(Instant::now());
         sample.budget = match budget {
             Some(Budget::Bytes(bytes)) => Budget::Bytes(bytes.saturating_sub(unstored)),
             Some(Budget::SafeMode) => Budget::SafeMode,
-            None => return false,
+            None => return,
         };
-        true
     }
 
     async fn sample(&self, limit: Limit) -> Option<Budget> {

@@ -164,10 +164,10 @@ impl Files {
         (known.0.links <= WATCHED_NAMES && self.coherence.is_unchanged(inode, known.1)).then_some(known)
     }
 
-    /// Waits until what was appended to an open file is in the cluster. Tells whether there was anything.
+    /// Waits until what was appended to an open file is in the cluster, unless that blocks it. Returns whether anything was stored.
     pub(crate) async fn settle(&self, inode: InodeId) -> Result<bool, Failure> {
         match self.of_inode(inode) {
-            Some(file) => Ok(file.flush_appends().await?),
+            Some(file) => Ok(file.settle_appends().await?),
             None => Ok(false),
         }
     }

@@ -202,28 +202,32 @@ impl Files {
         Ok(u32::try_from(data.len()).expect("the kernel writes at most MAX_WRITE"))
     }
 
-    /// Takes in the data of a write, and stores it if it may not wait in memory.
+    /// Buffers the data of a write, or stores it if it may not wait in memory.
     async fn accept(&self, handle: FileHandle, offset: u64, data: &Bytes, terms: WriteTerms) -> Result<(), Failure> {
         let open = self.handle(handle)?;
         let session = self.locks.check(open.file.inode, handle.0).await?;
         let origin = WriteOrigin { clear_suid: terms.clear_suid, session };
-        if terms.flags.append() && !terms.from_pages {
+        let is_append = terms.flags.append() && !terms.from_pages;
+        let may_buffer =
+            self.admission.may_buffer(&open.bounds, data.len() as u64, open.file.replication().into()).await;
+        if terms.from_pages {
+            open.file.write_accepted(offset, data, origin).await?;
+        } else if !may_buffer {
+            open.file.write_through((!is_append).then_some(offset), data, origin).await?;
+        } else if is_append {
             open.file.append(data, origin).await?;
-            if !open.direct {
-                // The kernel has put it into its pages, at the end that it knew.
-                self.coherence.misplaced(open.file.inode);
-            }
         } else {
             open.file.write(offset, data, origin).await?;
         }
+        if is_append && !open.direct {
+            // The kernel has put it into its pages, at the end that it knew.
+            self.coherence.misplaced(open.file.inode);
+        }
         // What a program may not keep it loses with the write, on every machine, as on a local disk.
         if self.synchronous || terms.flags.sync() || (terms.clear_suid && open.file.has_privileges()) {
-            Box::pin(self.sync(handle)).await
-        } else if self.admission.may_buffer(&open.bounds, data.len() as u64, open.file.replication().into()).await {
-            Ok(())
-        } else {
-            self.checked(handle, open.file.flush().await).await
+            Box::pin(self.sync(handle)).await?;
         }
+        Ok(())
     }
 
     /// A descriptor of the handle is closed: everything is written, and then what its process had locked is free.
@@ -302,7 +306,11 @@ impl Files {
         // No flush follows writes through a mapping. The hold keeps the file until they are stored, even if its name is removed.
         let holds = self.holds.clone();
         tokio::spawn(async move {
-            file.wait_until_stored().await;
+            tokio::select! {
+                () = file.wait_until_stored() => {}
+                // The hold would keep the space that the data waits for.
+                () = file.removed_while_blocked() => {}
+            }
             holds.close(inode);
         });
     }

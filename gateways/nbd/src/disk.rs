@@ -5,16 +5,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Client, HandleOptions, LockFamily, LockKind, LockRequest};
+use client::{Client, LockKind};
 use nonpoison::Mutex;
-use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
-use types::{ByteSize, Code, InodeId, Path, SessionId};
-use write_back::{AttributeCache, BufferedFile, Losses, Outage, Ticket, WriteBack, WriteOrigin};
+use tracing::warn;
+use types::{ByteSize, InodeId, Path};
+use write_back::{AttributeCache, BufferedFile, Losses, Outage, SessionRenewal as _, Ticket, WriteBack, WriteOrigin};
 
 use crate::error::ExportError;
-use crate::lease::DiskLease;
+use crate::lease::{DiskLease, DiskLock};
 use crate::protocol::allocation::{self, AllocationExtent};
 use crate::protocol::failure::{ErrorCode, RequestError};
 
@@ -24,7 +23,8 @@ const BUFFER: u64 = 256 << 20;
 const PIECE: usize = 1 << 20;
 /// The time after which the block map is fetched again, to find replicas that have moved.
 const BLOCK_MAP_LIFETIME: Duration = Duration::from_secs(5);
-const LOCK_OWNER: u64 = 1;
+/// Adjacent stored extents become one extent of a reply, so a request for one fetches several.
+const MIN_FETCHED_EXTENTS: u32 = 64;
 
 /// The settings that all disks of a server share.
 #[derive(Debug)]
@@ -42,21 +42,28 @@ impl DiskContext {
     }
 }
 
-/// An open disk.
+/// A failed operation on a disk.
+#[derive(Debug, Clone)]
+pub(crate) enum DiskError {
+    /// The same operation may succeed later.
+    Temporary(RequestError),
+    Permanent(RequestError),
+}
+
+/// An open disk. Its operations can be cancelled.
 #[derive(Debug)]
 pub(crate) struct Disk {
     pub(crate) path: Path,
     pub(crate) inode: InodeId,
+    /// The time after which a request fails.
+    pub(crate) timeout: Duration,
     client: Client,
-    tickets: Arc<TicketCounter>,
     engine: Arc<WriteBack>,
     file: Arc<BufferedFile>,
     /// A file in a snapshot cannot change, and needs no lock.
-    lease: Option<DiskLease>,
-    /// The engine requires that no write runs during a punch.
-    changes: RwLock<()>,
+    lease: Option<Arc<DiskLease>>,
     /// The engine reports lost data once, but every connection must learn of it.
-    loss: Mutex<Option<RequestError>>,
+    loss: Mutex<Option<DiskError>>,
 }
 
 impl Disk {
@@ -67,36 +74,32 @@ impl Disk {
         inode: InodeId,
         wait: bool,
     ) -> Result<Self, ExportError> {
-        let mut client = context.client.clone();
+        let client = context.client.clone();
         let mut lease = None;
         if !client::is_in_snapshot(inode) {
-            let options = HandleOptions { read: true, write: !context.read_only, create: None };
-            let (_, session) = client.open_handle(inode, options).await?;
-            client = client.under_session(session);
             let kind = if context.read_only { LockKind::Read } else { LockKind::Write };
-            if let Err(error) = lock(&client, &path, inode, kind, wait).await {
-                release(&client, inode, session).await;
-                return Err(error);
-            }
-            lease = Some(DiskLease::new(client.clone(), session, context.fenced.clone()));
+            let lock = DiskLock { client: client.clone(), path: path.clone(), inode, kind };
+            lease = Some(Arc::new(DiskLease::acquire(lock, wait, context.fenced.clone()).await?));
         }
         let attributes = match (client.stat(inode).await, &lease) {
             (Err(error), Some(lease)) => {
-                release(&client, inode, lease.session()).await;
+                lease.release().await;
                 return Err(error.into());
             }
             (attributes, _) => attributes?,
         };
         let tickets = Arc::new(TicketCounter::default());
-        let engine =
-            WriteBack::new(&client, tickets.clone(), Outage::new(&client), ByteSize::new(BUFFER), context.timeout);
+        let engine = WriteBack::new(&client, tickets, Outage::new(&client), ByteSize::new(BUFFER), context.timeout);
+        if let Some(lease) = &lease {
+            engine.renew_sessions_with(lease.clone());
+        }
         tokio::spawn(Losses::publish_periodically(
             Arc::downgrade(engine.losses()),
             client.clone(),
             reporter(&path).into(),
         ));
         let file = engine.open(attributes);
-        Ok(Self { path, inode, client, tickets, engine, file, lease, changes: RwLock::new(()), loss: Mutex::new(None) })
+        Ok(Self { path, inode, timeout: context.timeout, client, engine, file, lease, loss: Mutex::new(None) })
     }
 
     /// Returns the last known size.
@@ -104,15 +107,9 @@ impl Disk {
         self.file.length()
     }
 
-    /// Returns the size for a new connection. The file may have been resized since it was opened.
+    /// Returns the size for a new connection. The file may have been resized or restored, which also outdates the block map.
     pub(crate) async fn current_size(&self) -> Result<u64, client::Error> {
-        if self.client.stat(self.inode).await?.length.get() != self.size() {
-            let ticket = self.tickets.ticket();
-            let reader = self.client.open(self.inode).await?;
-            self.file.update_attributes(reader.attributes().clone());
-            self.file.opened(Some(reader), ticket);
-        }
-        Ok(self.size())
+        Ok(self.file.update_attributes(self.client.stat(self.inode).await?).length.get())
     }
 
     /// Accepts writes again after a failure. No connection may exist. A loss that no flush has reported yet is kept.
@@ -122,22 +119,22 @@ impl Disk {
     }
 
     /// Fails unless this server may acknowledge a request that has just completed.
-    pub(crate) async fn check_lease(&self) -> Result<(), RequestError> {
+    pub(crate) async fn check_lease(&self) -> Result<(), DiskError> {
         let Some(lease) = &self.lease else { return Ok(()) };
-        lease.check().await.map_err(|error| RequestError::new(ErrorCode::Io, error))
+        lease.check(self.file.last_commit()).await.map_err(|error| self.failed(&error.into()))
     }
 
-    pub(crate) async fn read(&self, offset: u64, length: u32) -> Result<Bytes, RequestError> {
+    pub(crate) async fn read(&self, offset: u64, length: u32) -> Result<Bytes, DiskError> {
         let data = self.file.read(offset, length).await.map_err(|error| self.failed(&error))?;
         if data.len() < length as usize {
-            return Err(RequestError::new(ErrorCode::Io, "the file was truncated while it was served"));
+            let error = RequestError::new(ErrorCode::Io, "the file was truncated while it was served");
+            return Err(DiskError::Permanent(error));
         }
         Ok(data)
     }
 
-    pub(crate) async fn write(&self, offset: u64, data: Bytes) -> Result<(), RequestError> {
-        let _shared = self.begin_write().await;
-        let origin = WriteOrigin { clear_suid: false, session: self.lease.as_ref().map(DiskLease::session) };
+    pub(crate) async fn write(&self, offset: u64, data: &Bytes) -> Result<(), DiskError> {
+        let origin = self.begin_change().await;
         for start in (0..data.len()).step_by(PIECE) {
             let piece = data.slice(start..data.len().min(start + PIECE));
             self.file.write(offset + start as u64, &piece, origin).await.map_err(|error| self.failed(&error))?;
@@ -145,26 +142,22 @@ impl Disk {
         Ok(())
     }
 
-    pub(crate) async fn write_zeros(&self, offset: u64, length: u32) -> Result<(), RequestError> {
+    pub(crate) async fn write_zeros(&self, offset: u64, length: u32) -> Result<(), DiskError> {
         let length = length as usize;
         let zeros = Bytes::from(vec![0; length.min(PIECE)]);
         for start in (0..length).step_by(PIECE) {
-            self.write(offset + start as u64, zeros.slice(..PIECE.min(length - start))).await?;
+            self.write(offset + start as u64, &zeros.slice(..PIECE.min(length - start))).await?;
         }
         Ok(())
     }
 
-    pub(crate) async fn punch(&self, offset: u64, length: u32) -> Result<(), RequestError> {
-        if length == 0 {
-            return Ok(());
-        }
-        drop(self.begin_write().await);
-        let _exclusive = self.changes.write().await;
-        self.file.punch(offset, length.into(), false).await.map_err(|error| self.failed(&error))
+    pub(crate) async fn punch(&self, offset: u64, length: u32) -> Result<(), DiskError> {
+        let origin = self.begin_change().await;
+        self.file.write_hole(offset..offset + u64::from(length), origin).await.map_err(|error| self.failed(&error))
     }
 
     /// Makes all completed writes durable.
-    pub(crate) async fn flush(&self) -> Result<(), RequestError> {
+    pub(crate) async fn flush(&self) -> Result<(), DiskError> {
         let synced = self.file.sync().await.map_err(|error| self.failed(&error));
         let mut loss = self.loss.lock();
         if let Err(error) = self.engine.losses().barrier() {
@@ -173,9 +166,19 @@ impl Disk {
         loss.clone().map_or(synced, Err)
     }
 
-    pub(crate) async fn allocation(&self, offset: u64, length: u32) -> Result<Vec<AllocationExtent>, RequestError> {
-        let map = self.file.extents(offset, u32::MAX).await.map_err(|error| self.failed(&error))?;
-        Ok(allocation::describe(offset..offset + u64::from(length), &map.data, !map.more))
+    /// Describes a prefix of a range in at most `max_extents` extents.
+    pub(crate) async fn allocation(
+        &self,
+        offset: u64,
+        length: u32,
+        max_extents: usize,
+    ) -> Result<Vec<AllocationExtent>, DiskError> {
+        let limit = u32::try_from(max_extents).unwrap_or(u32::MAX).max(MIN_FETCHED_EXTENTS);
+        let range = offset..offset + u64::from(length);
+        let map = self.file.data_map(range, limit).await.map_err(|error| self.failed(&error))?;
+        let mut extents = allocation::describe(offset..map.end, &map.data, true);
+        extents.truncate(max_extents);
+        Ok(extents)
     }
 
     /// Waits without a timeout until all writes are stored or refused.
@@ -191,70 +194,33 @@ impl Disk {
             self.engine.losses().publish(&self.client, &reporter(&self.path)).await;
         }
         if let Some(lease) = &self.lease {
-            release(&self.client, self.inode, lease.session()).await;
+            lease.release().await;
         }
         is_complete
     }
 
-    async fn begin_write(&self) -> RwLockReadGuard<'_, ()> {
+    async fn begin_change(&self) -> WriteOrigin {
         if let Some(lease) = &self.lease {
             lease.wait_for_predecessor().await;
         }
-        self.changes.read().await
+        WriteOrigin { clear_suid: false, session: self.lease.as_ref().map(|lease| lease.session()) }
     }
 
     /// Converts an error of the engine, and fences the server if the session has ended.
-    fn failed(&self, error: &write_back::Error) -> RequestError {
+    fn failed(&self, error: &write_back::Error) -> DiskError {
         let class = error.cause().class();
         if let Some(lease) = &self.lease {
             lease.observe(class.code());
         }
-        let is_full = matches!(class.errno(), libc::ENOSPC | libc::EDQUOT | libc::EFBIG);
-        RequestError::new(if is_full { ErrorCode::NoSpace } else { ErrorCode::Io }, error)
+        let is_full = matches!(class.errno(), libc::ENOSPC | libc::EDQUOT);
+        let reply = RequestError::new(if is_full { ErrorCode::NoSpace } else { ErrorCode::Io }, error);
+        if error.is_temporary() { DiskError::Temporary(reply) } else { DiskError::Permanent(reply) }
     }
 }
 
 /// Returns the name under which lost writes are reported to the leader.
 fn reporter(path: &Path) -> String {
     format!("nbd:{path}")
-}
-
-/// Acquires locks of both families, because programs on a mount use either.
-async fn lock(client: &Client, path: &Path, inode: InodeId, kind: LockKind, wait: bool) -> Result<(), ExportError> {
-    for family in [LockFamily::Whole, LockFamily::Ranges] {
-        let request = LockRequest {
-            owner: LOCK_OWNER,
-            family,
-            first: 0,
-            last: u64::MAX,
-            kind: Some(kind),
-            pid: std::process::id(),
-        };
-        let locked = if wait {
-            client.lock_wait(inode, request, std::future::pending()).await
-        } else {
-            client.lock(inode, request).await
-        };
-        let Err(error) = locked else { continue };
-        if error.code() == Code::LockConflict
-            && let Some(held) = client.test_lock(inode, request).await?
-        {
-            return Err(ExportError::InUse { path: path.clone(), session: held.session, pid: held.pid });
-        }
-        return Err(error.about(path).into());
-    }
-    Ok(())
-}
-
-/// Releases the locks and the handle. After a failure they end with the session.
-async fn release(client: &Client, inode: InodeId, session: SessionId) {
-    let released = async {
-        client.release_locks(inode, LOCK_OWNER).await?;
-        client.close_handles(session, &[(inode, 1)]).await
-    };
-    if let Err(error) = released.await {
-        debug!(%error, "cannot release the disk");
-    }
 }
 
 /// The cache interface of a file that only this server changes.

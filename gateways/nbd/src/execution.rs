@@ -1,34 +1,96 @@
-//! Applies one request to a disk.
+//! Applies one request to a disk. Temporary failures are retried until one deadline, because a guest's file system aborts at the first error.
+
+use std::time::Duration;
 
 use bytes::Bytes;
+use nonpoison::Mutex;
 
-use crate::disk::Disk;
-use crate::protocol::failure::RequestError;
+use crate::disk::{Disk, DiskError};
+use crate::protocol::failure::{ErrorCode, RequestError};
 use crate::protocol::reply::Response;
 use crate::protocol::request::{Command, RequestHeader};
 
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The most that a suspension of this process takes from the time of a request.
+const DEADLINE_STEP: Duration = Duration::from_secs(1);
+
+/// Executes a request. At the deadline it fails with the last cause, and a change may have been applied in part.
 pub(crate) async fn execute(
     disk: &Disk,
     header: &RequestHeader,
     command: Command,
     payload: Bytes,
 ) -> Result<Response, RequestError> {
+    let retries = Retries::default();
+    let executing = async {
+        let response = retries.run(|| apply(disk, header, command, &payload)).await?;
+        if header.needs_flush() {
+            retries.run(|| disk.flush()).await?;
+        }
+        retries.run(|| disk.check_lease()).await?;
+        Ok(response)
+    };
+    tokio::select! {
+        biased;
+        result = executing => result,
+        () = sleep_while_running(disk.timeout) => Err(retries.timed_out(disk.timeout)),
+    }
+}
+
+async fn apply(disk: &Disk, header: &RequestHeader, command: Command, payload: &Bytes) -> Result<Response, DiskError> {
     let RequestHeader { offset, length, .. } = *header;
-    let mut response = Response::Done;
     match command {
-        Command::Read => response = Response::Data(disk.read(offset, length).await?),
+        Command::Read => return disk.read(offset, length).await.map(Response::Data),
+        Command::BlockStatus { max_extents } => {
+            return disk.allocation(offset, length, max_extents).await.map(Response::Extents);
+        }
         Command::Write => disk.write(offset, payload).await?,
         Command::Flush => disk.flush().await?,
         Command::Punch => disk.punch(offset, length).await?,
         Command::WriteZeros => disk.write_zeros(offset, length).await?,
-        Command::BlockStatus { max_extents } => {
-            let mut extents = disk.allocation(offset, length).await?;
-            extents.truncate(max_extents);
-            response = Response::Extents(extents);
+    }
+    Ok(Response::Done)
+}
+
+/// The retries of one request.
+#[derive(Debug, Default)]
+struct Retries {
+    /// The last failure of the step that is running.
+    last_error: Mutex<Option<RequestError>>,
+}
+
+impl Retries {
+    /// Repeats a step until it succeeds or fails permanently.
+    async fn run<T, F>(&self, step: impl Fn() -> F) -> Result<T, RequestError>
+    where
+        F: Future<Output = Result<T, DiskError>>,
+    {
+        *self.last_error.lock() = None;
+        loop {
+            match step().await {
+                Ok(result) => return Ok(result),
+                Err(DiskError::Permanent(error)) => return Err(error),
+                Err(DiskError::Temporary(error)) => *self.last_error.lock() = Some(error),
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
-    if header.needs_flush() {
-        disk.flush().await?;
+
+    fn timed_out(&self, timeout: Duration) -> RequestError {
+        match self.last_error.lock().take() {
+            Some(error) => RequestError::new(error.code, format!("timed out after {timeout:?}: {error}")),
+            None => {
+                RequestError::new(ErrorCode::Io, format!("timed out after {timeout:?} while waiting for the cluster"))
+            }
+        }
     }
-    disk.check_lease().await.map(|()| response)
+}
+
+/// Sleeps for `duration`, not counting the time for which this process is suspended.
+async fn sleep_while_running(mut duration: Duration) {
+    while !duration.is_zero() {
+        let step = duration.min(DEADLINE_STEP);
+        tokio::time::sleep(step).await;
+        duration -= step;
+    }
 }

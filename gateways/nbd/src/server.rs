@@ -41,7 +41,7 @@ pub struct ServerSettings {
     pub read_only: bool,
     /// Wait for the lock of a single file, instead of failing.
     pub wait: bool,
-    /// The time without progress after which a request fails.
+    /// The time after which a request fails.
     pub timeout: Duration,
     /// If set, clients must use TLS.
     pub tls: Option<ServerConfig>,

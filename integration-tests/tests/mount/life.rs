@@ -214,33 +214,6 @@ async fn a_mount_that_is_taken_away_leaves_nothing_unwritten() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_could_not_be_stored_is_told_to_the_program_and_in_the_end() -> Result<()> {
-    if crate::skipped("what_could_not_be_stored_is_told_to_the_program_and_in_the_end") {
-        return Ok(());
-    }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    cluster.ashlar(&["fs", "mkdir", "/small"])?;
-    cluster.ashlar(&["fs", "quota", "--space", "1MiB", "/small"])?;
-    let mut mount = Mounted::start(&cluster, &[])?;
-    let file = File::create(mount.path().join("small/file"))?;
-    // The quota is small, so write(2) itself returns that it is full.
-    let told = file.write_all_at(&vec![1; 2 << 20], 0).expect_err("it does not fit");
-    ensure!(told.raw_os_error() == Some(122), "{told}");
-    for _ in 0..2 {
-        let told = file.sync_all().expect_err("it does not fit");
-        ensure!(told.raw_os_error() == Some(122), "EDQUOT, again and again: {told}");
-    }
-    let told = file.write_at(b"x", 0).expect_err("it stays failed");
-    ensure!(told.raw_os_error() == Some(122), "{told}");
-    drop(file);
-    // The next one begins anew.
-    fs::write(mount.path().join("small/file"), b"fits")?;
-    let status = mount.stop().await?;
-    ensure!(status.code() == Some(1), "something was lost: {status}");
-    cluster.finish(&[]).await
-}
-
 /// Writes, appends, syncs and reads all the time, until it is told to stop. Every error is one too many.
 fn worker(root: &Path, stop: Arc<AtomicBool>, progress: mpsc::Sender<u64>) -> Result<u64> {
     let directory = root.join("work");

@@ -3,10 +3,12 @@
 mod block_map;
 mod coherence;
 mod cold_lookups;
+mod commit_limits;
 mod delegations;
 mod differential;
 mod executables;
 mod journal;
+mod kept_writes;
 mod life;
 mod locks;
 mod mappings;

@@ -25,7 +25,7 @@ async fn a_full_quota_refuses_writes_and_moves() -> Result<()> {
 
 async fn check_full_quota(option: &str) -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let mut mount = Mounted::start(&cluster, &["-o", option])?;
+    let mount = Mounted::start(&cluster, &["-o", option])?;
     let root = mount.path().to_owned();
     let small = root.join("small");
     fs::create_dir_all(small.join("below"))?;
@@ -65,8 +65,8 @@ async fn check_full_quota(option: &str) -> Result<()> {
         shown.f_bavail,
         shown.f_blocks
     );
-    // It tells that something was refused.
-    ensure!(mount.stop().await?.code() == Some(1));
+    // Each refusal reached its writer, so nothing was lost.
+    mount.finish().await?;
     cluster.finish(&[]).await
 }
 

@@ -13,6 +13,10 @@ enum Step {
         data: Vec<u8>,
         is_adopted: bool,
     },
+    Punch {
+        offset: u64,
+        length: u64,
+    },
     Freeze {
         shortest: usize,
     },
@@ -26,12 +30,13 @@ fn step() -> impl Strategy<Value = Step> {
     let write = (0..SPACE, proptest::collection::vec(1_u8.., 0..60), any::<bool>());
     prop_oneof![
         6 => write.prop_map(|(offset, data, is_adopted)| Step::Write { offset, data, is_adopted }),
+        1 => (0..SPACE, 1_u64..60).prop_map(|(offset, length)| Step::Punch { offset, length }),
         1 => (0_usize..40).prop_map(|shortest| Step::Freeze { shortest }),
         1 => any::<usize>().prop_map(|which| Step::Release { which }),
     ]
 }
 
-/// One optional byte for each offset, in layers.
+/// One optional byte for each offset, in layers. Zeros are holes.
 #[derive(Default)]
 struct Model {
     runs: Vec<Option<u8>>,
@@ -39,9 +44,13 @@ struct Model {
 }
 
 impl Model {
+    fn layers(&self) -> impl Iterator<Item = &Vec<Option<u8>>> {
+        self.batches.iter().map(|(_, layer)| layer).chain([&self.runs])
+    }
+
     fn seen(&self) -> Vec<Option<u8>> {
         let mut seen = vec![None; 300];
-        for layer in self.batches.iter().map(|(_, layer)| layer).chain([&self.runs]) {
+        for layer in self.layers() {
             for (at, byte) in layer.iter().enumerate() {
                 seen[at] = byte.or(seen[at]);
             }
@@ -50,9 +59,16 @@ impl Model {
     }
 
     fn held(&self) -> u64 {
-        let layers = self.batches.iter().map(|(_, layer)| layer).chain([&self.runs]);
-        layers.flatten().filter(|byte| byte.is_some()).count() as u64
+        self.layers().flatten().filter(|byte| is_data(**byte)).count() as u64
     }
+}
+
+fn is_data(byte: Option<u8>) -> bool {
+    byte.is_some_and(|byte| byte != 0)
+}
+
+fn hole_costs(dirty: &Dirty) -> u64 {
+    ((dirty.holes.len() + dirty.batches.iter().map(|batch| batch.holes.len()).sum::<usize>()) * HOLE_COST) as u64
 }
 
 proptest! {
@@ -72,9 +88,17 @@ proptest! {
                         model.runs[offset as usize + at] = Some(byte);
                     }
                 }
+                Step::Punch { offset, length } => {
+                    dirty.punch(offset..offset + length);
+                    model.runs[offset as usize..(offset + length) as usize].fill(Some(0));
+                }
                 Step::Freeze { shortest } => {
                     if let Some(batch) = dirty.freeze(shortest) {
                         let mut layer = vec![None; 300];
+                        for at in batch.holes.iter().cloned().flatten() {
+                            model.runs[at as usize].take_if(|byte| *byte == 0);
+                            layer[at as usize] = Some(0);
+                        }
                         for touching in batch.runs.chunk_by(|(at, run), (next, _)| end_of(*at, run) == *next) {
                             prop_assert!(touching.iter().map(|(_, run)| run.len()).sum::<usize>() >= shortest);
                         }
@@ -89,20 +113,27 @@ proptest! {
                 }
                 Step::Release { which } if !model.batches.is_empty() => {
                     let (id, layer) = model.batches.remove(which % model.batches.len());
-                    prop_assert_eq!(dirty.release(id), layer.iter().flatten().count() as u64);
+                    let costs = hole_costs(&dirty);
+                    let freed = dirty.release(id) - (costs - hole_costs(&dirty));
+                    prop_assert_eq!(freed, layer.into_iter().filter(|byte| is_data(*byte)).count() as u64);
                 }
                 Step::Release { .. } => {}
             }
             let seen = model.seen();
-            let mut buffer = vec![0; 250];
+            let mut buffer = vec![u8::MAX; 250];
             overlay(&dirty.pieces(10, 250), 10, &mut buffer);
-            let wanted: Vec<u8> = seen[10..260].iter().map(|byte| byte.unwrap_or(0)).collect();
+            let wanted: Vec<u8> = seen[10..260].iter().map(|byte| byte.unwrap_or(u8::MAX)).collect();
             prop_assert_eq!(buffer, wanted);
-            prop_assert_eq!(dirty.bytes(), model.held());
-            let end = seen.iter().rposition(Option::is_some).map_or(0, |at| at as u64 + 1);
-            prop_assert_eq!(dirty.end(), end);
+            let mut has_data = vec![None; 300];
+            for (range, is_data) in dirty.changes(10..260) {
+                has_data[range.start as usize..range.end as usize].fill(Some(is_data));
+            }
+            prop_assert!((10..260).all(|at| has_data[at] == seen[at].map(|byte| byte != 0)));
+            prop_assert_eq!(dirty.bytes(), model.held() + hole_costs(&dirty));
+            let written: Vec<bool> = (0..300).map(|at| model.layers().any(|layer| is_data(layer[at]))).collect();
+            prop_assert_eq!(dirty.end(), written.iter().rposition(|is_written| *is_written).map_or(0, |at| at as u64 + 1));
             for (from, to) in [(0, 20), (30, 31), (50, 120)] {
-                prop_assert_eq!(dirty.covers(from as u64, (to - from) as u64), seen[from..to].iter().all(Option::is_some));
+                prop_assert_eq!(dirty.covers(from as u64, (to - from) as u64), !written[from..to].contains(&false));
             }
             prop_assert!(dirty.runs.values().all(|run| !run.is_empty()));
         }

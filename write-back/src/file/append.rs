@@ -13,28 +13,31 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{Attributes, ContentOptions, FileReader};
 use futures::FutureExt as _;
-use tracing::warn;
 use types::journal::MAX_RECORD;
-use types::{Code, SessionId, Timestamp};
+use types::{Code, MAX_FILE, SessionId, Timestamp};
 
 use super::BufferedFile;
+use super::admission::Admitted;
 use crate::actor::WriteOrigin;
 use crate::append_buffer::AppendBatch;
 use crate::error::{Cause, Error};
 use crate::store;
+use crate::uploader::RetryPolicy;
 
 /// The most data of other writers that is searched for an append whose reply was lost.
 const MAX_SEARCH: usize = 64 << 20;
 
 impl BufferedFile {
-    /// Buffers an append. Waits for memory.
+    /// Buffers an append, unless the cluster is known to refuse it. Waits for memory.
     pub async fn append(self: &Arc<Self>, data: &Bytes, origin: WriteOrigin) -> Result<(), Error> {
         // While the file is stalled, only the memory budget limits the buffer.
-        if self.lock().appends.is_full() && self.progress.borrow().stalled.is_none() {
+        if self.lock().appends.is_full() && self.progress.borrow().obstacle().is_none() {
             // A permanent failure is reported below.
             drop(self.flush_appends().await);
         }
-        self.context.reserve(data.len()).await?;
+        if self.admit(data.len()).await? == Admitted::WriteThrough {
+            return self.write_through(None, data, origin).await;
+        }
         while self.lock().appends.conflicts_with(origin) {
             self.flush_appends().await.inspect_err(|_| self.context.memory.release(data.len() as u64))?;
         }
@@ -78,8 +81,8 @@ impl BufferedFile {
             };
             let appended = match self.store_runs().await {
                 Ok(()) => {
-                    let attempt = || self.append_once(origin.session, &data, length, options).boxed();
-                    self.context.uploader.retry(&**self, origin.session, attempt).await
+                    let storing = self.store_append(RetryPolicy::UntilFinal, origin.session, &data, length, options);
+                    self.context.uploader.watch(&**self, storing).await
                 }
                 Err(error) => Err(error),
             };
@@ -89,10 +92,7 @@ impl BufferedFile {
                 state.appends.finish_commit();
                 match appended {
                     Ok(attributes) => state.attributes = attributes,
-                    Err(error) => {
-                        warn!(inode = %self.inode, bytes = data.len(), %error, "appended data could not be stored");
-                        self.fail(&mut state, &error, origin.session);
-                    }
+                    Err(error) => self.fail(&mut state, &error, origin.session),
                 }
                 state.update_dirty_since();
             }
@@ -104,22 +104,50 @@ impl BufferedFile {
         self.lock().appends.continuation_wait()
     }
 
-    /// Appends to a file that had at least `length` bytes before.
-    pub(super) async fn append_once(
+    /// Appends to a file that had at least `length` bytes before. Only data with very many blocks takes several commits.
+    pub(super) async fn store_append(
+        &self,
+        policy: RetryPolicy,
+        session: Option<SessionId>,
+        data: &Bytes,
+        mut length: u64,
+        options: ContentOptions,
+    ) -> Result<Attributes, Error> {
+        let mut rest = data.clone();
+        loop {
+            let part = rest.split_to(rest.len().min(self.commit_target().longest_append()));
+            let attempt = || self.append_once(session, &part, length, options).boxed();
+            let attributes = self.context.uploader.repeat(self, session, policy, attempt).await?;
+            if rest.is_empty() {
+                return Ok(attributes);
+            }
+            length = attributes.length.get();
+        }
+    }
+
+    async fn append_once(
         &self,
         session: Option<SessionId>,
         data: &Bytes,
         length: u64,
         options: ContentOptions,
     ) -> Result<Attributes, Error> {
+        self.check_still_wanted().await?;
         let client = self.writer(&self.context.uploader.client(session));
         match store::append(&client, self.commit_target(), data.clone(), options).await {
             // The session expired before the reply came, so the data may be in the file.
             Err(error) if session.is_none() && matches!(error.code(), Code::SessionExpired | Code::Unknown) => {
-                match find(&client.open(self.inode).await?, length, data).await? {
-                    Some(attributes) => Ok(attributes),
-                    None => Err(error.into()),
+                let search = || async { find(&client.open(self.inode).await?, length, data).await }.boxed();
+                match self.context.uploader.repeat(self, None, RetryPolicy::WhileTransient, search).await {
+                    Ok(found) => found.ok_or(error.into()),
+                    // Another attempt could append the data twice.
+                    Err(failure) if failure.is_temporary() => Err(Cause::OutcomeUnknown.into()),
+                    Err(failure) => Err(failure),
                 }
+            }
+            Err(error) if error.code() == Code::TooLarge => {
+                let end = client.lstat(self.inode).await?.length.get() + data.len() as u64;
+                Err(if end > MAX_FILE.get() { Cause::TooLarge.into() } else { error.into() })
             }
             appended => Ok(appended?.attributes),
         }

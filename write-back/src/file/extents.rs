@@ -1,17 +1,38 @@
-//! Operations on the extents of a file. Each stores the dirty data first, so that it keeps its place among the changes.
+//! Operations on the extents of a file. A change is either buffered or stores the dirty data first, so that it keeps its place.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use client::{Attributes, Client, ContentOptions, ExtentMap};
 
 use super::BufferedFile;
+use super::admission::Admitted;
+use crate::actor::WriteOrigin;
+use crate::dirty::HOLE_COST;
 use crate::error::Error;
+use crate::range_set::RangeSet;
+
+/// The parts of a range that hold data, including dirty data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DataMap {
+    /// The offset and the length of each part, in ascending order. The gaps are holes.
+    pub data: Vec<(u64, u64)>,
+    /// The end of the described prefix of the range. It is never empty.
+    pub end: u64,
+}
 
 impl BufferedFile {
-    /// Sets the length.
+    /// Sets the length. A file whose dirty data finds no space can still be emptied.
     pub async fn truncate(self: &Arc<Self>, length: u64, clear_suid: bool) -> Result<Attributes, Error> {
-        self.change(clear_suid, |client, options| async move { client.truncate(self.inode, length, options).await })
-            .await
+        let truncate = |client: Client, options| async move { client.truncate(self.inode, length, options).await };
+        if length > 0 || !self.lacks_space() {
+            return self.change(clear_suid, truncate).await;
+        }
+        let emptied = async {
+            self.discard().await?;
+            self.change(clear_suid, truncate).await
+        };
+        emptied.await.inspect_err(|error| self.fail(&mut self.lock(), error, None))
     }
 
     /// Sets the length, unless the file is longer.
@@ -26,6 +47,29 @@ impl BufferedFile {
     pub async fn punch(self: &Arc<Self>, offset: u64, length: u64, clear_suid: bool) -> Result<(), Error> {
         let punch = |client: Client, options| async move { client.punch(self.inode, offset, length, options).await };
         self.change(clear_suid, punch).await.map(drop)
+    }
+
+    /// Like [`Self::punch`], but buffered like a write.
+    pub async fn write_hole(self: &Arc<Self>, range: Range<u64>, origin: WriteOrigin) -> Result<(), Error> {
+        if range.is_empty() {
+            return Ok(());
+        }
+        self.flush_appends().await?;
+        if self.admit(HOLE_COST).await? == Admitted::WriteThrough {
+            let client = self.writer(&self.context.uploader.client(origin.session));
+            let length = range.end - range.start;
+            let punch = |_, options| client.punch(self.inode, range.start, length, options);
+            return self.change(origin.clear_suid, punch).await.map(drop);
+        }
+        let mut state = self.lock();
+        let reserved = state.dirty.bytes() + HOLE_COST as u64;
+        let earlier = state.punch(range, origin.session);
+        state.clear_suid |= origin.clear_suid;
+        self.context.memory.release(reserved - state.dirty.bytes());
+        drop(state);
+        self.register_dirty();
+        earlier.into_iter().for_each(|frozen| self.store(frozen));
+        Ok(())
     }
 
     /// Makes this file share the blocks of `range` (offset and length) of `source`, which may be the same file.
@@ -47,6 +91,24 @@ impl BufferedFile {
     pub async fn extents(self: &Arc<Self>, offset: u64, limit: u32) -> Result<ExtentMap, Error> {
         self.flush().await?;
         Ok(self.reader().extents_up_to(self.inode, offset, limit).await?)
+    }
+
+    /// Describes a prefix of a range that is not empty, from at most `limit` stored extents. It does not store dirty runs.
+    pub async fn data_map(&self, range: Range<u64>, limit: u32) -> Result<DataMap, Error> {
+        self.flush_appends().await?;
+        // First: a batch may be committed and released during the request.
+        let changes = self.lock().dirty.changes(range.clone());
+        let stored = self.reader().extents_up_to(self.inode, range.start, limit).await?;
+        let last = stored.data.last().filter(|_| stored.more);
+        let end = last.map_or(range.end, |(offset, length)| range.end.min(offset + length));
+        let mut data = RangeSet::default();
+        stored.data.iter().for_each(|(offset, length)| data.add(*offset..offset + length));
+        for (changed, is_data) in changes {
+            if is_data { data.add(changed) } else { data.remove(changed) }
+        }
+        data.remove(0..range.start);
+        data.remove(end..u64::MAX);
+        Ok(DataMap { data: data.iter().map(|part| (part.start, part.end - part.start)).collect(), end })
     }
 
     /// Returns an upper bound of the bytes below `end` that have no storage yet: holes, and those behind the end of the file.

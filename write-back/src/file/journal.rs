@@ -16,8 +16,9 @@ use types::{Code, SessionId, Timestamp};
 use super::BufferedFile;
 use crate::dirty::Batch;
 use crate::error::Error;
-use crate::ledger::{JournalLedger, SyncPlan};
+use crate::ledger::{JournalLedger, RemainderPart, SyncPlan};
 use crate::state::{FileState, FrozenBatch, JournalCheckpoint, OpenJournal};
+use crate::uploader::RetryPolicy;
 
 /// A journal without a new record for so long is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -172,25 +173,31 @@ impl BufferedFile {
         options: ContentOptions,
     ) -> Result<Attributes, Error> {
         let uploader = &self.context.uploader;
+        let plan = self.plan(batch, Some(checkpoint));
         let attempt = || {
-            let stored = self.store_once(batch, *session, Some(checkpoint), options);
+            let stored = self.store_once(batch.id, &plan, *session, Some(checkpoint), options);
             stored.map(|stored| stored.map_err(without_retry)).boxed()
         };
-        let error = match uploader.retry(&**self, *session, attempt).await {
+        // Readers would wait for the journal as long as the file is blocked.
+        let error = match uploader.retry(&**self, *session, RetryPolicy::WhileTransient, attempt).await {
             Ok(attributes) => return Ok(attributes),
             Err(error) => error,
         };
         info!(inode = %self.inode, %error, "a write journal is handed to recovery");
         self.detach_journal(&checkpoint.journal);
         checkpoint.journal.hand_over().await?;
-        let remainder = checkpoint.writes.remainder(batch, checkpoint.journal.durable_length());
-        if !remainder.runs.is_empty() {
-            let batch = Batch { id: batch.id, runs: remainder.runs };
-            uploader.retry(&**self, *session, || self.store_once(&batch, *session, None, options).boxed()).await?;
+        if !batch.holes.is_empty() {
+            self.store_batch(&Batch { runs: Vec::new(), ..batch.clone() }, *session, options).await?;
         }
-        for (in_doubt, data) in &remainder.appends {
-            self.check()?;
-            uploader.retry(&**self, *session, || self.append_again(*session, *in_doubt, data, options).boxed()).await?;
+        for part in checkpoint.writes.remainder(batch, checkpoint.journal.durable_length()) {
+            match part {
+                RemainderPart::Runs(runs) => {
+                    self.store_batch(&Batch { id: batch.id, runs, holes: Vec::new() }, *session, options).await?;
+                }
+                RemainderPart::Append(in_doubt, data) => {
+                    uploader.watch(&**self, self.append_again(*session, in_doubt, &data, options)).await?;
+                }
+            }
         }
         // Other clients may have changed any part of the file.
         self.lock().invalidate_block_map();
@@ -207,22 +214,27 @@ impl BufferedFile {
         data: &Bytes,
         options: ContentOptions,
     ) -> Result<(), Error> {
-        let client = self.writer(&self.context.uploader.client(None));
-        if let Some(offset) = in_doubt {
-            let mut found = vec![0; data.len()];
-            if client.open(self.inode).await?.read_at(offset, &mut found).await? == data.len() && found == *data {
-                return Ok(());
+        let uploader = &self.context.uploader;
+        let client = self.writer(&uploader.client(None));
+        let length_unless_placed = async || {
+            if let Some(offset) = in_doubt
+                && client.open(self.inode).await?.bytes_at(offset, data.len()).await? == data
+            {
+                return Ok(None);
             }
+            Ok(Some(client.lstat(self.inode).await?.length.get()))
+        };
+        let policy = RetryPolicy::UntilFinal;
+        match uploader.repeat(self, None, policy, || length_unless_placed().boxed()).await? {
+            Some(length) => self.store_append(policy, session, data, length, options).await.map(drop),
+            None => Ok(()),
         }
-        let length = client.lstat(self.inode).await?.length.get();
-        self.append_once(session, data, length, options).await.map(drop)
     }
 }
 
-/// Makes the errors permanent after which a journal cannot go on: readers would wait for the end of safe mode, and the session is its holder.
+/// Makes the end of a session permanent, because the journal ends with its holder.
 fn without_retry(error: Error) -> Error {
-    let ends_journal = error.is_safe_mode() || error.has_code(Code::SessionExpired);
-    if ends_journal { error.cause().into() } else { error }
+    if error.has_code(Code::SessionExpired) { error.cause().into() } else { error }
 }
 
 /// Resolves when the journal has had no new record for [`IDLE_TIMEOUT`].

@@ -4,12 +4,16 @@
 //! 1. Written data can be read back at once through any handle: dirty data overlays the stored content.
 //! 2. Batches are committed in the order in which they were frozen, however long each upload takes.
 //! 3. After [`BufferedFile::flush`] or [`BufferedFile::sync`], all earlier writes are durable and visible to every client.
-//! 4. A file whose data was refused stays failed until its last handle is closed, so no caller gets a false success.
-//! 5. Data that cannot be stored at the moment is kept and retried. Callers that wait for it get an error after a timeout.
+//! 4. A file whose data was refused for a final reason stays failed until its last handle is closed, so no caller gets a false success.
+//! 5. Data that cannot be stored at the moment is kept and retried. Callers that wait for it get an error after a timeout, or at once
+//!    while the cluster blocks it.
 //! 6. Data that was written under a lock is stored only while the session that holds the lock is alive.
 //! 7. Each dirty byte is counted in the memory budget, from `write` until it is committed or discarded.
 
+mod admission;
 mod append;
+mod batches;
+mod blocked;
 mod extents;
 mod journal;
 mod read;
@@ -19,23 +23,23 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use client::{Attributes, Client, ContentOptions};
-use futures::FutureExt as _;
+use client::{Attributes, Client};
 use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tracing::warn;
 use types::journal::MAX_PER_SESSION;
-use types::{Code, InodeId, SessionId, Timestamp};
+use types::{Code, ErrorClass, InodeId, SessionId, Timestamp};
 
 use crate::actor::{Actor, WriteOrigin};
 use crate::cache::{AttributeCache, Ticket};
-use crate::dirty::Batch;
 use crate::error::{Cause, Error};
 use crate::losses::Losses;
 use crate::memory::MemoryBudget;
-use crate::state::{FileState, FrozenBatch, JournalCheckpoint};
-use crate::store::{self, CommitTarget};
+use crate::state::FileState;
+use crate::store::CommitTarget;
 use crate::uploader::{UploadSource, Uploader};
+
+pub use extents::DataMap;
 
 /// The resources that all files of an engine share.
 #[derive(Debug)]
@@ -115,12 +119,21 @@ struct StoreProgress {
     appended: u64,
     /// The id of the batch that may be committed next (invariant 2).
     next_batch: u64,
-    /// The error that waiting callers get while nothing can be stored (invariant 5).
-    stalled: Option<Cause>,
+    /// Nothing was stored within the timeout.
+    is_stalled: bool,
+    /// The refusal that keeps the oldest dirty data from being stored.
+    blocked: Option<ErrorClass>,
     /// A task opens, holds or closes a write journal.
     has_journal: bool,
     /// That task is requested to close it.
     closes_journal: bool,
+}
+
+impl StoreProgress {
+    /// Returns the error that waiting callers get while nothing can be stored (invariant 5).
+    fn obstacle(&self) -> Option<Cause> {
+        self.blocked.map(Cause::Blocked).or(self.is_stalled.then_some(Cause::Stalled))
+    }
 }
 
 impl UploadSource for BufferedFile {
@@ -132,8 +145,16 @@ impl UploadSource for BufferedFile {
         self.lock().attributes.replication
     }
 
-    fn stall(&self, cause: Cause) {
-        self.progress.send_modify(|progress| progress.stalled = Some(cause));
+    fn last_commit(&self) -> Timestamp {
+        self.lock().last_commit
+    }
+
+    fn stall(&self) {
+        self.progress.send_modify(|progress| progress.is_stalled = true);
+    }
+
+    fn set_blocked(&self, class: Option<ErrorClass>) {
+        self.record_blocked(class);
     }
 }
 
@@ -200,6 +221,11 @@ impl BufferedFile {
         UploadSource::replication(self)
     }
 
+    /// Returns the `ctime` of the file after the last buffered change that was committed, or else at its opening.
+    pub fn last_commit(&self) -> Timestamp {
+        UploadSource::last_commit(self)
+    }
+
     /// Returns whether the last known mode has setuid or setgid.
     pub fn has_privileges(&self) -> bool {
         self.lock().has_privileges()
@@ -213,13 +239,6 @@ impl BufferedFile {
     /// Clears a recorded failure. Call it when the file is opened and has no other handle: the former handles have received the error.
     pub fn clear_failure(&self) {
         self.lock().failed = None;
-    }
-
-    /// Buffers a write. Waits for memory, and until earlier appends are stored.
-    pub async fn write(self: &Arc<Self>, offset: u64, data: &Bytes, origin: WriteOrigin) -> Result<(), Error> {
-        self.flush_appends().await?;
-        self.context.reserve(data.len()).await?;
-        self.buffer(self.lock(), Some(offset), data, origin)
     }
 
     /// Adds a write to the dirty runs, for which the caller has reserved memory. Without an offset, it is placed at the known end.
@@ -279,6 +298,14 @@ impl BufferedFile {
         Ok(true)
     }
 
+    /// Like [`Self::flush_appends`], but leaves blocked appends in the buffer, so that the file can still be examined and removed.
+    pub async fn settle_appends(&self) -> Result<bool, Error> {
+        match self.flush_appends().await {
+            Err(Error::Engine(Cause::Blocked(_))) => Ok(false),
+            flushed => flushed,
+        }
+    }
+
     /// Stores all earlier writes except appends, without a timeout.
     async fn store_runs(self: &Arc<Self>) -> Result<(), Error> {
         let end = self.start_storing();
@@ -306,8 +333,8 @@ impl BufferedFile {
     }
 
     async fn wait_unless_stalled(&self, condition: impl Fn(&StoreProgress) -> bool) -> Result<(), Error> {
-        let progress = self.wait_for(|progress| condition(progress) || progress.stalled.is_some()).await;
-        match progress.stalled {
+        let progress = self.wait_for(|progress| condition(progress) || progress.obstacle().is_some()).await;
+        match progress.obstacle() {
             Some(cause) if !condition(&progress) => Err(cause.into()),
             _ => Ok(()),
         }
@@ -317,48 +344,16 @@ impl BufferedFile {
         self.context.dirty().entry(self.inode).or_insert_with(|| self.clone());
     }
 
-    /// Starts to store a batch. It is uploaded concurrently with others, and committed in its turn (invariant 2).
-    fn store(self: &Arc<Self>, frozen: FrozenBatch) {
-        let file = self.clone();
-        tokio::spawn(async move {
-            let options = {
-                let mut state = file.lock();
-                let clear_suid = std::mem::take(&mut state.clear_suid);
-                ContentOptions { mtime: state.written_at.map(Timestamp::from), clear_suid, durability: None }
-            };
-            let attempt = || file.store_once(&frozen.batch, frozen.session, None, options).boxed();
-            let committed = match &frozen.checkpoint {
-                Some(checkpoint) => file.store_journaled(&frozen, checkpoint, options).await,
-                None => file.context.uploader.retry(&*file, frozen.session, attempt).await,
-            };
-            file.finish_batch(&frozen, committed);
-        });
-    }
-
     fn commit_target(&self) -> CommitTarget {
         CommitTarget::of(&self.lock().attributes)
     }
 
-    async fn store_once(
-        &self,
-        batch: &Batch,
-        session: Option<SessionId>,
-        checkpoint: Option<&JournalCheckpoint>,
-        options: ContentOptions,
-    ) -> Result<Attributes, Error> {
-        let client = self.context.uploader.client(session);
-        let target = self.commit_target();
-        let prepared = {
-            let _slot = self.context.uploader.slot().await;
-            store::prepare(&client, target, batch, checkpoint.is_none()).await
-        };
-        self.wait_for(|progress| progress.next_batch == batch.id).await;
-        self.check()?;
-        store::commit(&self.writer(&client), target, prepared?, checkpoint, options).await
-    }
-
     /// Records a failure to store data. Callers get the first one (invariant 4); a lost lock does not fail the file for other writers.
     fn fail(&self, state: &mut FileState, error: &Error, session: Option<SessionId>) {
+        if error.cause() == Cause::Superseded {
+            return;
+        }
+        warn!(inode = %self.inode, %error, "written data could not be stored");
         if session.is_some() && error.has_code(Code::SessionExpired) {
             self.context.losses.add(self.inode, error);
         } else if state.failed.is_none() {
@@ -367,30 +362,10 @@ impl BufferedFile {
         }
     }
 
-    /// Releases a batch that was committed or permanently refused.
-    fn finish_batch(&self, FrozenBatch { batch, session, .. }: &FrozenBatch, committed: Result<Attributes, Error>) {
-        let freed = {
-            let mut state = self.lock();
-            match committed {
-                Ok(attributes) => {
-                    state.update_block_map(batch, &attributes);
-                    state.attributes = attributes;
-                }
-                Err(error) => {
-                    warn!(inode = %self.inode, bytes = batch.bytes(), %error, "written data could not be stored");
-                    self.fail(&mut state, &error, *session);
-                }
-            }
-            let freed = state.dirty.release(batch.id);
-            state.update_dirty_since();
-            freed
-        };
-        self.publish_progress(freed, |progress| progress.next_batch += 1);
-    }
-
     /// Releases the memory of data that was stored or discarded, and wakes the callers that wait for it.
     fn publish_progress(&self, freed: u64, advance: impl FnOnce(&mut StoreProgress)) {
         self.context.memory.release(freed);
+        self.record_blocked(None);
         // The cached size and times were estimates.
         self.context.cache.invalidate_attributes(self.inode);
         self.context.uploader.record_progress();
@@ -400,7 +375,7 @@ impl BufferedFile {
         }
         drop(dirty_files);
         self.progress.send_modify(|progress| {
-            progress.stalled = None;
+            progress.is_stalled = false;
             advance(progress);
         });
     }

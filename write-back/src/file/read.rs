@@ -12,8 +12,11 @@ use crate::actor::Actor;
 use crate::boxed;
 use crate::cache::Ticket;
 use crate::dirty;
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::state::BlockMap;
+
+/// The most block maps that one read tries. A new ticket does not prove that the map has changed.
+const MAX_READ_ATTEMPTS: usize = 4;
 
 impl BufferedFile {
     /// Records the result of an `open`: the ticket of the attributes, and the block map if it was fetched.
@@ -33,10 +36,19 @@ impl BufferedFile {
 
     /// Returns the `length` bytes at `offset`, or fewer at the end of the file.
     pub async fn read(&self, offset: u64, length: u32) -> Result<Bytes, Error> {
-        self.flush_appends().await?;
+        let has_blocked_appends = match self.flush_appends().await {
+            Err(Error::Engine(Cause::Blocked(_))) => true,
+            flushed => flushed.map(|_| false)?,
+        };
         let (pieces, is_covered, dirty_end) = {
             let (state, length) = (self.lock(), length.into());
-            (state.dirty.pieces(offset, length), state.dirty.covers(offset, length), state.dirty.end())
+            let mut pieces = state.dirty.pieces(offset, length);
+            let mut dirty_end = state.dirty.end();
+            if has_blocked_appends {
+                pieces.extend(state.appends.pieces(state.end_of_runs(), offset..offset.saturating_add(length)));
+                dirty_end = state.end_of_runs() + state.appends.bytes();
+            }
+            (pieces, state.dirty.covers(offset, length), dirty_end)
         };
         let stored = if is_covered { Bytes::new() } else { self.read_stored(offset, length).await? };
         let length = stored.len().max(dirty_end.saturating_sub(offset).min(length.into()) as usize);
@@ -53,7 +65,7 @@ impl BufferedFile {
     #[boxed]
     async fn read_stored(&self, offset: u64, length: u32) -> Result<Bytes, Error> {
         let mut map = self.block_map(false).await?;
-        loop {
+        for _ in 1..MAX_READ_ATTEMPTS {
             let error = match map.reader.bytes_at(offset, length as usize).await {
                 Ok(bytes) => return Ok(bytes),
                 Err(error) => error,
@@ -65,6 +77,7 @@ impl BufferedFile {
             }
             map = refreshed;
         }
+        Ok(map.reader.bytes_at(offset, length as usize).await?)
     }
 
     /// Sets the cached access time to the one that `access_time` returns for the attributes and the reader, if any.

@@ -30,7 +30,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 fn apply(file: &mut [u8; FILE], runs: &[(u64, Bytes)]) {
-    crate::dirty::overlay(runs, 0, file);
+    runs.iter().for_each(|(offset, data)| file[*offset as usize..][..data.len()].copy_from_slice(data));
 }
 
 /// A file whose bytes are the numbers of the writes that stored them. Positions in its journal count syncs.
@@ -122,7 +122,10 @@ proptest! {
         // The writer returns, and may crash after any batch.
         model.run(&Step::Freeze, 0);
         for (batch, writes, _) in &model.batches {
-            apply(&mut file, &writes.remainder(batch, model.durable as u64).runs);
+            for part in writes.remainder(batch, model.durable as u64) {
+                let RemainderPart::Runs(runs) = part else { panic!("nothing was appended") };
+                apply(&mut file, &runs);
+            }
             prop_assert!(model.has_synced_bytes(&file), "after batch {}: {file:?}", batch.id);
         }
         prop_assert_eq!(file, model.written);
@@ -141,8 +144,36 @@ fn remainder_omits_durable_records_and_separates_appends() {
     }
     let batch = dirty.freeze(0).expect("it is dirty");
     let remainder = ledger.freeze(batch.id).remainder(&batch, 1);
-    assert_eq!(remainder.runs, [(11, Bytes::from("c"))]);
-    assert_eq!(remainder.appends, [(Some(12), Bytes::from("bb")), (None, Bytes::from("dd"))]);
+    let runs = RemainderPart::Runs(vec![(11, "c".into())]);
+    assert_eq!(
+        remainder,
+        [runs, RemainderPart::Append(Some(12), "bb".into()), RemainderPart::Append(None, "dd".into())]
+    );
+}
+
+#[test]
+fn write_beyond_an_append_keeps_its_offset() {
+    let mut dirty = Dirty::default();
+    let mut ledger = JournalLedger::new(0);
+    for (offset, data, is_append) in [(10, "aa", true), (20, "bb", false), (22, "cc", true)] {
+        dirty.write(offset, data.as_bytes(), 100);
+        ledger.record_write(offset..offset + 2, is_append);
+    }
+    let batch = dirty.freeze(0).expect("it is dirty");
+    let remainder = ledger.freeze(batch.id).remainder(&batch, 0);
+    let runs = RemainderPart::Runs(vec![(20, "bb".into())]);
+    assert_eq!(remainder, [RemainderPart::Append(None, "aa".into()), runs, RemainderPart::Append(None, "cc".into())]);
+}
+
+#[test]
+fn no_record_is_appended_before_a_hole_is_committed() {
+    let mut ledger = JournalLedger::new(0);
+    ledger.record_hole();
+    assert_eq!(ledger.plan_sync(0), SyncPlan::Commit);
+    ledger.freeze(0);
+    ledger.record_write(0..1, false);
+    assert_eq!(ledger.plan_sync(0), SyncPlan::WaitFor(1));
+    assert!(matches!(ledger.plan_sync(1), SyncPlan::Append(_)));
 }
 
 #[test]

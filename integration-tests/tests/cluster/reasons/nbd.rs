@@ -26,7 +26,8 @@ impl NbdDisk {
         let mut steps = steps.split("; ");
         let path = steps.next().unwrap_or_default();
         let socket = cluster.root().join(format!("nbd{}", path.replace('/', "-")));
-        let server = Server::start(cluster.command().args(["nbd", path, "--listen"]).arg(&socket))?;
+        // The server waits for the end of a refusal until its timeout.
+        let server = Server::start(cluster.command().args(["nbd", path, "--timeout=4s", "--listen"]).arg(&socket))?;
         let mut stream = UnixStream::connect(socket)?;
         stream.set_read_timeout(Some(DEADLINE))?;
         stream.read_exact(&mut [0; 18])?;

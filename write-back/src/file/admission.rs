@@ -1,0 +1,117 @@
+//! The entry of new writes, which all interfaces share. A write is buffered, stored at once, or refused.
+//!
+//! Invariants:
+//! 1. While the cluster blocks the data of a file, new writes to it fail with that cause and leave nothing in memory.
+//! 2. A write that is stored at once has not been accepted. If it fails, nothing is kept, and the file has lost nothing.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use client::ContentOptions;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+
+use super::BufferedFile;
+use crate::actor::WriteOrigin;
+use crate::boxed;
+use crate::dirty::Batch;
+use crate::error::{Cause, Error};
+use crate::uploader::RetryPolicy;
+
+/// The way that a new write takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Admitted {
+    /// Its memory is reserved.
+    Buffered,
+    WriteThrough,
+}
+
+impl BufferedFile {
+    /// Buffers a write, unless the cluster is known to refuse it. Waits for memory, and until earlier appends are stored.
+    pub async fn write(self: &Arc<Self>, offset: u64, data: &Bytes, origin: WriteOrigin) -> Result<(), Error> {
+        self.flush_appends().await?;
+        match self.admit(data.len()).await? {
+            Admitted::Buffered => self.buffer(self.lock(), Some(offset), data, origin),
+            Admitted::WriteThrough => self.write_through(Some(offset), data, origin).await,
+        }
+    }
+
+    /// Buffers a write that its program regards as done, such as a page of a mapping, even while the file is blocked.
+    pub async fn write_accepted(self: &Arc<Self>, offset: u64, data: &Bytes, origin: WriteOrigin) -> Result<(), Error> {
+        self.flush_appends().await?;
+        self.context.reserve(data.len()).await?;
+        self.buffer(self.lock(), Some(offset), data, origin)
+    }
+
+    /// Stores all earlier writes and then this one (invariant 2). Without an offset, it is appended.
+    pub fn write_through<'a>(
+        self: &'a Arc<Self>,
+        offset: Option<u64>,
+        data: &'a Bytes,
+        origin: WriteOrigin,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        // Boxed, so that the future of every write stays small.
+        self.store_unaccepted(offset, data, origin).boxed()
+    }
+
+    async fn store_unaccepted(
+        self: &Arc<Self>,
+        offset: Option<u64>,
+        data: &Bytes,
+        origin: WriteOrigin,
+    ) -> Result<(), Error> {
+        self.flush().await?;
+        if data.is_empty() {
+            return Ok(());
+        }
+        let uploader = &self.context.uploader;
+        let options = ContentOptions { clear_suid: origin.clear_suid, ..ContentOptions::default() };
+        let storing = async {
+            let Some(offset) = offset else {
+                let length = self.commit_target().length;
+                return self.store_append(RetryPolicy::WhileTransient, origin.session, data, length, options).await;
+            };
+            let plan = self.plan(&Batch { runs: vec![(offset, data.clone())], ..Batch::default() }, None);
+            let attempt = || async { self.commit_plan(&mut *plan.lock().await, origin.session, None, options).await };
+            uploader.repeat(&**self, origin.session, RetryPolicy::WhileTransient, || attempt().boxed()).await
+        };
+        let stored = uploader.while_progressing(storing).await;
+        // A failed write may have been stored in part.
+        self.lock().invalidate_block_map();
+        self.context.cache.invalidate_attributes(self.inode);
+        self.lock().update_attributes(stored.inspect_err(|_| uploader.suspect_outage())??);
+        Ok(())
+    }
+
+    /// Decides the way of a write of `bytes` (invariant 1).
+    pub(super) async fn admit(&self, bytes: usize) -> Result<Admitted, Cause> {
+        let is_leased = {
+            let state = self.lock();
+            state.failed.map_or(Ok(state.attributes.writing), Err)?
+        };
+        if let Some(class) = self.progress.borrow().blocked {
+            return Err(Cause::Blocked(class));
+        }
+        // The commit fails unless the other writer has closed the file since.
+        if is_leased {
+            return Ok(Admitted::WriteThrough);
+        }
+        let bytes = u32::try_from(bytes).map_err(|_| Cause::TooLarge)?;
+        if self.context.memory.try_reserve(bytes) { Ok(Admitted::Buffered) } else { self.wait_for_memory(bytes).await }
+    }
+
+    #[boxed]
+    async fn wait_for_memory(&self, bytes: u32) -> Result<Admitted, Cause> {
+        let memory = &self.context.memory;
+        let waiting = async {
+            tokio::select! {
+                biased;
+                class = self.blocked() => Err(Cause::Blocked(class)),
+                () = memory.reserve(bytes) => Ok(Admitted::Buffered),
+                // The blocked data of other files must not stop this one.
+                () = memory.mostly_pinned() => Ok(Admitted::WriteThrough),
+            }
+        };
+        self.context.uploader.while_progressing(waiting).await?
+    }
+}

@@ -1,0 +1,127 @@
+//! Stores frozen batches. They are uploaded concurrently, and committed in their order.
+
+use std::sync::Arc;
+
+use client::{Attributes, ContentOptions};
+use futures::FutureExt as _;
+use tokio::sync::Mutex;
+use types::{SessionId, Timestamp};
+
+use super::BufferedFile;
+use crate::dirty::Batch;
+use crate::error::Error;
+use crate::plan::CommitPlan;
+use crate::state::{FrozenBatch, JournalCheckpoint};
+use crate::uploader::RetryPolicy;
+
+impl BufferedFile {
+    /// Starts to store a batch.
+    pub(super) fn store(self: &Arc<Self>, frozen: FrozenBatch) {
+        let file = self.clone();
+        tokio::spawn(async move {
+            let options = {
+                let mut state = file.lock();
+                let clear_suid = std::mem::take(&mut state.clear_suid);
+                ContentOptions { mtime: state.written_at.map(Timestamp::from), clear_suid, durability: None }
+            };
+            let committed = match &frozen.checkpoint {
+                Some(checkpoint) => file.store_journaled(&frozen, checkpoint, options).await,
+                None => file.store_batch(&frozen.batch, frozen.session, options).await,
+            };
+            file.finish_batch(&frozen, committed);
+        });
+    }
+
+    /// Stores a batch without a journal. Fails only for a final reason.
+    pub(super) async fn store_batch(
+        &self,
+        batch: &Batch,
+        session: Option<SessionId>,
+        options: ContentOptions,
+    ) -> Result<Attributes, Error> {
+        let plan = self.plan(batch, None);
+        let attempt = || self.store_once(batch.id, &plan, session, None, options).boxed();
+        self.context.uploader.retry(self, session, RetryPolicy::UntilFinal, attempt).await
+    }
+
+    /// Plans the commits of a batch. The mutex passes the plan from one attempt to the next.
+    pub(super) fn plan(&self, batch: &Batch, checkpoint: Option<&JournalCheckpoint>) -> Mutex<CommitPlan> {
+        let inline_max = checkpoint.is_none().then(|| self.context.client.defaults().inline_max.get());
+        Mutex::new(CommitPlan::new(batch, self.commit_target(), inline_max))
+    }
+
+    /// Makes one attempt to store the rest of the batch `id`, after the earlier batches have ended.
+    pub(super) async fn store_once(
+        &self,
+        id: u64,
+        plan: &Mutex<CommitPlan>,
+        session: Option<SessionId>,
+        checkpoint: Option<&JournalCheckpoint>,
+        options: ContentOptions,
+    ) -> Result<Attributes, Error> {
+        let mut plan = plan.lock().await;
+        let turn = || self.wait_for(|progress| progress.next_batch == id);
+        let early_upload = tokio::select! {
+            biased;
+            _ = turn() => None,
+            permit = self.context.uploader.early_upload(plan.upload_size()) => Some(permit),
+        };
+        if let Some(_permit) = early_upload {
+            // An error would be outdated when the turn comes, so the upload is repeated then.
+            drop(self.upload(&mut plan, session).await);
+            turn().await;
+        }
+        self.check_still_wanted().await?;
+        self.commit_plan(&mut plan, session, checkpoint, options).await
+    }
+
+    pub(super) async fn commit_plan(
+        &self,
+        plan: &mut CommitPlan,
+        session: Option<SessionId>,
+        checkpoint: Option<&JournalCheckpoint>,
+        options: ContentOptions,
+    ) -> Result<Attributes, Error> {
+        let uploader = &self.context.uploader;
+        loop {
+            self.upload(plan, session).await?;
+            if let Some(attributes) =
+                plan.commit_next(&self.writer(&uploader.client(session)), checkpoint, options).await?
+            {
+                self.lock().last_commit = attributes.ctime;
+                return Ok(attributes);
+            }
+            uploader.record_progress();
+        }
+    }
+
+    async fn upload(&self, plan: &mut CommitPlan, session: Option<SessionId>) -> Result<(), Error> {
+        if !plan.needs_upload() {
+            return Ok(());
+        }
+        let _slot = self.context.uploader.slot().await;
+        plan.upload(&self.context.uploader.client(session)).await
+    }
+
+    /// Releases a batch that was committed or discarded.
+    fn finish_batch(&self, FrozenBatch { batch, session, .. }: &FrozenBatch, committed: Result<Attributes, Error>) {
+        let freed = {
+            let mut state = self.lock();
+            match committed {
+                Ok(attributes) => {
+                    state.update_block_map(batch, &attributes);
+                    state.attributes = attributes;
+                }
+                Err(error) => {
+                    // A part of the batch may have been committed.
+                    state.invalidate_block_map();
+                    self.fail(&mut state, &error, *session);
+                }
+            }
+            let freed = state.dirty.release(batch.id);
+            state.update_dirty_since();
+            freed
+        };
+        self.publish_progress(freed, |progress| progress.next_batch += 1);
+    }
+}

@@ -1,0 +1,82 @@
+//! A file whose data the cluster does not take at the moment. The data is kept, but must not stand in the way of freeing space.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tracing::{info, warn};
+use types::{Code, ErrorClass, ErrorKind};
+
+use super::BufferedFile;
+use crate::error::{Cause, Error};
+
+/// The time between two checks whether a blocked file still has a name.
+const REMOVAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+impl BufferedFile {
+    /// Records the refusal that blocks the file, or its end.
+    pub(super) fn record_blocked(&self, class: Option<ErrorClass>) {
+        if class.is_none() && self.progress.borrow().blocked.is_none() {
+            return;
+        }
+        let mut state = self.lock();
+        let bytes = if class.is_some() { state.dirty.bytes() + state.appends.bytes() } else { 0 };
+        self.context.memory.repin(std::mem::replace(&mut state.pinned_bytes, bytes), bytes);
+        if !self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.blocked, class) != class) {
+            return;
+        }
+        match class.map(Cause::Blocked) {
+            Some(cause) => {
+                warn!(inode = %self.inode, bytes, %cause, "written data is kept in memory; new writes are refused")
+            }
+            None => info!(inode = %self.inode, "writes are accepted again"),
+        }
+    }
+
+    /// Resolves with the refusal while the file is blocked.
+    pub(super) async fn blocked(&self) -> ErrorClass {
+        self.wait_for(|progress| progress.blocked.is_some()).await.blocked.expect("that was the condition")
+    }
+
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.progress.borrow().blocked.is_some()
+    }
+
+    pub(super) fn lacks_space(&self) -> bool {
+        self.progress.borrow().blocked.is_some_and(|class| class.code().kind() == ErrorKind::Full)
+    }
+
+    /// Resolves when the file is blocked and has no name. A caller that keeps it alive only for its dirty data can then release it.
+    pub async fn removed_while_blocked(&self) {
+        loop {
+            self.blocked().await;
+            if self.writer(&self.context.client).lstat(self.inode).await.is_ok_and(|found| found.links == 0) {
+                return;
+            }
+            tokio::time::sleep(REMOVAL_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Discards all dirty data without recording a loss. The caller must then empty the file.
+    pub(super) async fn discard(self: &Arc<Self>) -> Result<(), Error> {
+        self.lock().is_discarding = true;
+        let ended = self.context.uploader.while_progressing(self.wait_until_stored()).await;
+        self.lock().is_discarding = false;
+        Ok(ended?)
+    }
+
+    /// Fails if dirty data is not to be stored any more. It precedes each attempt.
+    pub(super) async fn check_still_wanted(&self) -> Result<(), Error> {
+        self.check()?;
+        if self.lock().is_discarding {
+            return Err(Cause::Superseded.into());
+        }
+        // In a full cluster the upload fails, so no commit finds that the file is gone.
+        if self.lacks_space()
+            && let Err(error) = self.writer(&self.context.client).lstat(self.inode).await
+            && error.code() == Code::NotFound
+        {
+            return Err(error.into());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,95 @@
+//! Decides whether accepted data is kept after a failed attempt to store it. See `docs/decisions/0101-accepted-writes-are-kept.md`.
+
+use types::{Code, ErrorClass, Reason};
+
+/// The consequence of an error for the data that was to be stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// The cluster recovers by itself. The data is kept, and callers wait.
+    Transient,
+    /// The cause lasts until an operator or another client acts. The data is kept, and callers get the error.
+    Blocked,
+    /// The writer is fenced, its rights are withdrawn, or the file is sealed or gone. The data is discarded.
+    Final,
+}
+
+impl Verdict {
+    /// Returns the verdict on an error. The match has no default, so that a new code needs a decision.
+    pub(crate) fn of(class: ErrorClass) -> Self {
+        match class.code() {
+            Code::NotPermitted if class.reason() == Some(Reason::SafeMode) => Self::Blocked,
+
+            Code::SessionExpired
+            | Code::LeaseLost
+            | Code::Denied
+            | Code::NotPermitted
+            | Code::NotFound
+            | Code::IsDirectory => Self::Final,
+
+            Code::NotLeader
+            | Code::Busy
+            | Code::Unknown
+            | Code::TimedOut
+            | Code::Io
+            | Code::Interrupted
+            | Code::Corrupt
+            | Code::NoSuchBlock
+            | Code::StaleGeneration
+            | Code::TokenExpired
+            | Code::StoredOtherwise
+            | Code::SourceChanged => Self::Transient,
+            // Commits are split to fit, so the session holds too many uncommitted blocks at the moment.
+            Code::TooLarge => Self::Transient,
+
+            Code::NoDatanodes | Code::NoSpace | Code::QuotaExceeded | Code::LeaseHeld => Self::Blocked,
+            // No commit should get these. An upgrade or a change of the configuration may end them.
+            Code::InvalidArgument
+            | Code::Incompatible
+            | Code::NotSupported
+            | Code::BadSequence
+            | Code::NameTooLong
+            | Code::NotDirectory
+            | Code::Exists
+            | Code::NotEmpty
+            | Code::Cycle
+            | Code::NoAttribute
+            | Code::LockConflict
+            | Code::Deadlock
+            | Code::NoLocks
+            | Code::TooManyOpen
+            | Code::PreconditionFailed
+            | Code::NoSuchBucket
+            | Code::SymbolicLink
+            | Code::TooManyLinks
+            | Code::NoSuchUpload
+            | Code::NoSuchPart => Self::Blocked,
+        }
+    }
+}
+
+/// Returns whether a request that failed with this error may succeed later.
+pub fn is_temporary(error: &client::Error) -> bool {
+    Verdict::of(error.class()) != Verdict::Final
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `Reason` cannot be matched exhaustively outside its crate, and a new one inherits the verdict of its code.
+    #[test]
+    fn only_reviewed_reasons_discard_data() {
+        let reviewed = [
+            Reason::ReadOnlySnapshot,
+            Reason::NotOwner,
+            Reason::NotSuperuser,
+            Reason::StickyDirectory,
+            Reason::SnapshotsNotAllowed,
+            Reason::ImmutableVersion,
+            Reason::ObjectLocked,
+        ];
+        for reason in Reason::ALL {
+            assert_eq!(Verdict::of((*reason).into()) == Verdict::Final, reviewed.contains(reason), "{reason:?}");
+        }
+    }
+}
