@@ -1,5 +1,6 @@
 """Writers that stay open across other steps."""
 
+import errno
 import os
 from dataclasses import dataclass
 
@@ -247,6 +248,12 @@ class Writers(Feature):
     def excuses(self, step: Step, error: OSError) -> bool:
         """An interface may refuse a file that is being written."""
         return any(file.model and not file.is_fenced and file.is_touched_by(step.operation.paths(), self.trial.tree) for file in self.files.values())
+
+    def excuses_writer(self, step: Step, error: OSError) -> bool:
+        """A descriptor cannot write while another client holds the lease."""
+        inodes = {file.inode for file in self.files.values() if file.step is step}
+        holders = [file for file in self.files.values() if file.step is not step and file.writer.visibility == Visibility.EVENTUALLY]
+        return error.errno == errno.EBUSY and any(file.inode in inodes and not file.is_fenced for file in holders)
 
     def settle(self, actual: Tree) -> None:
         for file in self.files.values():
