@@ -31,3 +31,17 @@ async fn copies_are_added_and_taken_away_and_the_bytes_stay() -> Result<()> {
     check_content(&mut client.open(&path).await?, Pattern(7), (BLOCKS * PIECE) as u64).await?;
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repair_adds_the_replicas_that_exceed_a_pipeline() -> Result<()> {
+    const WANTED: u8 = 17;
+    let options = Options { namenodes: 1, datanodes: WANTED.into(), ..Options::default() };
+    let cluster = Cluster::start(options.fast_repair()).await?;
+    let client = cluster.client().await?;
+    let path = Path::parse(b"/f")?;
+    let options = CreateOptions { replication: Some(WANTED), ..CreateOptions::default() };
+    client.put(&path, Pattern(7).bytes(0, PIECE), options).await?;
+    until("each datanode has a replica", async || Ok(replicas(&cluster)? == usize::from(WANTED))).await?;
+    check_content(&mut client.open(&path).await?, Pattern(7), PIECE as u64).await?;
+    cluster.finish(&[]).await
+}

@@ -29,6 +29,9 @@ pub(crate) struct PlacementRequest<'a> {
     pub(crate) seed: u64,
 }
 
+/// The longest pipeline that clients and datanodes accept. Repair adds the other replicas of a block that wants more.
+const MAX_PIPELINE: u8 = 16;
+
 /// Too few targets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -53,6 +56,7 @@ impl Datanodes {
     /// Returns targets for a new block, best first: as many as requested, or fewer down to the least. Unstable and suspect datanodes and stalled
     /// volumes are chosen only if there would be too few without them.
     pub(crate) fn targets(&self, request: &PlacementRequest<'_>) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
+        let request = &PlacementRequest { replicas: request.replicas.min(MAX_PIPELINE), ..*request };
         self.place(request, Liveness::Held).or_else(|_| self.place(request, Liveness::Suspect))
     }
 

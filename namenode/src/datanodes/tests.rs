@@ -289,3 +289,12 @@ fn running_datanodes_form_a_ring_of_neighbors() {
     assert!(datanodes.hear(heartbeat(3, 500)) && datanodes.hear(heartbeat(4, 0)));
     assert_eq!([1, 3, 4].map(neighbor), [3, 4, 1].map(|node| Some(row(node).transfer)));
 }
+
+#[test]
+fn pipeline_has_at_most_16_targets() {
+    let datanodes = datanodes(&Settings::default());
+    datanodes.load((1..=40).map(row).collect());
+    assert!((1..=40).all(|node| datanodes.hear(heartbeat(node, 500))));
+    let lengths = [16, 17, 32].map(|replicas| datanodes.targets(&wish(replicas, &[])).map(|targets| targets.len()));
+    assert_eq!(lengths, [Ok(16), Ok(16), Ok(16)]);
+}
