@@ -291,3 +291,24 @@ pub(crate) fn block_done(
         replicas: replicas.iter().map(|storage| storage.as_bytes().to_vec()).collect(),
     }
 }
+
+/// The most datanodes that one request can exclude.
+const MAX_EXCLUDED: usize = 64;
+
+/// Returns the datanodes to exclude from a new block. Of too many, it returns the last ones, which have failed most recently.
+pub(crate) fn excluded(nodes: impl ExactSizeIterator<Item = NodeId>) -> Vec<u64> {
+    let surplus = nodes.len().saturating_sub(MAX_EXCLUDED);
+    nodes.skip(surplus).map(NodeId::get).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn request_excludes_the_latest_failures() {
+        let sent = |count: u32| excluded((0..count).map(|node| NodeId::new(node.into())));
+        assert_eq!(sent(2), [0, 1]);
+        assert_eq!(sent(70), Vec::from_iter(6..70));
+    }
+}

@@ -446,7 +446,7 @@ impl FileTask {
             let add = v1::AddBlock {
                 inode: self.facts.inode.get(),
                 previous: self.previous.clone(),
-                exclude: self.excluded.iter().map(|(node, _)| node.get()).collect(),
+                exclude: wire::excluded(self.excluded.iter().map(|(node, _)| *node)),
                 client_host: self.client.0.config.host.clone(),
             };
             match self.call(Op::AddBlock(add)).await {

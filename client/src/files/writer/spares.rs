@@ -199,7 +199,7 @@ pub(super) async fn allocate_one(client: &Client, exclude: &[NodeId]) -> Result<
 /// Asks for blocks. A leader that has just begun may not have heard of the datanodes yet.
 async fn allocate(client: &Client, count: usize, copies: Copies, exclude: &[NodeId]) -> Result<Vec<Spare>, Fault> {
     let deadline = Instant::now() + TARGETS_WITHIN;
-    let mut exclude: Vec<u64> = exclude.iter().map(|node| node.get()).collect();
+    let mut exclude = wire::excluded(exclude.iter().copied());
     loop {
         match request(client, count, copies, &exclude).await {
             Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
