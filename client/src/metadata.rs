@@ -294,6 +294,12 @@ impl Metadata {
         self.open_session.clone().wait_for(|open| *open != Some(session)).await.map(drop).ok();
     }
 
+    /// Fails with [`Fault::SessionLost`] if a session has ended, and otherwise restarts its timeout.
+    pub(crate) async fn confirm_session(&self, session: SessionId) -> Result<(), Fault> {
+        let nothing = v1::op::Kind::CloseHandles(v1::CloseHandles { closed: Vec::new() });
+        self.call(nothing, Scope::Lease(session)).await.map(drop)
+    }
+
     /// The address of the leader, while connected to it.
     pub(crate) fn leader(&self) -> Option<String> {
         self.leader.borrow().clone()

@@ -22,6 +22,9 @@ use cluster::{Act, Datanode, Namenode, Peer, config, content, damage_once, done,
 
 const BLOCK: u64 = 4 << 20;
 
+/// If all hops are lost at this length, the session has ended, too.
+const SESSION_ENDS: u64 = 1;
+
 /// What the chain does, seen from its first hop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
@@ -221,6 +224,7 @@ impl Cluster {
             }
             Op::Complete(_) | Op::PutInline(_) | Op::PutBlocks(_) => Act::Answer(Answer::Attributes(file(1))),
             Op::Extend(_) | Op::AbandonBlock(_) | Op::Abandon(_) | Op::ReleaseBlocks(_) => done(),
+            Op::CloseHandles(_) if fate == Fate::LoseAll(SESSION_ENDS) => Act::Refuse(Code::SessionExpired),
             _ => Act::Refuse(Code::NotSupported),
         })
         .await;
@@ -451,6 +455,13 @@ async fn an_append_waits_for_a_recovery() {
     writer.abort().await.expect("aborted");
     let ops = cluster.ops();
     assert_eq!(ops.iter().filter(|op| matches!(op, Op::Append(_))).count(), 3, "{ops:?}");
+}
+
+#[tokio::test]
+async fn ended_session_is_reported_instead_of_its_lost_pipeline() {
+    let cluster = Cluster::start(Fate::LoseAll(SESSION_ENDS)).await;
+    let error = cluster.stream(&content(100_000)).await.expect_err("the session has ended");
+    assert_eq!(error.code(), Code::SessionExpired, "{error}");
 }
 
 #[tokio::test]

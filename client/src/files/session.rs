@@ -80,9 +80,8 @@ impl Client {
     ///
     /// - [`Code::SessionExpired`] if the session has ended, which also released its locks.
     pub async fn confirm_session(&self, session: SessionId) -> Result<(), Error> {
-        let op = Op::CloseHandles(v1::CloseHandles { closed: Vec::new() });
-        let confirmed = self.0.metadata.call(op, Scope::Lease(session)).await;
-        confirmed.map(drop).map_err(|fault| Error::new("confirm", format_args!("session {session}"), fault))
+        let confirmed = self.0.metadata.confirm_session(session).await;
+        confirmed.map_err(|fault| Error::new("confirm", format_args!("session {session}"), fault))
     }
 
     /// Waits until this client has a session and returns its id, or `None` if the client is closed.

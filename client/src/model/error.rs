@@ -163,7 +163,9 @@ pub(crate) enum Fault {
     Configuration(String),
     #[error("this client is closed; connect again")]
     Closed,
-    #[error("the session has ended, so this writer has lost its lease; write the file again")]
+    #[error(
+        "the session has ended, as it does after `session_timeout` without contact, so this writer has lost its lease; write the file again"
+    )]
     SessionLost,
     #[error(
         "the session ended before the reply arrived, so the outcome is unknown; check the result and retry if needed"

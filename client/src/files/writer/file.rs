@@ -38,6 +38,9 @@ pub(super) const SETUPS: usize = 8;
 /// many, and chooses others.
 const SETUPS_WITHIN: Duration = Duration::from_secs(15);
 
+/// The longest wait for the leader to confirm the session of a writer that has failed.
+const SESSION_CHECK: Duration = Duration::from_secs(5);
+
 /// The longest time for which a relayed stream leaves a flushed length uncommitted.
 const COMMIT_DELAY: Duration = Duration::from_secs(1);
 
@@ -188,12 +191,24 @@ impl FileTask {
             }
             Ok(None) => {}
             Err(failed) => {
-                fault.set(failed).expect("a task fails once");
+                fault.set(self.root_cause(failed).await).expect("a task fails once");
                 // The handle learns of it now, not after the cleaning up.
                 drop(commands);
                 self.give_up().await;
             }
         }
+    }
+
+    /// Reports an ended session instead of a lost pipeline, because datanodes drop the connections of a writer that was silent that long.
+    async fn root_cause(&mut self, fault: Fault) -> Fault {
+        if matches!(fault, Fault::PipelineLost { .. }) {
+            let confirmed =
+                tokio::time::timeout(SESSION_CHECK, self.client.0.metadata.confirm_session(self.facts.session)).await;
+            if matches!(confirmed, Ok(Err(Fault::SessionLost))) {
+                return Fault::SessionLost;
+            }
+        }
+        fault
     }
 
     /// True: closed. False: to be given up.
