@@ -44,6 +44,7 @@ mod name_resolution;
 mod name_service;
 mod network;
 mod object_store;
+mod older_objects;
 mod permissions;
 mod policies;
 mod power_loss;

@@ -45,7 +45,7 @@ impl Operation for CreateBucket {
             }
             Some(_) => return Err(Error::NotDirectory { place: path::show(place) }.into()),
         };
-        let bucket = BucketRow { inode: row.inode, created: txn.now, layout: BucketLayout::Tree };
+        let bucket = BucketRow { inode: row.inode, created: txn.now, layout: BucketLayout::Tree, sealing: None };
         txn.put(key::bucket(name), &bucket);
         let directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
         Ok(Reply::Attributes { attributes: row.attributes(Some(&directory)) })

@@ -76,7 +76,7 @@ impl Operation for OpenHandle {
             }
             (None, None) => return Err(Error::NotFound { place: path::show(place) }.into()),
         };
-        handles::open(txn, session, row.inode)?;
+        handles::open(txn, session, row.inode, self.rights.write)?;
         Ok(Reply::Attributes { attributes: row.attributes(None) })
     }
 }

@@ -6,6 +6,7 @@ use crate::model::{
     AuditSubject, AuditedOperation, DirectoryProtection, DirectoryRow, Outcome, Reply, Rows, VersionError, View, key,
 };
 use crate::rules::transaction::Transaction;
+use crate::rules::versions::sealing;
 use crate::rules::{accounting, bucket, versions};
 
 /// Enables or suspends the versioning of a bucket, or configures its object lock. Requires its owner.
@@ -24,7 +25,8 @@ impl Operation for SetVersioning {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let name = self.bucket.clone();
-        let inode = bucket::open(&txn.rows, txn.caller, &name)?.inode;
+        let bucket = bucket::open(&txn.rows, txn.caller, &name)?;
+        let inode = bucket.inode;
         versions::check_bucket_owner(&txn.rows, txn.caller, inode, &name)?;
         let mut row: DirectoryRow = txn.rows.need(&key::directory(inode))?;
         let protection = row.protection();
@@ -50,6 +52,9 @@ impl Operation for SetVersioning {
         if protection.versioning.is_none() {
             *txn.system.versioned_buckets.get_or_insert(0) += 1;
             accounting::account_guarded(txn, inode, 1)?;
+        }
+        if self.versioning == Versioning::Enabled && protection.versioning != Some(Versioning::Enabled) {
+            sealing::begin(txn, &self.bucket, bucket)?;
         }
         Ok(Reply::Done)
     }

@@ -1,7 +1,7 @@
 //! Buckets, their settings, and conditions on objects.
 
 use minicbor::{Decode, Encode};
-use types::{InodeId, Timestamp};
+use types::{ClusterLevel, InodeId, Timestamp};
 
 /// The record of a bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -13,6 +13,25 @@ pub struct BucketRow {
     pub created: Timestamp,
     #[n(2)]
     pub layout: BucketLayout,
+    /// Set while objects from before versioning remain to be sealed.
+    #[n(3)]
+    pub sealing: Option<SealingProgress>,
+}
+
+/// The position of the walk that turns the objects from before versioning into versions.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct SealingProgress {
+    /// Files from this number on were created after versioning was enabled.
+    #[n(0)]
+    pub next_inode: InodeId,
+    /// The last key that was visited.
+    #[n(1)]
+    #[cbor(with = "minicbor::bytes")]
+    pub after: Vec<u8>,
+}
+
+impl SealingProgress {
+    pub(crate) const SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 
 /// How keys stand for inodes.

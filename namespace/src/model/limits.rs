@@ -99,5 +99,7 @@ pub(crate) const MAX_SCHEDULES: usize = 8;
 pub(crate) const MIN_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
 /// Versions and uploads that one command expires.
 pub(crate) const MAX_EXPIRED: usize = 256;
+/// Objects that one command turns into versions. Tests meet it early.
+pub(crate) const MAX_SEALED: usize = if cfg!(test) { 3 } else { 1000 };
 /// Write journals of all sessions. A snapshot examines each of them.
 pub(crate) const MAX_JOURNALS: u64 = 4096;

@@ -62,7 +62,7 @@ pub(crate) use block::{
     BlockLocation, BlockRequirements, BlockRow, BlockState, ExtentRow, LeaseRow, LocatedBlock, PreservedExtents,
     ShortBlock,
 };
-pub(crate) use bucket::{BucketLayout, BucketRow, BucketSetting, Condition};
+pub(crate) use bucket::{BucketLayout, BucketRow, BucketSetting, Condition, SealingProgress};
 pub(crate) use delegation::{Delegation, DelegationRow, Grant, HolderRow, InodeRange, Reservation};
 pub(crate) use directory::{DirectoryProtection, DirectoryRow, LinkRow};
 pub(crate) use directory_policy::{DirectoryPolicy, DirectorySetting, EffectivePolicy, InheritedPolicy, IntendedPath};

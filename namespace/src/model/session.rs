@@ -1,7 +1,7 @@
 //! Clients, what they hold, and what they were answered.
 
 use minicbor::{Decode, Encode};
-use types::{Sequence, Timestamp};
+use types::{ClusterLevel, Sequence, Timestamp};
 
 use crate::model::error::Error;
 use crate::model::identity::SessionOwner;
@@ -37,6 +37,13 @@ pub(crate) struct SessionRow {
 pub(crate) struct HandlesRow {
     #[n(0)]
     pub(crate) count: u32,
+    /// Set, and never `false`, once one of these handles was opened for writing.
+    #[n(1)]
+    pub(crate) is_writable: Option<bool>,
+}
+
+impl HandlesRow {
+    pub(crate) const WRITABLE_SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 
 /// The answer of an operation, kept for retries.

@@ -13,10 +13,15 @@ use crate::rules::transaction::Transaction;
 use crate::rules::{garbage, writer, xattr};
 
 /// One more handle of a session.
-pub(crate) fn open<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, inode: InodeId) -> Outcome<()> {
+pub(crate) fn open<V: View>(
+    txn: &mut Transaction<'_, V>,
+    session: SessionId,
+    inode: InodeId,
+    for_writing: bool,
+) -> Outcome<()> {
     let key = key::handle(inode, session);
-    let count = match txn.rows.row::<HandlesRow>(&key)? {
-        Some(row) => row.count,
+    let HandlesRow { count, is_writable } = match txn.rows.row(&key)? {
+        Some(row) => row,
         None => {
             let mut row: SessionRow = txn.rows.need(&key::session(session))?;
             if row.open_files >= MAX_HANDLES_OF_SESSION {
@@ -25,13 +30,14 @@ pub(crate) fn open<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, in
             row.open_files += 1;
             txn.put(key::session(session), &row);
             txn.mark(key::opened_inode(session, inode));
-            0
+            HandlesRow { count: 0, is_writable: None }
         }
     };
     if count >= MAX_HANDLES_OF_INODE {
         return Err(Error::TooManyOpen { session, limit: MAX_HANDLES_OF_INODE }.into());
     }
-    txn.put(key, &HandlesRow { count: count + 1 });
+    let is_writable = is_writable.or((for_writing && txn.level() >= HandlesRow::WRITABLE_SINCE).then_some(true));
+    txn.put(key, &HandlesRow { count: count + 1, is_writable });
     Ok(())
 }
 
@@ -42,8 +48,8 @@ pub(crate) fn close<V: View>(
     ClosedHandles { inode, count }: ClosedHandles,
 ) -> Outcome<()> {
     let key = key::handle(inode, session);
-    let held = txn.rows.row::<HandlesRow>(&key)?.map_or(0, |row| row.count);
-    match held.checked_sub(count) {
+    let held = txn.rows.row(&key)?.unwrap_or(HandlesRow { count: 0, is_writable: None });
+    match held.count.checked_sub(count) {
         None => Err(Error::NotOpen { session, inode }.into()),
         Some(0) => {
             let mut row: SessionRow = txn.rows.need(&key::session(session))?;
@@ -52,7 +58,7 @@ pub(crate) fn close<V: View>(
             Ok(forget(txn, session, inode)?)
         }
         Some(left) => {
-            txn.put(key, &HandlesRow { count: left });
+            txn.put(key, &HandlesRow { count: left, ..held });
             Ok(())
         }
     }

@@ -27,6 +27,7 @@ pub mod key_listing;
 pub(crate) mod locks;
 pub(crate) mod named_writers;
 pub(crate) mod names;
+pub(crate) mod open_for_writing;
 pub(crate) mod pending;
 pub(crate) mod protection;
 pub(crate) mod quota;

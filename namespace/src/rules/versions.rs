@@ -10,6 +10,7 @@ pub(crate) mod changes;
 pub(crate) mod lifecycle;
 pub(crate) mod listing;
 pub(crate) mod lock;
+pub(crate) mod sealing;
 mod transition;
 
 use types::versioning::{ObjectLock, Versioning};

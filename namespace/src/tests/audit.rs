@@ -316,6 +316,7 @@ fn steps() -> Vec<(Command, &'static str)> {
         (CommitStripes::default().into(), "CommitStripes"),
         (MoveColumn { stripe, from: location(1), to: location(2) }.into(), "MoveColumn"),
         (TrimStripe { stripe, homes: Vec::new(), blocks: Vec::new() }.into(), "TrimStripe"),
+        (SealObjects { bucket: text("b") }.into(), "SealObjects b:"),
         (ExpireTrash { limit: 1 }.into(), "ExpireTrash"),
         (ExpireUpload { directory: INODE, key: b"k".to_vec(), id: INODE }.into(), "ExpireUpload"),
     ]

@@ -14,6 +14,7 @@ mod node_keys;
 pub(super) mod recovery;
 pub(super) mod repair;
 mod replicas;
+mod sealing;
 mod sessions;
 mod snapshots;
 mod stripe_scrub;
@@ -98,6 +99,7 @@ pub(super) fn all(now: Instant, settings: &Settings) -> Vec<Box<dyn Task>> {
         Box::new(coding::Coding::new(now + settings.coding.coding_interval)),
         Box::new(ttl::Ttl::new(now)),
         Box::new(lifecycle::Lifecycle::new(now)),
+        Box::new(sealing::Sealing::new(look)),
         Box::new(snapshots::SnapshotSchedules::new(look)),
         Box::new(trash::Trash { look, pending: false }),
         Box::new(garbage::Garbage { look, pending: true }),

@@ -130,6 +130,14 @@ pub(crate) fn inode_of_session(key: &[u8]) -> Result<InodeId, ViewError> {
     reader.end(inode)
 }
 
+/// Returns the session in the key of a handle.
+pub(crate) fn session_of_handle(key: &[u8]) -> Result<SessionId, ViewError> {
+    let mut reader = Reader::new(key);
+    reader.u64()?;
+    let session = SessionId::new(reader.u64()?);
+    reader.end(session)
+}
+
 /// The block in the key of one that was allocated in advance.
 pub(crate) fn pending_block(key: &[u8]) -> Result<BlockId, ViewError> {
     let mut reader = Reader::new(key);

@@ -13,7 +13,7 @@ use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions, StoredVersion, lock, noncurrent_slot};
-use crate::rules::{names, protection, trash, tree, upload, xattr};
+use crate::rules::{names, open_for_writing, protection, trash, tree, upload, xattr};
 
 /// Returns the versioning of a bucket. Without versioned buckets in the cluster it reads nothing.
 pub(crate) fn versioning_of<V: View>(
@@ -293,11 +293,10 @@ pub(super) fn check_own<V: View>(
     Ok(())
 }
 
-/// Refuses a file that has a writer.
+/// Refuses a file that is open for writing.
 pub(super) fn check_closed<V: View>(txn: &Transaction<'_, V>, row: &InodeRow, key: &Key) -> Outcome<()> {
-    let is_written = matches!(&row.body, Body::File(file) if file.writing);
-    match if is_written { txn.rows.lease(row.inode)? } else { None } {
-        Some(lease) => Err(Error::LeaseHeld { place: key.show(), holder: lease.session, soft_limit: None }.into()),
+    match open_for_writing::by(&txn.rows, row)? {
+        Some(holder) => Err(Error::LeaseHeld { place: key.show(), holder, soft_limit: None }.into()),
         None => Ok(()),
     }
 }

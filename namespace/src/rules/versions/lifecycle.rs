@@ -19,7 +19,7 @@ use crate::rules::transaction::Transaction;
 use crate::rules::versions::listing::{self, VersionItem};
 use crate::rules::versions::transition::DueTransition;
 use crate::rules::versions::{KeyVersions, StoredVersion, changes, lock};
-use crate::rules::{upload, xattr};
+use crate::rules::{open_for_writing, upload, xattr};
 
 /// Uploads in one step of a walk. Each can have 10,000 parts, which the command frees.
 const UPLOAD_PAGE: usize = 8;
@@ -51,7 +51,7 @@ impl BucketRules {
         let (mut length, mut tags) = (0, Vec::new());
         if let Some((_, row)) = &found.file {
             let attributes = row.attributes(view.directory_of(row)?.as_ref());
-            if attributes.writing || attributes.usage.is_some_and(|usage| usage.entries > 0) {
+            if open_for_writing::by(view, row)?.is_some() || attributes.usage.is_some_and(|usage| usage.entries > 0) {
                 return Ok(None);
             }
             length = attributes.length.get();

@@ -1,3 +1,5 @@
+mod older_files;
+
 use types::lifecycle::{Expiration, LifecycleRule, NoncurrentExpiration};
 use types::versioning::{DAY, DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod, Versioning};
 use types::{ClusterLevel, Timestamp, VersionId};
@@ -16,8 +18,12 @@ fn bucket() -> String {
 }
 
 fn with_bucket(states: &[Versioning]) -> Cluster {
+    with_bucket_at(ClusterLevel::HIGHEST, states)
+}
+
+fn with_bucket_at(level: ClusterLevel, states: &[Versioning]) -> Cluster {
     let mut cluster = Cluster::formatted();
-    cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
+    cluster.run(SetLevel { level }).expect("raised");
     cluster
         .run(CreateBucket { bucket: bucket(), place: at("/b"), ownership: Ownership { mode: 0o777, ..OWNER } })
         .expect("created");

@@ -1,0 +1,26 @@
+//! The definition of "open for writing": a file has a lease, a write journal, or a handle that was opened for writing.
+
+use types::SessionId;
+
+use crate::model::{Body, HandlesRow, InodeRow, Rows, View, ViewError, codec, key};
+use crate::rules::journals;
+
+/// Returns a session that has a file open for writing. Below level 4, only a lease counts.
+pub(crate) fn by(view: &impl View, row: &InodeRow) -> Result<Option<SessionId>, ViewError> {
+    let Body::File(file) = &row.body else { return Ok(None) };
+    if file.writing {
+        return Ok(view.lease(row.inode)?.map(|lease| lease.session));
+    }
+    if view.system()?.is_none_or(|system| system.level < HandlesRow::WRITABLE_SINCE) {
+        return Ok(None);
+    }
+    if let Some(journal) = journals::journal_of(view, row.inode)? {
+        return Ok(Some(journal.session));
+    }
+    for (key, value) in view.page(&key::handles(row.inode), usize::MAX)? {
+        if codec::decode::<HandlesRow>(&key, &value)?.is_writable.is_some() {
+            return key::session_of_handle(&key).map(Some);
+        }
+    }
+    Ok(None)
+}
