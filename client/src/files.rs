@@ -2,6 +2,8 @@
 
 pub(crate) mod acl;
 pub(crate) mod content;
+pub(crate) mod content_handle;
+pub(crate) mod copy;
 pub(crate) mod deferral;
 pub(crate) mod difference;
 pub(crate) mod directory_policy;

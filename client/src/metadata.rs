@@ -189,7 +189,7 @@ impl Metadata {
                 | Op::RenameSnapshot(_)
                 | Op::DeleteSnapshot(_)
         );
-        Some(v1::Relay { writer: relay.writer.clone(), call: relay.call.clone().filter(|_| has_call) })
+        Some(v1::Relay { call: relay.call.clone().filter(|_| has_call), ..relay.clone() })
     }
 
     /// Has all handles defer changes from now on. `principal` is that of the stream.
@@ -436,6 +436,7 @@ impl Metadata {
             v1::reply::Result::Difference(_) => "difference",
             v1::reply::Result::SnapshotSpace(_) => "snapshot space",
             v1::reply::Result::Path(_) => "path",
+            v1::reply::Result::GrantedFile(_) => "a granted file",
             v1::reply::Result::Leases(_) => "leases",
             v1::reply::Result::VersionPage(_) => "version page",
             v1::reply::Result::ClassProgress(_) => "class progress",

@@ -2,6 +2,7 @@
 
 pub(crate) mod attributes;
 pub(crate) mod config;
+pub(crate) mod content_pin;
 pub(crate) mod error;
 pub(crate) mod lock;
 pub(crate) mod machine;

@@ -189,7 +189,7 @@ impl Cluster {
                 inline: None,
                 blocks: vec![located.clone()],
                 known_to: LENGTH as u64,
-                changes: None,
+                ..Default::default()
             })),
             Op::ReportBadReplica(_) => done(),
             _ => Act::Refuse(Code::NotSupported),

@@ -155,7 +155,7 @@ impl Cluster {
                 inline: None,
                 blocks: map((0..length.div_ceil(BLOCK)).map(|number| block(number, length, &replicas, open)).collect()),
                 known_to: length as u64,
-                changes: None,
+                ..Default::default()
             })),
             Op::ReportBadReplica(_) => done(),
             _ => Act::Refuse(Code::NotSupported),

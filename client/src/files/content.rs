@@ -5,7 +5,6 @@
 
 use bytes::Bytes;
 use proto::v1;
-use proto::v1::intended_path::Kind as IntendedPath;
 use proto::v1::op::Kind as Op;
 use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
@@ -13,12 +12,11 @@ use types::{ByteSize, Code, InodeId, Timestamp};
 
 use crate::boxed;
 use crate::client::Client;
-use crate::files::unnamed::UnnamedFile;
 use crate::files::writer::{StoredBlock, level, store};
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::{Attributes, Durability, Kind};
 use crate::model::error::{Error, Fault};
-use crate::model::options::{ContentOptions, CreateOptions};
+use crate::model::options::ContentOptions;
 use crate::model::place::Place;
 use crate::model::placement::Copies;
 use crate::model::wire;
@@ -196,7 +194,7 @@ impl Client {
         options: ContentOptions,
     ) -> Result<Attributes, Error> {
         let at = &at.into();
-        let punch = |next: Option<u64>| {
+        let punch = |at: &Place, next: Option<u64>| {
             let offset_now = next.unwrap_or(offset);
             let length = offset.saturating_add(length).saturating_sub(offset_now);
             let place = Some(wire::place(at));
@@ -204,23 +202,6 @@ impl Client {
         };
         let written = self.in_steps(at, options, punch).await;
         written.map(|written| written.attributes).map_err(|fault| Error::new("punch a hole into", at, fault))
-    }
-
-    /// Replaces the content of `to` at `to_offset` with a range of `from` by sharing its blocks.
-    ///
-    /// No data is copied unless the source is inline. A range with very many extents is cloned in several steps, so it
-    /// is not atomic.
-    pub async fn clone_range(
-        &self,
-        from: impl Into<Place>,
-        (offset, length): (u64, u64),
-        to: impl Into<Place>,
-        to_offset: u64,
-        options: ContentOptions,
-    ) -> Result<Attributes, Error> {
-        let (from, to) = (&from.into(), &to.into());
-        let cloned = self.clone_steps(from, (offset, length), to, to_offset, options).await;
-        cloned.map_err(|fault| Error::new("clone", format_args!("{from} into {to}"), fault))
     }
 
     /// Atomically moves the content of the files in `from` to the end of `to`, in order.
@@ -270,94 +251,32 @@ impl Client {
         map.map_err(|fault| Error::new("map", at, fault))
     }
 
-    /// Copies a file within the cluster. The copy shares the blocks of the source and appears atomically.
-    pub async fn copy(
-        &self,
-        from: impl Into<Place>,
-        to: impl Into<Place>,
-        options: CreateOptions,
-    ) -> Result<Attributes, Error> {
-        let (from, to) = (&from.into(), &to.into());
-        let copied = self.copy_whole(from, to, &options).await;
-        copied.map_err(|fault| Error::new("copy", format_args!("{from} to {to}"), fault))
-    }
-
-    #[boxed]
-    async fn copy_whole(&self, from: &Place, to: &Place, options: &CreateOptions) -> Result<Attributes, Fault> {
-        let (source, inline) = self.look(from).await?;
-        if let Some(content) = inline
-            && content.len() as u64 <= self.defaults().inline_max.get()
-        {
-            return crate::files::writer::put_inline(self, to, content, options).await;
-        }
-        let file = UnnamedFile::create(self, IntendedPath::Place(wire::place(to)), options).await?;
-        let range = (0, source.length.get());
-        match self.clone_steps(from, range, &file.place(), 0, ContentOptions::default()).await {
-            Ok(_) => file.publish(to).await,
-            Err(fault) => {
-                file.abandon().await;
-                Err(fault)
-            }
-        }
-    }
-
-    #[boxed]
-    async fn clone_steps(
-        &self,
-        from: &Place,
-        (offset, length): (u64, u64),
-        to: &Place,
-        to_offset: u64,
-        options: ContentOptions,
-    ) -> Result<Attributes, Fault> {
-        let (source, inline) = self.look(from).await?;
-        // Said where to stop: a file that is cloned onto its own end grows from step to step.
-        let end = offset.saturating_add(length).min(source.length.get());
-        let length = end.saturating_sub(offset);
-        let op = |next: Option<u64>| {
-            let done = next.unwrap_or(to_offset) - to_offset;
-            Op::CloneRange(v1::CloneRange {
-                from: Some(wire::place(from)),
-                offset: offset + done,
-                length: length - done,
-                to: Some(wire::place(to)),
-                to_offset: to_offset + done,
-                terms: Some(terms(options)),
-                snapshot: None,
-            })
-        };
-        match inline {
-            Some(content) if length > 0 => {
-                let content = content.slice(offset as usize..end as usize);
-                let written = self.put_in(to, Position::At(to_offset), content, options).await?;
-                Ok(written.attributes)
-            }
-            Some(_) | None => Ok(self.in_steps(to, options, op).await?.attributes),
-        }
-    }
-
     /// As [`Self::truncate`].
     pub(crate) async fn truncate_to(&self, at: &Place, length: u64, options: ContentOptions) -> Result<Written, Fault> {
-        let truncate = v1::Truncate { place: Some(wire::place(at)), length, terms: Some(terms(options)) };
-        self.in_steps(at, options, |_| Op::Truncate(truncate.clone())).await
+        let terms = Some(terms(options));
+        self.in_steps(at, options, |at, _| Op::Truncate(v1::Truncate { place: Some(wire::place(at)), length, terms }))
+            .await
     }
 
     /// Repeats an operation until it says that it is done. What is stored inline in its way becomes a block.
-    async fn in_steps(
+    ///
+    /// Only the first step resolves the path, so the others cannot reach a file that has replaced it.
+    pub(super) async fn in_steps(
         &self,
         at: &Place,
         options: ContentOptions,
-        op: impl Fn(Option<u64>) -> Op,
+        mut op: impl FnMut(&Place, Option<u64>) -> Op,
     ) -> Result<Written, Fault> {
+        let mut at = at.clone();
         let mut next = None;
         let mut attempts = 0;
         loop {
-            match self.written(op(next), Scope::Update).await {
+            match self.written(op(&at, next), Scope::Update).await {
                 Ok((written, None)) => return Ok(written),
-                Ok((_, more)) => next = more,
+                Ok((written, more)) => (at, next) = (written.attributes.inode.into(), more),
                 Err(fault) if fault.code() == Code::StoredOtherwise && attempts < ATTEMPTS => {
                     attempts += 1;
-                    self.convert(at, options).await?;
+                    self.convert(&at, options).await?;
                 }
                 Err(fault) => return Err(fault),
             }
@@ -474,7 +393,7 @@ impl Client {
 
     /// Returns how often the content of a file has changed since it was created.
     pub(crate) async fn content_changes(&self, inode: InodeId) -> Result<u64, Error> {
-        let open = v1::Open { place: Some(wire::inode(inode)), offset: 0, length: 0, reader: None };
+        let open = v1::Open { place: Some(wire::inode(inode)), offset: 0, length: 0, ..Default::default() };
         let changes = self.0.metadata.call(Op::Open(open), Scope::Read).await.and_then(|(reply, _)| match reply {
             v1::reply::Result::Opened(opened) => Ok(opened.changes.unwrap_or(0)),
             other => Err(Metadata::unexpected(&other)),
@@ -485,7 +404,7 @@ impl Client {
     /// The attributes of a file, and its content if that lives with the inode.
     #[boxed(Sync)]
     async fn look(&self, at: &Place) -> Result<(Attributes, Option<Bytes>), Fault> {
-        let open = v1::Open { place: Some(wire::place(at)), offset: 0, length: 0, reader: None };
+        let open = v1::Open { place: Some(wire::place(at)), offset: 0, length: 0, ..Default::default() };
         match self.0.metadata.call(Op::Open(open), Scope::Read).await {
             Ok((v1::reply::Result::Opened(opened), _)) => {
                 let attributes = opened.attributes.ok_or_else(|| broken("an open file has no attributes"))?;
@@ -572,7 +491,7 @@ fn wire_edit(edit: &Edit, blocks: &[StoredBlock]) -> Result<v1::Edit, Fault> {
     })
 }
 
-fn terms(options: ContentOptions) -> v1::ContentTerms {
+pub(super) fn terms(options: ContentOptions) -> v1::ContentTerms {
     v1::ContentTerms { mtime: options.mtime.map(Timestamp::signed_nanos), clear_suid: options.clear_suid }
 }
 

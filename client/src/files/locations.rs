@@ -5,9 +5,12 @@ use std::ops::Range;
 use proto::v1;
 use proto::v1::op::Kind as Op;
 
+use crate::boxed;
 use crate::client::Client;
+use crate::files::content_handle::LocatedContent;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
+use crate::model::content_pin::ContentPin;
 use crate::model::error::{Error, Fault, broken};
 use crate::model::place::Place;
 use crate::model::wire;
@@ -25,6 +28,18 @@ pub struct ExtentLocation {
     pub hosts: Vec<String>,
 }
 
+/// A file and the locations of a range of it, as returned by [`Client::locate_content`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct LocatedFile {
+    /// The attributes of the file.
+    pub attributes: Attributes,
+    /// The locations of the extents in the range, in their order.
+    pub extents: Vec<ExtentLocation>,
+    /// The content that these describe.
+    pub content: LocatedContent,
+}
+
 impl Client {
     /// Returns the attributes of a file and the locations of the extents in a range, in their order.
     ///
@@ -38,33 +53,45 @@ impl Client {
         at: impl Into<Place>,
         range: Range<u64>,
     ) -> Result<(Attributes, Vec<ExtentLocation>), Error> {
+        let LocatedFile { attributes, extents, .. } = self.locate_content(at, range).await?;
+        Ok((attributes, extents))
+    }
+
+    /// Locates a range like [`Self::locate`], and pins the content for readers in other processes.
+    pub async fn locate_content(&self, at: impl Into<Place>, range: Range<u64>) -> Result<LocatedFile, Error> {
         let at = &at.into();
         locate(self, at, range).await.map_err(|fault| Error::new("locate", at, fault))
     }
 }
 
-async fn locate(client: &Client, at: &Place, range: Range<u64>) -> Result<(Attributes, Vec<ExtentLocation>), Fault> {
-    let mut opened = page(client, wire::place(at), range.clone()).await?;
-    let attributes =
-        wire::attributes(opened.attributes.take().ok_or_else(|| broken("an open file has no attributes"))?)?;
-    let (end, mut locations) = (range.end.min(attributes.length.get()), Vec::new());
-    let is_live_replica = |location: &v1::Location| !location.silent && !location.decodes;
-    for number in 1..=MAX_PAGES {
-        locations.extend(opened.blocks.into_iter().map(|block| ExtentLocation {
-            range: block.offset..block.offset.saturating_add(block.length),
-            hosts: block.replicas.into_iter().filter(is_live_replica).map(|replica| replica.host).collect(),
-        }));
-        if opened.inline.is_some() || opened.known_to >= end || number == MAX_PAGES {
+#[boxed(Sync)]
+async fn locate(client: &Client, at: &Place, range: Range<u64>) -> Result<LocatedFile, Fault> {
+    let mut map = page(client, wire::place(at), range.clone()).await?;
+    let attributes = wire::attributes(map.attributes.clone().ok_or_else(|| broken("an open file has no attributes"))?)?;
+    let (pin, end) = (ContentPin::of(&map), range.end.min(attributes.length.get()));
+    for _ in 1..MAX_PAGES {
+        if map.inline.is_some() || map.known_to >= end {
             break;
         }
-        opened = page(client, wire::inode(attributes.inode), opened.known_to..end).await?;
+        let next = page(client, wire::inode(attributes.inode), map.known_to..end).await?;
+        if !pin.is_kept_in(&ContentPin::of(&next)) {
+            break;
+        }
+        map.blocks.extend(next.blocks);
+        map.known_to = next.known_to;
     }
-    Ok((attributes, locations))
+    let is_live_replica = |location: &&v1::Location| !location.silent && !location.decodes;
+    let location = |block: &v1::LocatedBlock| ExtentLocation {
+        range: block.offset..block.offset.saturating_add(block.length),
+        hosts: block.replicas.iter().filter(is_live_replica).map(|replica| replica.host.clone()).collect(),
+    };
+    let extents = map.blocks.iter().map(location).collect();
+    Ok(LocatedFile { content: LocatedContent::new(client, attributes.inode, map, range.start)?, attributes, extents })
 }
 
 async fn page(client: &Client, place: v1::Where, range: Range<u64>) -> Result<v1::Opened, Fault> {
     let length = range.end.saturating_sub(range.start);
-    let open = v1::Open { place: Some(place), offset: range.start, length, reader: None };
+    let open = v1::Open { place: Some(place), offset: range.start, length, ..Default::default() };
     match client.0.metadata.call(Op::Open(open), Scope::Read).await?.0 {
         v1::reply::Result::Opened(opened) => Ok(opened),
         other => Err(Metadata::unexpected(&other)),

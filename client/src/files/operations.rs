@@ -482,6 +482,14 @@ impl Client {
         FileReader::open(self.clone(), at.clone()).await
     }
 
+    /// Opens a file like [`Self::open`], for a reader that must not mix two contents, such as a download or a checksum.
+    ///
+    /// The reader returns the bytes that the file has now. If they are overwritten or truncated before it has located them, it fails with
+    /// [`Code::SourceChanged`]. Appends do not disturb it. Below cluster level 4, it misses an overwrite if the file also grows.
+    pub async fn open_pinned(&self, at: impl Into<Place>) -> Result<FileReader, Error> {
+        FileReader::open_pinned(self.clone(), at.into(), 0).await
+    }
+
     /// Sends an update that is answered with the attributes of the object at `at`.
     pub(crate) async fn changed(&self, op: Op, at: &Place) -> Result<Attributes, Fault> {
         match self.0.metadata.call(op, Scope::Update).await?.0 {

@@ -21,15 +21,17 @@ use types::BlockId;
 
 use crate::client::Client;
 use crate::model::attributes::Attributes;
+use crate::model::content_pin::ContentPin;
 use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
 use ahead::Ahead;
 pub(crate) use attempt::read_replica;
 use blocks::OpenFile;
+pub(crate) use blocks::{FirstPage, ask};
 pub(crate) use flushed::flushed_length;
 use map::Piece;
 
-/// A file that is open for reading, created by [`Client::open`].
+/// A file that is open for reading, created by [`Client::open`] or [`Client::open_pinned`].
 ///
 /// The reader keeps the length that the file had when it was opened.
 #[derive(Debug)]
@@ -46,13 +48,27 @@ pub struct FileReader {
 
 impl FileReader {
     pub(crate) async fn open(client: Client, place: Place) -> Result<Self, Error> {
-        Self::open_flushed(client, place, 0).await
+        let page = FirstPage::fetch(&client, &place, 0).await;
+        let reader = page.and_then(|page| Self::of_page(client, &place, page, None));
+        reader.map_err(|fault| Error::new("open", &place, fault))
     }
 
-    /// Opens a file that a writer may have flushed up to `length`.
-    pub(crate) async fn open_flushed(client: Client, place: Place, length: u64) -> Result<Self, Error> {
-        let file = OpenFile::open(client, &place, length).await.map_err(|fault| Error::new("open", &place, fault))?;
-        Ok(Self::of(file))
+    /// Opens the present content of a file, which a writer may have flushed up to `length`.
+    pub(crate) async fn open_pinned(client: Client, place: Place, length: u64) -> Result<Self, Error> {
+        let reader = FirstPage::fetch(&client, &place, length).await.and_then(|page| {
+            let pin = ContentPin::of(&page.opened);
+            Self::of_page(client, &place, page, Some(pin))
+        });
+        reader.map_err(|fault| Error::new("open", &place, fault))
+    }
+
+    pub(crate) fn of_page(
+        client: Client,
+        place: &Place,
+        page: FirstPage,
+        pin: Option<ContentPin>,
+    ) -> Result<Self, Fault> {
+        OpenFile::new(client, place.to_string(), page, pin).map(Self::of)
     }
 
     /// A file that the namenode has told everything of.
@@ -127,7 +143,7 @@ impl FileReader {
     ///
     /// - `Code::Corrupt` if no replica could be read and a damaged one was found.
     /// - `Code::Io` if no replica could be read for another reason.
-    /// - `Code::SourceChanged` if the content was changed during the read. Open the file again.
+    /// - `Code::SourceChanged` if a pinned content was overwritten during the read. Open the file again.
     pub async fn read(&mut self, buffer: &mut [u8]) -> Result<usize, Error> {
         if buffer.is_empty() {
             return Ok(0);

@@ -8,6 +8,7 @@ use types::{Code, InodeId, Timestamp};
 
 use crate::client::Client;
 use crate::files::content::{Edit, write_extents};
+use crate::files::content_handle;
 use crate::files::reader::{FileReader, flushed_length};
 use crate::files::writer::FileWriter;
 use crate::metadata::{Metadata, Scope};
@@ -69,7 +70,7 @@ impl Relay {
     /// Use such a handle for only one of these operations.
     #[must_use]
     pub fn acting_for(&self, user: User, call: Option<CallId>) -> Self {
-        let relay = call.map(|call| v1::Relay { writer: None, call: Some(call.into()) });
+        let relay = call.map(|call| v1::Relay { call: Some(call.into()), ..Default::default() });
         Self { client: self.client.speaking_for(user).relaying(relay), gateway: self.gateway.clone(), call }
     }
 
@@ -94,11 +95,26 @@ impl Relay {
         length.map_err(|fault| Error::new("find the length of", file.inode, fault))
     }
 
-    /// Opens a file as [`Client::open`] does, with at least the `length` that [`Self::flushed_length`] has returned for it.
+    /// Opens a file as [`Client::open_pinned`] does, with at least the `length` that [`Self::flushed_length`] has returned for it.
     ///
     /// The length does not apply to a file that has been closed since.
     pub async fn open_flushed(&self, at: impl Into<Place>, length: u64) -> Result<FileReader, Error> {
-        FileReader::open_flushed(self.client.clone(), at.into(), length).await
+        FileReader::open_pinned(self.client.clone(), at.into(), length).await
+    }
+
+    /// Opens the range that a handle from [`LocatedContent::handle`](crate::LocatedContent::handle) names.
+    ///
+    /// The reader returns the located content even if the user has lost the right to it, so the caller must have authenticated the handle.
+    /// A removed file stays readable for `delete_grace` if the gateway is the superuser. A replaced or overwritten one does so if the handle
+    /// has a block map.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::SourceChanged`], [`Code::NotFound`] or [`Code::Denied`] if the content is no longer available.
+    /// - [`Code::InvalidArgument`] if the handle is malformed.
+    pub async fn open_content(&self, handle: &[u8]) -> Result<FileReader, Error> {
+        let reader = content_handle::open(&self.client, &self.gateway, handle).await;
+        reader.map_err(|fault| Error::new("open", "the located file", fault))
     }
 
     /// Returns whether the user's call has succeeded, or was recorded with the same time `until`.
@@ -120,13 +136,25 @@ impl Relay {
 
     /// Returns the user's writer of this name, which has 1 to 255 bytes.
     pub fn writer(&self, name: &str) -> NamedWriter {
-        let relay = v1::Relay { writer: Some(name.to_owned()), call: self.call.map(Into::into) };
+        self.writer_with(name, None)
+    }
+
+    /// Returns a writer that acts only while a file is under the [grant](LeaseGrant::number) of this number.
+    ///
+    /// Under any other grant its changes fail with [`Code::LeaseLost`], even if the lease belongs to a writer of the same name.
+    pub fn granted_writer(&self, name: &str, inode: InodeId, number: u64) -> NamedWriter {
+        self.writer_with(name, Some(v1::GrantRef { inode: inode.get(), number }))
+    }
+
+    fn writer_with(&self, name: &str, grant: Option<v1::GrantRef>) -> NamedWriter {
+        let relay = v1::Relay { writer: Some(name.to_owned()), call: self.call.map(Into::into), grant };
         let metadata = self.client.0.metadata.relaying(Some(relay));
         NamedWriter {
             client: self.client.relaying(None),
             gateway: self.gateway.clone(),
             metadata,
             name: name.to_owned(),
+            grant: grant.map(|grant| grant.number),
         }
     }
 }
@@ -141,6 +169,18 @@ pub struct NamedWriter {
     gateway: Client,
     metadata: Metadata,
     name: String,
+    /// The number of the only grant under which it acts.
+    grant: Option<u64>,
+}
+
+/// One grant of a lease to a [`NamedWriter`]. Each `create` and `append` is a new one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeaseGrant {
+    /// A number that is unique among the grants of one file.
+    pub number: u64,
+    /// The length of the file at the time of the grant.
+    pub start: u64,
 }
 
 impl NamedWriter {
@@ -188,7 +228,7 @@ impl NamedWriter {
 
     /// Renews all leases of the writer.
     pub async fn renew(&self) -> Result<(), Error> {
-        let renew = v1::RenewLeases { writer: self.name.clone(), inode: None, for_block: false };
+        let renew = v1::RenewLeases { writer: self.name.clone(), ..Default::default() };
         let renewed = self.metadata.ask_leader(Op::RenewLeases(renew)).await;
         renewed.map(drop).map_err(|fault| Error::new("renew the leases of", &self.name, fault))
     }
@@ -200,9 +240,28 @@ impl NamedWriter {
     /// - [`Code::NotFound`] if the file has been deleted.
     /// - [`Code::QuotaExceeded`] if `for_block` is set and a quota has no room for a full block of the file.
     pub async fn file(&self, inode: InodeId, for_block: bool) -> Result<Attributes, Error> {
-        let renew = v1::RenewLeases { writer: self.name.clone(), inode: Some(inode.get()), for_block };
+        self.file_and_grant(inode, for_block).await.map(|(file, _)| file)
+    }
+
+    /// Like [`Self::file`], but also returns the grant of the lease. A lease from below cluster level 4 has none.
+    pub async fn file_and_grant(
+        &self,
+        inode: InodeId,
+        for_block: bool,
+    ) -> Result<(Attributes, Option<LeaseGrant>), Error> {
+        let renew =
+            v1::RenewLeases { writer: self.name.clone(), inode: Some(inode.get()), for_block, with_grant: true };
         let found = self.metadata.ask_leader(Op::RenewLeases(renew)).await.and_then(|(reply, _)| match reply {
-            Reply::Attributes(attributes) => wire::attributes(attributes),
+            Reply::Attributes(attributes) if self.grant.is_none() => Ok((wire::attributes(attributes)?, None)),
+            Reply::GrantedFile(v1::GrantedFile { attributes: Some(attributes), number, start })
+                if self.grant.is_none_or(|own| own == number) =>
+            {
+                Ok((wire::attributes(attributes)?, Some(LeaseGrant { number, start })))
+            }
+            Reply::Attributes(_) | Reply::GrantedFile(_) => Err(Fault::refused(
+                Code::LeaseLost,
+                "its lease has ended, and a newer stream of this writer has opened it",
+            )),
             other => Err(Metadata::unexpected(&other)),
         });
         found.map_err(|fault| Error::new("write", inode, fault))

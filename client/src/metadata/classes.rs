@@ -49,6 +49,7 @@ impl ClassState {
     pub(super) fn record_reply(&self, reply: &Reply) {
         let (Reply::Attributes(file)
         | Reply::Created(v1::Created { attributes: Some(file), .. })
+        | Reply::GrantedFile(v1::GrantedFile { attributes: Some(file), .. })
         | Reply::Opened(v1::Opened { attributes: Some(file), .. })
         | Reply::Written(v1::Written { attributes: Some(file), .. })) = reply
         else {

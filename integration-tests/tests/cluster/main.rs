@@ -5,6 +5,7 @@ mod backup;
 mod bad_disks;
 mod balance;
 mod bit_rot;
+mod changing_sources;
 mod command_line;
 mod compaction;
 mod containers;

@@ -15,6 +15,7 @@ pub(crate) struct Open {
     offset: u64,
     length: u64,
     reader: v1::Reader,
+    even_if_removed: bool,
 }
 
 impl TryFrom<v1::Open> for Open {
@@ -22,7 +23,13 @@ impl TryFrom<v1::Open> for Open {
 
     fn try_from(message: v1::Open) -> Result<Self, WireError> {
         let (place, reader) = (place(message.place, "Open.place")?, reader(message.reader)?);
-        Ok(Self { place, offset: message.offset, length: message.length, reader })
+        Ok(Self {
+            place,
+            offset: message.offset,
+            length: message.length,
+            reader,
+            even_if_removed: message.even_if_removed,
+        })
     }
 }
 
@@ -32,7 +39,8 @@ impl Operation for Open {
     }
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
-        let opened = query::open(ctx.state, ctx.caller, &self.place, self.offset, self.length)?;
+        let open = if self.even_if_removed { query::open_even_if_removed } else { query::open };
+        let opened = open(ctx.state, ctx.caller, &self.place, self.offset, self.length)?;
         Ok(wire::opened(opened, &self.reader, ctx.datanodes))
     }
 }

@@ -13,13 +13,14 @@ pub(crate) struct RenewLeases {
     pub(crate) writer: String,
     inode: Option<InodeId>,
     for_block: bool,
+    with_grant: bool,
 }
 
 impl TryFrom<v1::RenewLeases> for RenewLeases {
     type Error = WireError;
 
-    fn try_from(v1::RenewLeases { writer, inode, for_block }: v1::RenewLeases) -> Result<Self, WireError> {
-        Ok(Self { writer: wire::relay::writer_name(writer)?, inode: inode.map(InodeId::new), for_block })
+    fn try_from(v1::RenewLeases { writer, inode, for_block, with_grant }: v1::RenewLeases) -> Result<Self, WireError> {
+        Ok(Self { writer: wire::relay::writer_name(writer)?, inode: inode.map(InodeId::new), for_block, with_grant })
     }
 }
 
@@ -34,7 +35,10 @@ impl Operation for RenewLeases {
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
         let Some(inode) = self.inode else { return Ok(wire::done()) };
-        query::written_file(ctx.state, ctx.caller, (&self.writer, inode), self.for_block)
-            .map(|row| wire::stated(&row, ctx.classes))
+        let (file, grant) = query::written_file(ctx.state, ctx.caller, (&self.writer, inode), self.for_block)?;
+        Ok(match grant.filter(|_| self.with_grant) {
+            Some(grant) => wire::relay::granted_file(&file, grant, ctx.classes),
+            None => wire::stated(&file, ctx.classes),
+        })
     }
 }

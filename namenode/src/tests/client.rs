@@ -224,7 +224,7 @@ pub(crate) fn stat(path: &str) -> Kind {
 }
 
 pub(crate) fn open(path: &str) -> Kind {
-    Kind::Open(v1::Open { place: place(path), offset: 0, length: u64::MAX, reader: None })
+    Kind::Open(v1::Open { place: place(path), offset: 0, length: u64::MAX, ..Default::default() })
 }
 
 pub(crate) fn delete(path: &str) -> Kind {

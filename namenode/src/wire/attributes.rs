@@ -106,6 +106,7 @@ pub(crate) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &
         blocks,
         known_to,
         changes,
+        rewrites: opened.rewrites,
     }
 }
 

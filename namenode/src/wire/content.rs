@@ -99,6 +99,7 @@ pub(super) fn clone_range(clone: v1::CloneRange, settings: &Settings) -> Result<
         to_offset: clone.to_offset,
         terms: terms(clone.terms, settings),
         snapshot: clone.snapshot.map(|wire| super::snapshots::reference(Some(wire))).transpose()?,
+        large_step: clone.large_step.then_some(true),
     }))
 }
 

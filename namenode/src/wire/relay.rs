@@ -1,10 +1,13 @@
 //! Commands that a gateway sends on behalf of its clients.
 
+use namespace::class::ClassTable;
 use namespace::command::{Command, RecordCall};
-use namespace::relay::{CallId, Relay};
+use namespace::relay::{CallId, LeaseGrant, Relay};
+use namespace::row::Attributes;
 use proto::{WireError, v1};
-use types::Timestamp;
+use types::{InodeId, Timestamp};
 
+use super::attributes::attributes;
 use super::fields::wrong;
 use crate::MAX_LABEL;
 
@@ -22,7 +25,8 @@ pub(crate) fn relay(wire: v1::Relay, command: &Command) -> Result<Relay, WireErr
         return Err(wrong("Relay.writer", "is not allowed for this operation"));
     }
     let call = wire.call.map(|call| call_id(Some(call))).transpose()?;
-    Ok(Relay { writer: wire.writer.map(writer_name).transpose()?, call })
+    let grant = wire.grant.map(|grant| (InodeId::new(grant.inode), grant.number));
+    Ok(Relay { writer: wire.writer.map(writer_name).transpose()?, call, grant })
 }
 
 pub(crate) fn writer_name(name: String) -> Result<String, WireError> {
@@ -36,4 +40,9 @@ pub(crate) fn call_id(wire: Option<v1::CallId>) -> Result<CallId, WireError> {
 
 pub(super) fn record_call(wire: v1::RecordCall) -> Result<Command, WireError> {
     Ok(RecordCall { call: call_id(wire.call)?, until: Timestamp::from_signed_nanos(wire.until) }.into())
+}
+
+pub(crate) fn granted_file(file: &Attributes, grant: LeaseGrant, classes: &ClassTable) -> v1::reply::Result {
+    let attributes = Some(attributes(file, classes));
+    v1::reply::Result::GrantedFile(v1::GrantedFile { attributes, number: grant.number, start: grant.start.get() })
 }

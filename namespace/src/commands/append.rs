@@ -47,7 +47,8 @@ impl Operation for Append {
                 return Ok(Reply::Lease { recovering: true });
             }
         }
-        let mut open = OpenFile::load(txn, inode, txn.new_lease()?)?;
+        let lease = txn.new_lease(file.length)?;
+        let mut open = OpenFile::load(txn, inode, lease)?;
         open.row.need_file_mut()?.writing = true;
         let attributes = open.row.attributes(None);
         txn.mark(key::open_file(session, inode));

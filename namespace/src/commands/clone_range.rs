@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{ClusterLevel, InodeId, SnapshotId};
 
 use crate::commands::operation::{Operation, level_3_if};
-use crate::model::limits::MAX_CLONED;
+use crate::model::limits::{MAX_CLONED, MAX_OBJECT_EXTENTS};
 use crate::model::{AuditedOperation, ContentTerms, Data, Error, Outcome, Reply, View, Where};
 use crate::rules::content::Content;
 use crate::rules::transaction::Transaction;
@@ -28,11 +28,14 @@ pub struct CloneRange {
     /// The directory and snapshot in which `from` is resolved, if not in the present.
     #[n(6)]
     pub snapshot: Option<(InodeId, SnapshotId)>,
+    /// Asks for the largest possible step, because the source changes between ordinary ones. Never `false`; from level 4 on.
+    #[n(7)]
+    pub large_step: Option<bool>,
 }
 
 impl Operation for CloneRange {
     fn since_fields(&self) -> ClusterLevel {
-        level_3_if(self.snapshot.is_some())
+        if self.large_step.is_some() { ClusterLevel::new(4) } else { level_3_if(self.snapshot.is_some()) }
     }
 
     fn audit(&self) -> AuditedOperation {
@@ -67,7 +70,8 @@ impl Operation for CloneRange {
         }
         // Inline content gives way as a whole: what takes its place is one step. There is at most an extent for each byte.
         let inline = target.inline()?.map_or(0, <[u8]>::len);
-        let most = if to_offset == 0 { MAX_CLONED.max(inline) } else { MAX_CLONED };
+        let limit = if self.large_step.is_some() { MAX_OBJECT_EXTENTS } else { MAX_CLONED };
+        let most = if to_offset == 0 { limit.max(inline) } else { limit };
         let mut found = match &past {
             Some(view) => extents::within(view, source.inode, (offset, end), most + 1)?,
             None => extents::within(&txn.rows, source.inode, (offset, end), most + 1)?,

@@ -50,7 +50,7 @@ impl Operation for Create {
         let mut row = tree::new_file(txn, new)?;
         row.names = destination.is_none().then_some(0);
         let inode = row.inode;
-        let mut open = OpenFile::create(row, txn.new_lease()?)?;
+        let mut open = OpenFile::create(row, txn.new_lease(ByteSize::ZERO)?)?;
         if let Some(destination) = destination {
             open.home = InodeLocation::Entry(tree::place_file(txn, destination, &mut open.row)?);
         }

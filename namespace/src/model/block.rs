@@ -4,6 +4,7 @@ use minicbor::{Decode, Encode};
 use types::storage_class::{ClassId, ErasureCode};
 use types::{BlockId, BlockOffset, ByteSize, GenStamp, NodeId, SessionId, StorageId, StripeId, Timestamp};
 
+use crate::model::relay::LeaseGrant;
 use crate::model::spread::SpreadRule;
 
 /// One storage that holds, or is to hold, a replica, and the node it is in.
@@ -241,6 +242,9 @@ pub(crate) struct LeaseRow {
     /// Set once a gateway has taken the lease, and never `false`. Gateways acknowledge bytes before their length is committed.
     #[n(4)]
     pub(crate) is_relayed: Option<bool>,
+    /// Set for the lease of a named writer, from level 4 on.
+    #[n(5)]
+    pub(crate) grant: Option<LeaseGrant>,
 }
 
 impl LeaseRow {
@@ -248,7 +252,7 @@ impl LeaseRow {
     pub(crate) const RECOVERY: SessionId = SessionId::new(0);
 
     pub(crate) const fn new(session: SessionId) -> Self {
-        Self { session, block: None, short: None, writer: None, is_relayed: None }
+        Self { session, block: None, short: None, writer: None, is_relayed: None, grant: None }
     }
 
     /// Returns the session that has to renew the lease.

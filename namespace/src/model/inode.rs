@@ -3,7 +3,7 @@
 use minicbor::{Decode, Encode};
 use types::acl::Acl;
 use types::storage_class::ClassId;
-use types::{ByteSize, InodeId, Timestamp};
+use types::{ByteSize, ClusterLevel, InodeId, Timestamp};
 
 use crate::model::arguments::Ownership;
 use crate::model::block::BlockRequirements;
@@ -278,9 +278,15 @@ pub(crate) struct FileBody {
     /// The class of the blocks that are written into the file; absent: the default class. Needs level 3.
     #[n(10)]
     pub(crate) class: Option<ClassId>,
+    /// The number of changes that have altered or removed existing bytes; absent rather than zero. Appends do not count.
+    #[n(11)]
+    pub(crate) rewrites: Option<u64>,
 }
 
 impl FileBody {
+    /// The level from which rewrites are counted.
+    pub(crate) const COUNTS_REWRITES: ClusterLevel = ClusterLevel::new(4);
+
     pub(crate) const fn wanted(&self) -> BlockRequirements {
         BlockRequirements { replicas: self.replication, spread: self.spread }
     }

@@ -84,7 +84,7 @@ pub(crate) use path::EntryRef;
 pub(crate) use policy::{Policy, PolicyRow, PolicyValue};
 pub(crate) use principal::{Origin, Principal, Right};
 pub(crate) use publication::{Attribute, Content, KeyRename, Publication, Source};
-pub(crate) use relay::CallId;
+pub(crate) use relay::{CallId, LeaseGrant};
 pub(crate) use reply::{NewBlock, Reply};
 pub(crate) use rows::Rows;
 pub(crate) use session::{HandlesRow, ResultRow, SessionRow};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
-use types::{ClusterLevel, Timestamp};
+use types::{ByteSize, ClusterLevel, InodeId, Timestamp};
 
 /// The result of a call is kept until the end of the next period of this length.
 const CALL_PERIOD: Duration = Duration::from_secs(600);
@@ -17,10 +17,33 @@ pub struct Relay {
     /// Identifies the command across gateways, so that it is applied once.
     #[n(1)]
     pub call: Option<CallId>,
+    /// A file and the number of a [`LeaseGrant`]. The command is refused if the file is not under that grant.
+    #[n(2)]
+    pub grant: Option<(InodeId, u64)>,
 }
 
 impl Relay {
     pub const SINCE: ClusterLevel = ClusterLevel::new(3);
+
+    /// Returns the lowest cluster level at which it may be written to the log.
+    pub const fn since(&self) -> ClusterLevel {
+        if self.grant.is_some() { LeaseGrant::SINCE } else { Self::SINCE }
+    }
+}
+
+/// One grant of a lease to a named writer. All streams of a client share its name, so only the grant distinguishes them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct LeaseGrant {
+    /// Unique among the grants of one file.
+    #[n(0)]
+    pub number: u64,
+    /// The length of the file at the time of the grant.
+    #[n(1)]
+    pub start: ByteSize,
+}
+
+impl LeaseGrant {
+    pub const SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 
 /// A call of a gateway's client. It is unique for one user.

@@ -11,6 +11,7 @@ use crate::model::{
     View, ViewError, Where, codec, path,
 };
 use crate::rules::access::Caller;
+use crate::rules::home::InodeLocation;
 use crate::rules::{protection, resolve, xattr};
 
 /// The most entries or blocks that one answer holds.
@@ -38,6 +39,8 @@ pub struct OpenedFile {
     pub content: Content,
     /// How often the content has changed since the file was made.
     pub changes: u64,
+    /// The number of these changes that were not appends; `None` if it is not known.
+    pub rewrites: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -132,9 +135,39 @@ pub fn open(
     offset: u64,
     length: u64,
 ) -> Result<OpenedFile, QueryError> {
-    let (row, attributes) = find_file(view, caller, place)?;
+    opened(view, find_file(view, caller, place)?, (offset, length))
+}
+
+/// Opens a file as [`open`] does. The superuser also finds a removed file by its inode, as long as it can be restored.
+pub fn open_even_if_removed(
+    view: &impl View,
+    caller: Caller<'_>,
+    place: &Where,
+    offset: u64,
+    length: u64,
+) -> Result<OpenedFile, QueryError> {
+    let found = open(view, caller, place, offset, length);
+    // The directories that protected a removed file are not known, so other users cannot be checked.
+    if matches!(found, Err(QueryError::Refused(Error::NotFound { .. })))
+        && place.path.is_empty()
+        && caller.is_unlimited()
+        && let Some((_, row @ InodeRow { body: Body::File(_), .. })) = InodeLocation::of(view, place.base)?
+    {
+        let attributes = row.attributes(None);
+        return opened(view, (row, attributes), (offset, length));
+    }
+    found
+}
+
+fn opened(
+    view: &impl View,
+    (row, attributes): (InodeRow, Attributes),
+    range: (u64, u64),
+) -> Result<OpenedFile, QueryError> {
     let file = row.need_file()?;
-    Ok(OpenedFile { attributes, content: content(view, row.inode, file, (offset, length))?, changes: file.changes })
+    let is_counted = view.system()?.is_some_and(|system| system.level >= FileBody::COUNTS_REWRITES);
+    let rewrites = is_counted.then(|| file.rewrites.unwrap_or(0));
+    Ok(OpenedFile { attributes, content: content(view, row.inode, file, range)?, changes: file.changes, rewrites })
 }
 
 pub(crate) fn content(

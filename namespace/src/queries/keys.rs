@@ -125,7 +125,7 @@ fn open_row(
         Body::Symlink(link) => (Content::Inline(link.target.clone()), 0),
         Body::File(file) => (files::content(view, row.inode, file, (offset, length))?, file.changes),
     };
-    let opened = OpenedFile { attributes, content, changes };
+    let opened = OpenedFile { attributes, content, changes, rewrites: None };
     let (etag, as_given) = (bucket::etag(row)?, bucket::is_as_given(row)?);
     let (properties, tags) = (bucket::properties(view, row)?, xattr::stored(view, row, bucket::TAGS)?);
     let part_list = if with_parts && as_given { upload::part_list(view, row)? } else { Vec::new() };

@@ -24,7 +24,7 @@ pub use cluster::{cluster, draining_volumes, level, supergroup, time, token_keys
 pub use difference::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, difference};
 pub use files::{
     Content, ExtentMap, Listing, MAX_LOCATED, MAX_PAGE, OpenedFile, access, extents, list, list_for, may_watch, open,
-    parent, path, stat, xattr, xattr_names,
+    open_even_if_removed, parent, path, stat, xattr, xattr_names,
 };
 pub use identities::{Identity, KeyedNode, identity, keyed_nodes};
 pub use keys::{

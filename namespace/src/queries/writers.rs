@@ -2,11 +2,11 @@
 
 use types::{InodeId, SessionId};
 
-use crate::model::{Attributes, Error, LeaseRow, QueryError, Rows, View, ViewError, Where, codec, key};
+use crate::model::{Attributes, Error, LeaseGrant, LeaseRow, QueryError, Rows, View, ViewError, Where, codec, key};
 use crate::rules::access::Caller;
 use crate::rules::{named_writers, quota, resolve};
 
-/// Returns the attributes of a file in the tree whose lease belongs to the caller's writer of this name.
+/// Returns the attributes and the grant of a file in the tree whose lease belongs to the caller's writer of this name.
 ///
 /// With `for_block`, the quotas above the file must also have room for a full block.
 pub fn written_file(
@@ -14,17 +14,16 @@ pub fn written_file(
     caller: Caller<'_>,
     (writer, inode): (&str, InodeId),
     for_block: bool,
-) -> Result<Attributes, QueryError> {
+) -> Result<(Attributes, Option<LeaseGrant>), QueryError> {
     let (slot, row) = resolve::find(view, Caller::SYSTEM, &Where { base: inode, path: Vec::new() })?;
     let session = named_writers::session_of(view, caller.uid(), writer)?;
-    if session.is_none() || view.lease(inode)?.and_then(|lease| lease.writer) != session {
-        return Err(Error::LeaseLost { inode }.into());
-    }
+    let lease = view.lease(inode)?.filter(|lease| session.is_some() && lease.writer == session);
+    let lease = lease.ok_or(Error::LeaseLost { inode })?;
     if for_block {
         let file = row.need_file()?;
         quota::check_room(view, slot.directory, file.block_size.get() * u64::from(file.replication))?;
     }
-    Ok(row.attributes(None))
+    Ok((row.attributes(None), lease.grant))
 }
 
 /// Returns whether a session is that of a named writer.

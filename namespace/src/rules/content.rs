@@ -34,6 +34,10 @@ pub(crate) struct Content {
     pub(crate) row: InodeRow,
     pub(crate) home: InodeLocation,
     counted: UsageChange,
+    /// The length before the change.
+    old_length: u64,
+    /// Whether the change keeps the existing bytes, if its offset does not show that.
+    keeps_bytes: Option<bool>,
 }
 
 impl Content {
@@ -74,18 +78,20 @@ impl Content {
 
     /// Returns a file wherever it is, without a check of rights or leases.
     pub(crate) fn by_number(view: &impl View, inode: InodeId) -> Outcome<Option<Self>> {
-        let Some((home, row)) = InodeLocation::of(view, inode)? else { return Ok(None) };
-        let counted = UsageChange::file(row.need_file()?);
-        Ok(Some(Self { row, home, counted }))
+        InodeLocation::of(view, inode)?.map(|(home, row)| Self::new(home, row)).transpose()
     }
 
     fn find<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<Self> {
         let (home, row) = resolve::find_inode(&txn.rows, txn.caller, place)?;
-        let Body::File(file) = &row.body else {
+        if !matches!(row.body, Body::File(_)) {
             return Err(resolve::not_a_file(place, &row)?.into());
-        };
-        let counted = UsageChange::file(file);
-        Ok(Self { row, home, counted })
+        }
+        Self::new(home, row)
+    }
+
+    fn new(home: InodeLocation, row: InodeRow) -> Outcome<Self> {
+        let file = row.need_file()?;
+        Ok(Self { counted: UsageChange::file(file), old_length: file.length.get(), keeps_bytes: None, home, row })
     }
 
     fn lease<V: View>(&self, txn: &Transaction<'_, V>) -> Outcome<Option<LeaseRow>> {
@@ -126,8 +132,9 @@ impl Content {
     }
 
     /// Refuses unless the file holds exactly this inline: a writer that turns it into a block must not lose what another
-    /// wrote meanwhile.
-    pub(crate) fn check_inline(&self, expected: &[u8]) -> Outcome<()> {
+    /// wrote meanwhile. Such a conversion does not count as a rewrite.
+    pub(crate) fn check_inline(&mut self, expected: &[u8]) -> Outcome<()> {
+        self.keeps_bytes = Some(true);
         let inode = self.row.inode;
         match &self.file()?.data {
             Data::Inline { content, .. } if content == expected => Ok(()),
@@ -153,6 +160,8 @@ impl Content {
     }
 
     pub(crate) fn store_inline(&mut self, content: Vec<u8>) -> Outcome<()> {
+        // Hadoop's client repeats the last partial chunk after each flush.
+        self.keeps_bytes = self.inline()?.map(|old| content.starts_with(old));
         let file = self.row.need_file_mut()?;
         file.length = ByteSize::new(content.len() as u64);
         let next_block = match &file.data {
@@ -209,6 +218,9 @@ impl Content {
         let now = txn.now;
         let file = self.row.need_file_mut()?;
         file.changes += 1;
+        if txn.level() >= FileBody::COUNTS_REWRITES && !self.keeps_bytes.unwrap_or(offset >= self.old_length) {
+            *file.rewrites.get_or_insert(0) += 1;
+        }
         file.mtime = terms.mtime.unwrap_or(now);
         file.ctime = now;
         let change = UsageChange::between(self.counted, UsageChange::file(file));

@@ -4,10 +4,11 @@
 //! 2. The lease names its writer permanently. It is held by the writer's session between blocks, by a gateway's session while
 //!    that gateway writes, and by the recovery after a gateway was lost. It then returns to the writer.
 //! 3. A lease that is taken from its writer never returns.
+//! 4. A command that names a grant is refused under any other grant, also one to the same writer.
 
 use types::{InodeId, SessionId};
 
-use crate::model::{LeaseRow, Rows, View, ViewError, codec, key};
+use crate::model::{Error, LeaseRow, Outcome, Rows, View, ViewError, codec, key};
 use crate::rules::sessions;
 use crate::rules::transaction::Transaction;
 
@@ -21,6 +22,14 @@ pub(crate) fn act_as<V: View>(txn: &mut Transaction<'_, V>, name: &str) -> Resul
     let session = session_of(&txn.rows, txn.caller.uid(), name)?.unwrap_or(txn.system.next_session);
     txn.gateway = txn.session.replace(session);
     Ok(())
+}
+
+/// Refuses unless a file is under the grant of this number (invariant 4).
+pub(crate) fn check_grant(view: &impl View, (inode, number): (InodeId, u64)) -> Outcome<()> {
+    match view.lease(inode)?.and_then(|lease| lease.grant) {
+        Some(grant) if grant.number == number => Ok(()),
+        _ => Err(Error::LeaseLost { inode }.into()),
+    }
 }
 
 /// Opens and removes the sessions of writers according to the leases that a command has written (invariant 1).

@@ -8,8 +8,8 @@ use types::{BlockId, ByteSize, ClusterLevel, GenStamp, InodeId, SessionId, Stora
 use crate::model::codec::{self, EMPTY};
 use crate::model::limits::FIRST_DATANODE;
 use crate::model::{
-    Applied, BlockLocation, BlockRow, DeletedReplica, DirectoryRow, Effect, Error, InodeRow, LeaseRow, LinkRow,
-    Outcome, Overlay, Principal, RemovalRow, Reply, Rows, SystemRow, UsageChange, View, ViewError, Write, key,
+    Applied, BlockLocation, BlockRow, DeletedReplica, DirectoryRow, Effect, Error, InodeRow, LeaseGrant, LeaseRow,
+    LinkRow, Outcome, Overlay, Principal, RemovalRow, Reply, Rows, SystemRow, UsageChange, View, ViewError, Write, key,
 };
 use crate::rules::access::Caller;
 
@@ -187,10 +187,13 @@ impl<'a, V: View> Transaction<'a, V> {
         Ok(self.session.ok_or(Error::SessionNeeded)?)
     }
 
-    /// Returns a new lease of the session that asks.
-    pub(crate) fn new_lease(&self) -> Outcome<LeaseRow> {
+    /// Returns a new lease of the session that asks, for a file of this length.
+    pub(crate) fn new_lease(&mut self, start: ByteSize) -> Outcome<LeaseRow> {
         let session = self.need_session()?;
-        Ok(LeaseRow { writer: self.gateway.map(|_| session), ..LeaseRow::new(session) })
+        let writer = self.gateway.map(|_| session);
+        let is_numbered = writer.is_some() && self.level() >= LeaseGrant::SINCE;
+        let grant = is_numbered.then(|| LeaseGrant { number: self.next_inode().get(), start });
+        Ok(LeaseRow { writer, grant, ..LeaseRow::new(session) })
     }
 
     /// The generation that a new block starts with.

@@ -396,6 +396,7 @@ pub(crate) fn new_file<V: View>(txn: &mut Transaction<'_, V>, new: NewFile) -> O
         holes: None,
         spread: new.layout.spread,
         class: new.layout.class,
+        rewrites: None,
     };
     let ownership = txn.caller.ownership(new.ownership);
     Ok(InodeRow::new(txn.next_inode(), ownership, txn.now, Body::File(file)))

@@ -185,8 +185,17 @@ fn changes() -> Vec<(Command, &'static str)> {
         (Truncate { place: at("/f"), length: 0, terms }.into(), "Truncate /f"),
         (Punch { place: at("/f"), offset: 0, length: 1, terms }.into(), "Punch /f"),
         (
-            CloneRange { from: at("/f"), offset: 0, length: 1, to: at("/g"), to_offset: 0, terms, snapshot: None }
-                .into(),
+            CloneRange {
+                from: at("/f"),
+                offset: 0,
+                length: 1,
+                to: at("/g"),
+                to_offset: 0,
+                terms,
+                snapshot: None,
+                large_step: None,
+            }
+            .into(),
             "CloneRange /f, /g",
         ),
         (Concat { to: at("/f"), from: vec![at("/g")], terms }.into(), "Concat /f"),

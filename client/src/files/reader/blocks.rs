@@ -14,6 +14,7 @@ use crate::boxed;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
+use crate::model::content_pin::ContentPin;
 use crate::model::error::Fault;
 use crate::model::place::Place;
 use crate::model::wire;
@@ -26,9 +27,8 @@ pub(super) struct OpenFile {
     pub(super) shown: String,
     pub(super) attributes: Attributes,
     inline: Option<Bytes>,
-    /// Of an object, whose etag was given out: how often its content had changed by then. With any other count the bytes are
-    /// of another object.
-    changes: Option<u64>,
+    /// The content to which every part of the block map must belong.
+    pin: Option<ContentPin>,
     /// The committed length at the time of opening, if the file was opened with a greater, flushed one.
     committed: Option<u64>,
     /// Replicas on this machine.
@@ -36,37 +36,65 @@ pub(super) struct OpenFile {
     extents: Mutex<ExtentCache>,
 }
 
-impl OpenFile {
-    /// Opens a file. If it is being written, its open block is read up to the offset `flushed` of the file.
+/// The reply with which a reader begins.
+#[derive(Debug)]
+pub(crate) struct FirstPage {
+    pub(crate) opened: v1::Opened,
+    /// The offset from which the reply lists all extents.
+    pub(crate) from: u64,
+    /// If the file is being written, its open block is read up to this offset of the file.
+    pub(crate) flushed: u64,
+}
+
+impl FirstPage {
+    /// Fetches the beginning of a file.
     #[boxed(Sync)]
-    pub(super) async fn open(client: Client, place: &Place, flushed: u64) -> Result<Self, Fault> {
-        let mut opened = ask(&client, wire::place(place), 0, MAX_PAGE).await?;
+    pub(super) async fn fetch(client: &Client, place: &Place, flushed: u64) -> Result<Self, Fault> {
+        Ok(Self { opened: ask(client, wire::place(place), 0..MAX_PAGE, false).await?, from: 0, flushed })
+    }
+}
+
+impl OpenFile {
+    /// Opens a file. Without a pin, each part of the block map shows the content at the time when it is fetched.
+    pub(super) fn new(client: Client, shown: String, page: FirstPage, pin: Option<ContentPin>) -> Result<Self, Fault> {
+        let FirstPage { mut opened, from, flushed } = page;
         let mut attributes = opened.attributes.take().ok_or_else(|| broken("an open file has no attributes"))?;
         let is_ahead = attributes.writing && opened.inline.is_none() && (1..flushed).contains(&attributes.length);
         let committed = is_ahead.then(|| std::mem::replace(&mut attributes.length, flushed));
         if is_ahead {
             lengthen(&mut opened, flushed);
         }
-        let file = Self::object(client, place.to_string(), wire::attributes(attributes)?, opened)?;
-        Ok(Self { changes: None, committed, ..file })
+        let file = Self::described(client, shown, wire::attributes(attributes)?, opened, from)?;
+        Ok(Self { pin, committed, ..file })
     }
 
-    /// An object that the namenode has described already. It is read as it is now, or not to its end.
+    /// Opens an object that the namenode has described already. Its etag was given out, so any change ends the read.
     pub(super) fn object(
         client: Client,
         shown: String,
         attributes: Attributes,
         opened: v1::Opened,
     ) -> Result<Self, Fault> {
+        let pin = Some(ContentPin::of(&opened).without_appends());
+        Ok(Self { pin, ..Self::described(client, shown, attributes, opened, 0)? })
+    }
+
+    fn described(
+        client: Client,
+        shown: String,
+        attributes: Attributes,
+        opened: v1::Opened,
+        from: u64,
+    ) -> Result<Self, Fault> {
         let inline = opened.inline.map(Bytes::from);
         if inline.as_ref().is_some_and(|content| content.len() as u64 != attributes.length.get()) {
             return Err(broken("the length of the inline content differs from the file length"));
         }
         let version = opened.changes.map(|changes| ContentVersion { changes, ctime: attributes.ctime });
-        let pieces = read_map(opened.blocks, 0, opened.known_to)?;
-        let extents = Mutex::new(ExtentCache::new(MapPage { pieces, range: 0..opened.known_to, version }));
-        let (changes, near) = (opened.changes, LocalReplicas::default());
-        Ok(Self { client, shown, attributes, inline, changes, committed: None, near, extents })
+        let pieces = read_map(opened.blocks, from, opened.known_to)?;
+        let extents = Mutex::new(ExtentCache::new(MapPage { pieces, range: from..opened.known_to, version }));
+        let near = LocalReplicas::default();
+        Ok(Self { client, shown, attributes, inline, pin: None, committed: None, near, extents })
     }
 
     /// See [`FileReader::after_commit`](super::FileReader::after_commit).
@@ -85,7 +113,7 @@ impl OpenFile {
             shown: self.shown.clone(),
             attributes: attributes.clone(),
             inline: None,
-            changes: None,
+            pin: None,
             committed: None,
             near: self.near.restricted_to(extents.blocks()),
             extents: Mutex::new(extents),
@@ -133,14 +161,13 @@ impl OpenFile {
     async fn fetch(&self, offset: u64, length: u64) -> Result<MapPage, Fault> {
         // The namenode returns the open block only for a range with committed bytes.
         let from = self.committed.map_or(offset, |committed| offset.min(committed - 1));
-        let mut opened = ask(&self.client, wire::inode(self.attributes.inode), from, length + (offset - from)).await?;
+        let (inode, range) = (wire::inode(self.attributes.inode), from..offset.saturating_add(length));
+        let mut opened = ask(&self.client, inode, range, self.pin.is_some()).await?;
+        if self.pin.is_some_and(|pin| !pin.is_readable_in(&ContentPin::of(&opened))) {
+            return Err(Fault::Changed);
+        }
         if self.committed.is_some() {
             lengthen(&mut opened, self.length());
-        }
-        if let (Some(expected), Some(found)) = (self.changes, opened.changes)
-            && expected != found
-        {
-            return Err(Fault::Changed);
         }
         let attributes = opened.attributes.ok_or_else(|| broken("an open file has no attributes"))?;
         let Attributes { length, ctime, .. } = wire::attributes(attributes)?;
@@ -174,9 +201,15 @@ fn lengthen(opened: &mut v1::Opened, flushed: u64) {
     }
 }
 
-pub(super) async fn ask(client: &Client, place: v1::Where, offset: u64, length: u64) -> Result<v1::Opened, Fault> {
-    let reader = Some(client.0.config.reader());
-    let open = v1::Open { place: Some(place), offset, length, reader };
+/// Returns a file and the extents in a range. `even_if_removed` has an effect only for the superuser.
+pub(crate) async fn ask(
+    client: &Client,
+    place: v1::Where,
+    range: Range<u64>,
+    even_if_removed: bool,
+) -> Result<v1::Opened, Fault> {
+    let (reader, length) = (Some(client.0.config.reader()), range.end.saturating_sub(range.start));
+    let open = v1::Open { place: Some(place), offset: range.start, length, reader, even_if_removed };
     match client.0.metadata.call(v1::op::Kind::Open(open), Scope::Read).await?.0 {
         v1::reply::Result::Opened(opened) => Ok(opened),
         other => Err(Metadata::unexpected(&other)),

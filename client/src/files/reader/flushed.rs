@@ -26,7 +26,7 @@ pub(crate) async fn flushed_length(client: &Client, file: &Attributes) -> Result
     let Some(last) = file.length.get().checked_sub(1).filter(|_| is_growing) else { return Ok(file.length.get()) };
     let mut pauses = REFRESHES.into_iter();
     loop {
-        let mut opened = ask(client, wire::inode(file.inode), last, 1).await?;
+        let mut opened = ask(client, wire::inode(file.inode), last..last + 1, false).await?;
         let committed = opened.attributes.map_or(0, |attributes| attributes.length);
         let Some(block) = opened.blocks.pop().filter(|block| block.writing) else { return Ok(committed) };
         let block = wire::located_block(block)?;

@@ -67,7 +67,7 @@ async fn inline(client: &Client, attributes: &crate::model::attributes::Attribut
         return Ok(None);
     }
     let place = Some(wire::inode(attributes.inode));
-    let open = v1::Open { place, offset: 0, length: 1, reader: None };
+    let open = v1::Open { place, offset: 0, length: 1, ..Default::default() };
     match client.0.metadata.call(Op::Open(open), Scope::Read).await?.0 {
         Answer::Opened(opened) => Ok(opened.inline.filter(|content| !content.is_empty())),
         other => Err(Metadata::unexpected(&other)),

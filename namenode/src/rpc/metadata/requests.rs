@@ -9,7 +9,7 @@ use namespace::command::{
 };
 use namespace::directory_policy::{self, DirectoryPolicy};
 use namespace::lock::{LockKind, LockOwner, LockRequest};
-use namespace::relay::{self, Relay};
+use namespace::relay;
 use namespace::{Caller, Error, QueryError, class, query};
 use proto::v1::op::Kind;
 use proto::{SAFE_MODE, v1};
@@ -246,7 +246,7 @@ impl Client {
                 let session = self.needed_session()?;
                 let principal = Principal::clone(self.needed(principal.as_ref())?);
                 let relay = relay.map(|relay| wire::relay::relay(relay, &command)).transpose()?;
-                if relay.is_some() && self.service.state.progress.level.get() < Relay::SINCE {
+                if relay.as_ref().is_some_and(|relay| relay.since() > self.service.state.progress.level.get()) {
                     return Err(refused(Code::NotSupported, NOT_FINALIZED));
                 }
                 if let Some(writer) = relay.as_ref().and_then(|relay| relay.writer.as_ref()) {
@@ -256,12 +256,12 @@ impl Client {
                     return Err(refused(Code::InvalidArgument, "an update needs a sequence number"));
                 }
                 // Here and not with the proposal, which the other operations of the batch are in, too.
-                if command.since() > self.service.state.progress.level.get() {
-                    // Older leaders ignore this field, too. Removal must keep working during an upgrade.
-                    let Command::SoftDelete(removal) = &mut command else {
+                let level = self.service.state.progress.level.get();
+                if command.since() > level {
+                    drop_hints(&mut command);
+                    if command.since() > level {
                         return Err(refused(Code::NotSupported, NOT_FINALIZED));
-                    };
-                    removal.is_directory = None;
+                    }
                 }
                 let origin = Origin { session, sequence: Sequence::new(sequence) };
                 match command {
@@ -424,6 +424,15 @@ impl Client {
             })?;
         }
         Ok(())
+    }
+}
+
+/// Removes the fields that older leaders ignore, too. These operations must keep working during an upgrade.
+const fn drop_hints(command: &mut Command) {
+    match command {
+        Command::SoftDelete(removal) => removal.is_directory = None,
+        Command::CloneRange(clone) => clone.large_step = None,
+        _ => {}
     }
 }
 

@@ -240,7 +240,8 @@ fn continuation_covers_an_extent_that_begins_before_it() {
     put_file(&mut cluster, session, "/source", INFREQUENT, 2);
     join(&mut cluster, session, "/source", 2);
     let (from, to) = (at("/source"), at("/f"));
-    let clone = CloneRange { from, offset: 0, length: 4, to, to_offset: 4, terms: TERMS, snapshot: None };
+    let clone =
+        CloneRange { from, offset: 0, length: 4, to, to_offset: 4, terms: TERMS, snapshot: None, large_step: None };
     cluster.run(clone).expect("cloned");
     assert_eq!(block_classes(&cluster, "/f"), [WARM, WARM, INFREQUENT], "sharing leaves the class");
     assert_eq!(next_offset(cluster.run(set_class("/f", WARM, 6))), None);

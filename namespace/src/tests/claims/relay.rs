@@ -1,12 +1,12 @@
 //! Named writers and the results of calls, which let a client continue at another gateway.
 
 use proptest::prelude::*;
-use types::Timestamp;
+use types::{ClusterLevel, Timestamp};
 
 use super::*;
 use crate::command::{
     AddBlock, Append, BeginRecovery, CommitRecovery, ExpireCalls, ExpireSession, Extend, RecordCall, RecoverLease,
-    Relay, Request, SetQuota, TakeLease, Truncate,
+    Relay, Request, SetLevel, SetQuota, TakeLease, Truncate,
 };
 use crate::model::{CallId, ContentTerms, Principal, Quota, Rows};
 use crate::relay;
@@ -35,11 +35,11 @@ impl Gateways {
     }
 
     fn as_writer(&mut self, gateway: usize, name: &str, command: impl Into<Command>) -> Result<Reply, Error> {
-        self.send(gateway, Some(Relay { writer: Some(name.to_owned()), call: None }), command)
+        self.send(gateway, Some(Relay { writer: Some(name.to_owned()), call: None, grant: None }), command)
     }
 
     fn as_call(&mut self, gateway: usize, command: impl Into<Command>) -> Result<Reply, Error> {
-        self.send(gateway, Some(Relay { writer: None, call: Some(CALL) }), command)
+        self.send(gateway, Some(Relay { writer: None, call: Some(CALL), grant: None }), command)
     }
 
     /// Creates /f for the writer `w`, and begins a block at the first gateway.
@@ -199,4 +199,37 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn earlier_grant_of_the_same_writer_is_fenced() {
+    let mut gateways = Gateways::new();
+    gateways.cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
+    gateways.as_writer(0, "w", create(Some(to("/f")), &[])).expect("created");
+    let inode = gateways.cluster.stat("/f").inode;
+    let present = |gateways: &Gateways| {
+        let lease = gateways.cluster.state.lease(inode).expect("readable").expect("a lease");
+        let grant = Some((inode, lease.grant.expect("a grant").number));
+        Some(Relay { writer: Some("w".to_owned()), call: None, grant })
+    };
+    let old = present(&gateways);
+    gateways.send(0, None, RecoverLease { place: at("/f"), force: true, holder: None }).expect("recovered");
+    gateways.as_writer(0, "w", Append { place: at("/f"), holder: None }).expect("opened again");
+    for command in [TakeLease { inode }.into(), complete(inode, None, None)] {
+        assert_eq!(code(gateways.send(1, old.clone(), command)), Code::LeaseLost);
+    }
+    let new = present(&gateways);
+    assert_eq!(new.as_ref().map(Relay::since), Some(ClusterLevel::new(4)));
+    gateways.send(1, new.clone(), TakeLease { inode }).expect("taken");
+    gateways.send(1, None, complete(inode, None, None)).expect("returned");
+    gateways.send(0, new, complete(inode, None, None)).expect("the grant has outlasted the stream");
+}
+
+#[test]
+fn lease_has_no_grant_below_level_4() {
+    let mut gateways = Gateways::new();
+    gateways.cluster.run(SetLevel { level: ClusterLevel::new(3) }).expect("raised");
+    gateways.as_writer(0, "w", create(Some(to("/f")), &[])).expect("created");
+    let lease = gateways.cluster.state.lease(gateways.cluster.stat("/f").inode).expect("readable");
+    assert_eq!(lease.map(|lease| lease.grant), Some(None));
 }

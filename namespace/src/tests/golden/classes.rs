@@ -97,6 +97,7 @@ fn rows_with_classes_keep_their_bytes() {
         writing: false,
         data: Data::Blocks { next_block: 0, extents: 0 },
         changes: 0,
+        rewrites: None,
         holes: None,
         spread: None,
         class: CLASS,

@@ -16,7 +16,7 @@ fn relays_keep_their_bytes() {
         RecordCall { call, until: time }.into(),
     ];
     let mut requests = commands.map(|command| Request { time, origin: None, command, principal: None, relay: None });
-    requests[0].relay = Some(Relay { writer: Some("w".to_owned()), call: Some(call) });
+    requests[0].relay = Some(Relay { writer: Some("w".to_owned()), call: Some(call), grant: None });
     let batch = Batch { requests: requests.into() };
     assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
     let lease =

@@ -195,6 +195,7 @@ impl History {
                     to_offset: length % 2,
                     terms: TERMS,
                     snapshot,
+                    large_step: None,
                 });
             }
             Action::ContinueFile => self.continue_file(first, number, slot),

@@ -1,0 +1,237 @@
+//! Copies and clones, which share the blocks of their source.
+//!
+//! Each attempt resolves the source once. An attempt of several steps counts only if the source has kept its content, so a result never
+//! mixes two contents.
+
+use bytes::Bytes;
+use proto::v1;
+use proto::v1::intended_path::Kind as IntendedPath;
+use proto::v1::op::Kind as Op;
+use types::{Code, InodeId};
+
+use crate::boxed;
+use crate::client::Client;
+use crate::files::content::terms;
+use crate::files::reader::ask;
+use crate::files::unnamed::UnnamedFile;
+use crate::files::writer::put_inline;
+use crate::model::attributes::Attributes;
+use crate::model::content_pin::ContentPin;
+use crate::model::error::{Error, Fault, broken};
+use crate::model::options::{ContentOptions, CreateOptions};
+use crate::model::place::Place;
+use crate::model::wire;
+
+/// The attempts at a source that keeps changing.
+const ATTEMPTS: usize = 4;
+
+/// The source of one attempt.
+struct CloneSource {
+    inode: InodeId,
+    pin: ContentPin,
+    inline: Option<Bytes>,
+    is_written: bool,
+}
+
+/// The arguments of a clone, apart from its files.
+#[derive(Clone, Copy)]
+struct CloneRequest {
+    offset: u64,
+    length: u64,
+    to_offset: u64,
+    options: ContentOptions,
+    /// Asks for one large step, which delays other clients but cannot be overtaken by a writer.
+    is_retry: bool,
+}
+
+enum CloneOutcome {
+    Done(Box<Attributes>),
+    /// The source was changed or removed. The target may have received parts of it.
+    SourceChanged,
+}
+
+impl Client {
+    /// Copies a file within the cluster. The copy appears atomically, and has a content that the source had during the call.
+    ///
+    /// It shares the blocks of the source. Only a file with a block that is still being written is read and written anew.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::SourceChanged`] if the source was replaced or overwritten during each of several attempts.
+    pub async fn copy(
+        &self,
+        from: impl Into<Place>,
+        to: impl Into<Place>,
+        options: CreateOptions,
+    ) -> Result<Attributes, Error> {
+        self.copy_whole(&from.into(), &to.into(), &options).await
+    }
+
+    /// Replaces the content of `to` at `to_offset` with a range of `from` by sharing its blocks.
+    ///
+    /// No data is copied unless the source is inline. A range with very many extents is cloned in several steps, which readers of `to`
+    /// can observe. After a success, the range has a content that the source had during the call.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::SourceChanged`] if the source kept changing between the steps. The range of `to` is then undefined.
+    pub async fn clone_range(
+        &self,
+        from: impl Into<Place>,
+        (offset, length): (u64, u64),
+        to: impl Into<Place>,
+        to_offset: u64,
+        options: ContentOptions,
+    ) -> Result<Attributes, Error> {
+        let (from, to) = (&from.into(), &to.into());
+        let request = CloneRequest { offset, length, to_offset, options, is_retry: false };
+        let cloned = self.clone_with_retries(from, to, request).await;
+        cloned.map_err(|fault| Error::new("clone", format_args!("{from} into {to}"), fault))
+    }
+
+    #[boxed]
+    async fn copy_whole(&self, from: &Place, to: &Place, options: &CreateOptions) -> Result<Attributes, Error> {
+        let failed = |fault| Error::new("copy", format_args!("{from} to {to}"), fault);
+        for attempt in 0..ATTEMPTS {
+            let source = self.clone_source(from).await.map_err(failed)?;
+            match self.copy_once(&source, to, options, attempt > 0).await {
+                Ok(CloneOutcome::Done(copy)) => return Ok(*copy),
+                Ok(CloneOutcome::SourceChanged) => {}
+                // An open block cannot be shared.
+                Err(fault) if fault.code() == Code::InvalidArgument && source.is_written => {
+                    return self.copy_bytes(from, to, options).await;
+                }
+                Err(fault) => return Err(failed(fault)),
+            }
+        }
+        Err(failed(keeps_changing()))
+    }
+
+    async fn copy_once(
+        &self,
+        source: &CloneSource,
+        to: &Place,
+        options: &CreateOptions,
+        is_retry: bool,
+    ) -> Result<CloneOutcome, Fault> {
+        if let Some(content) = &source.inline
+            && content.len() as u64 <= self.defaults().inline_max.get()
+        {
+            return Ok(CloneOutcome::Done(put_inline(self, to, content.clone(), options).await?.into()));
+        }
+        let file = UnnamedFile::create(self, IntendedPath::Place(wire::place(to)), options).await?;
+        let options = ContentOptions::default();
+        let request = CloneRequest { offset: 0, length: u64::MAX, to_offset: 0, options, is_retry };
+        match self.clone_once(source, &file.place(), request).await {
+            Ok(CloneOutcome::Done(_)) => Ok(CloneOutcome::Done(file.publish(to).await?.into())),
+            failed => {
+                file.abandon().await;
+                failed
+            }
+        }
+    }
+
+    async fn copy_bytes(&self, from: &Place, to: &Place, options: &CreateOptions) -> Result<Attributes, Error> {
+        let mut reader = self.open_pinned(from).await?;
+        let size_hint = Some(reader.attributes().length.get());
+        // An atomic writer that is dropped discards its file.
+        let mut writer = self.create(to, CreateOptions { atomic: true, size_hint, ..options.clone() }).await?;
+        while let Some(chunk) = reader.next_chunk().await? {
+            writer.write(chunk).await?;
+        }
+        writer.close().await
+    }
+
+    #[boxed]
+    async fn clone_with_retries(&self, from: &Place, to: &Place, request: CloneRequest) -> Result<Attributes, Fault> {
+        let mut covered = 0;
+        for attempt in 0..ATTEMPTS {
+            let source = self.clone_source(from).await?;
+            let length = request.length_in(&source);
+            // A shorter attempt would leave bytes of an earlier one.
+            if length < covered {
+                break;
+            }
+            covered = length;
+            if let CloneOutcome::Done(target) =
+                self.clone_once(&source, to, CloneRequest { is_retry: attempt > 0, ..request }).await?
+            {
+                return Ok(*target);
+            }
+        }
+        Err(keeps_changing())
+    }
+
+    #[boxed]
+    async fn clone_once(&self, source: &CloneSource, to: &Place, request: CloneRequest) -> Result<CloneOutcome, Fault> {
+        let CloneRequest { offset, to_offset, options, .. } = request;
+        let length = request.length_in(source);
+        if let Some(content) = source.inline.as_ref().filter(|_| length > 0) {
+            let content = content.slice(offset as usize..(offset + length) as usize);
+            return Ok(CloneOutcome::Done(self.put_at(to, to_offset, content, options).await?.attributes.into()));
+        }
+        let mut steps = 1;
+        let step = |to: &Place, next: Option<u64>| {
+            steps += u64::from(next.is_some());
+            let done = next.map_or(0, |next| next.saturating_sub(to_offset));
+            Op::CloneRange(v1::CloneRange {
+                from: Some(wire::inode(source.inode)),
+                offset: offset.saturating_add(done),
+                // The first step finds the end of the source itself, so it is atomic if it is the only one.
+                length: if next.is_none() && length > 0 { request.length } else { length.saturating_sub(done) },
+                to: Some(wire::place(to)),
+                to_offset: to_offset + done,
+                terms: Some(terms(options)),
+                snapshot: None,
+                large_step: request.is_retry,
+            })
+        };
+        let target = match self.in_steps(to, options, step).await {
+            Ok(written) => written.attributes,
+            Err(fault) if fault.code() == Code::NotFound && self.pin_of(source.inode).await?.is_none() => {
+                return Ok(CloneOutcome::SourceChanged);
+            }
+            Err(fault) => return Err(fault),
+        };
+        if steps == 1 {
+            return Ok(CloneOutcome::Done(target.into()));
+        }
+        let Some(now) = self.pin_of(source.inode).await? else { return Ok(CloneOutcome::SourceChanged) };
+        if target.inode == source.inode {
+            // Each step has changed the source, so another attempt would clone something else.
+            let is_alone = source.pin.changes.zip(now.changes).is_none_or(|(before, after)| before + steps == after);
+            return if is_alone { Ok(CloneOutcome::Done(target.into())) } else { Err(keeps_changing()) };
+        }
+        Ok(if source.pin.is_kept_in(&now) { CloneOutcome::Done(target.into()) } else { CloneOutcome::SourceChanged })
+    }
+
+    async fn clone_source(&self, at: &Place) -> Result<CloneSource, Fault> {
+        let opened = ask(self, wire::place(at), 0..0, false).await?;
+        let pin = ContentPin::of(&opened);
+        let file = opened.attributes.ok_or_else(|| broken("an open file has no attributes"))?;
+        if opened.inline.as_ref().is_some_and(|content| content.len() as u64 != file.length) {
+            return Err(broken("the length of the inline content differs from the file length"));
+        }
+        let inline = opened.inline.map(Bytes::from);
+        Ok(CloneSource { inode: InodeId::new(file.inode), pin, inline, is_written: file.writing })
+    }
+
+    /// Returns the present state of a file, or `None` if it has been removed.
+    async fn pin_of(&self, inode: InodeId) -> Result<Option<ContentPin>, Fault> {
+        match self.clone_source(&inode.into()).await {
+            Err(fault) if fault.code() == Code::NotFound => Ok(None),
+            found => found.map(|source| Some(source.pin)),
+        }
+    }
+}
+
+impl CloneRequest {
+    /// Returns the length of the part of the range that lies in the source.
+    fn length_in(&self, source: &CloneSource) -> u64 {
+        self.length.min(source.pin.length.saturating_sub(self.offset))
+    }
+}
+
+fn keeps_changing() -> Fault {
+    Fault::refused(Code::SourceChanged, "the source keeps changing; stop its writer, or copy it from a snapshot")
+}
