@@ -151,41 +151,10 @@ impl Task {
 
     /// The copy shares the blocks of the source, and costs no byte.
     async fn file(&self, from: &Found, to: &Path, options: CreateOptions) -> Result<Attributes, Failure> {
-        // The block that a writer is at cannot be shared: then what is visible is copied.
-        if from.attributes.writing {
-            return self.bytes(&from.path, to, options).await;
-        }
         let overwrite = options.overwrite;
         let copy = self.client.copy(&from.path, to, options).await.map_err(|error| failed(&error, overwrite))?;
         self.progress.bytes(usize::try_from(copy.length.get()).unwrap_or(usize::MAX));
         Ok(copy)
-    }
-
-    /// Reads and writes: the bytes pass through this machine, verified on the way.
-    async fn bytes(&self, from: &Path, to: &Path, options: CreateOptions) -> Result<Attributes, Failure> {
-        let mut reader = self.client.open(from).await?;
-        let overwrite = options.overwrite;
-        let options = CreateOptions { size_hint: Some(reader.attributes().length.get()), ..options };
-        let failed = |error: client::Error| failed(&error, overwrite);
-        let mut writer = self.client.create(to, options).await.map_err(failed)?;
-        loop {
-            let copied = match reader.next_chunk().await {
-                Ok(None) => break,
-                Ok(Some(piece)) => {
-                    self.progress.bytes(piece.len());
-                    writer.write(piece).await.map_err(failed)
-                }
-                Err(error) => Err(error.into()),
-            };
-            if let Err(failure) = copied {
-                // The file has no name: if even this fails, it goes with the session.
-                if let Err(error) = writer.abort().await {
-                    tracing::debug!(%error, "cannot abort an unfinished file");
-                }
-                return Err(failure);
-            }
-        }
-        writer.close().await.map_err(failed)
     }
 
     /// Copies a symbolic link, a pipe, a socket or a device as such.

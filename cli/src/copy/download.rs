@@ -31,9 +31,9 @@ pub(crate) async fn download(
     args: CopyArgs,
     progress: &Progress,
 ) -> Result<(), Failure> {
-    let reader = client.open(from).await?;
+    let reader = client.open_pinned(from).await?;
     let attributes = reader.attributes().clone();
-    let extras = Extras::of_remote(client, &from.into(), &attributes, args.keep()).await?;
+    let extras = Extras::of_remote(client, &attributes.inode.into(), &attributes, args.keep()).await?;
     let target = tokio::task::spawn_blocking({
         let to = to.clone();
         move || Target::open(&to, args, attributes, extras)
@@ -54,7 +54,7 @@ pub(crate) async fn download(
 
 /// Prints a file.
 pub(crate) async fn to_stdout(client: &Client, from: &Path) -> Result<(), Failure> {
-    let reader = client.open(from).await?;
+    let reader = client.open_pinned(from).await?;
     let stdout = io::stdout().as_fd().try_clone_to_owned().map_err(|error| stdout_failed(&error))?;
     receive(reader, &[], Target::Stdout(File::from(stdout)), PathBuf::new(), &Progress::hidden()).await
 }

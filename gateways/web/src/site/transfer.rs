@@ -29,7 +29,7 @@ const COMPLAINTS: usize = 10;
 pub(super) async fn download(State(site): State<Arc<Site>>, session: Session, uri: Uri) -> Response {
     let opened = async {
         let Target { path, .. } = Target::of(&uri, "/download/")?;
-        let reader = site.client_of(&session).await?.open(&path).await?;
+        let reader = site.client_of(&session).await?.open_pinned(&path).await?;
         Ok::<_, Failure>((path, reader))
     };
     match opened.await {
