@@ -11,6 +11,7 @@ from pathlib import Path
 import claims
 import kdc
 from benchmark import benchmark
+from block_tokens import TokenClaims
 from clients import Claims
 from hadoop import TOOLS, Hadoop, HdfsCluster, real_hdfs
 from ports import reserve_ports
@@ -40,7 +41,7 @@ def clients(ashlar: str, scratch: Path) -> None:
     with HdfsCluster(ashlar, scratch / "cluster", nodes=1, gateways=2, settings='header_timeout = "3s"') as cluster:
         os.environ |= {"ASHLAR_NAMENODE__LEASE_SOFT_LIMIT": "15s", "ASHLAR_NAMENODE__LEASE_HARD_LIMIT": "15s"}
         cluster.start()
-        claims.run(WireClaims(cluster).all() + Claims(cluster, scratch).all())
+        claims.run(WireClaims(cluster).all() + TokenClaims(cluster, scratch).all() + Claims(cluster, scratch).all())
 
 
 def faults(ashlar: str, scratch: Path) -> None:

@@ -50,21 +50,23 @@ def read_message(stream: BinaryIO) -> Fields:
     return decode(stream.read(read_varint(stream)))
 
 
-class WireClaims:
+class WireClient:
+    """Sends single messages. Subclasses add methods whose names begin with `claim_`."""
+
     def __init__(self, cluster: HdfsCluster) -> None:
         self.cluster = cluster
 
     def all(self) -> list[Callable[[], None]]:
-        return [getattr(self, name) for name in vars(WireClaims) if name.startswith("claim_")]
+        return [getattr(self, name) for name in vars(type(self)) if name.startswith("claim_")]
 
     def connect(self, gateway: str) -> socket.socket:
         return socket.create_connection(("127.0.0.1", self.cluster.ports[gateway]), timeout=60)
 
-    def call(self, method: str, parameter: Fields, gateway: str = "hd1", client: bytes | None = None) -> Fields:
+    def call(self, method: str, parameter: Fields, gateway: str = "hd1", client: bytes | None = None, user: str = "root") -> Fields:
         """Makes the first call of a client, and raises an exception with the name of its class."""
         identity = client or os.urandom(16)
         # The numbers of calls are in zigzag encoding: -3 for the context, and 0.
-        context = delimited({3: 5, 4: identity}) + delimited({2: {1: "root"}})
+        context = delimited({3: 5, 4: identity}) + delimited({2: {1: user}})
         request = delimited({3: 0, 4: identity}) + delimited({1: method, 2: "org.apache.hadoop.hdfs.protocol.ClientProtocol"}) + delimited(parameter)
         with self.connect(gateway) as connection, connection.makefile("rb") as stream:
             connection.sendall(b"hrpc\x09\x00\x00" + b"".join(struct.pack(">I", len(frame)) + frame for frame in (context, request)))
@@ -77,6 +79,8 @@ class WireClaims:
     def create(self, path: str, writer: str, gateway: str = "hd1", client: bytes | None = None) -> int:
         return int(decode(self.call("create", {1: path, 2: {1: 0o644}, 3: writer, 4: 1, 5: 1, 6: 1, 7: 1 << 20}, gateway, client)[1])[13])
 
+
+class WireClaims(WireClient):
     def new_block(self, path: str) -> Fields:
         self.create(path, "writer")
         return decode(self.call("addBlock", {1: path, 2: "writer"})[1])

@@ -2,6 +2,7 @@
 
 mod acl;
 mod attributes;
+mod block_pool;
 mod cluster;
 mod listing;
 mod locations;
@@ -76,7 +77,7 @@ impl Call {
 
     /// Opens a file with all bytes that its writer has flushed.
     pub(crate) async fn open(&self, path: &str) -> Result<FileReader> {
-        let file = self.client().open(place(path)?).await?;
+        let file = self.client().open_pinned(place(path)?).await?;
         let length = self.relay.flushed_length(file.attributes()).await.map_err(|error| error.about(path))?;
         if length == file.attributes().length.get() {
             return Ok(file);

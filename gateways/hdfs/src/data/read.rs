@@ -66,8 +66,13 @@ impl DataConnection<'_> {
         if claims.writer.is_some() {
             return Err(ExceptionClass::InvalidToken.with("the block token is not for reading"));
         }
-        let at = claims.path.as_deref().map_or_else(|| Ok(Place::from(InodeId::new(claims.inode))), place)?;
-        let file = relay.open_flushed(at, claims.start.saturating_add(claims.length)).await?;
+        let file = match &claims.content {
+            Some(content) => relay.open_content(content).await?,
+            None => {
+                let at = claims.path.as_deref().map_or_else(|| Ok(Place::from(InodeId::new(claims.inode))), place)?;
+                relay.open_flushed(at, claims.start.saturating_add(claims.length)).await?
+            }
+        };
         Ok(OpenBlock { file, header, claims, since: Instant::now() })
     }
 

@@ -101,7 +101,12 @@ impl DataConnection<'_> {
         }
         let inode = InodeId::new(claims.inode);
         let inline_max = relay.client().defaults().inline_max.get().min(claims.length);
-        let mut tail = FileTail { writer: relay.writer(name), inode, end: claims.start, inline_max, stream: None };
+        let writer = claims.grant.map_or_else(|| relay.writer(name), |grant| relay.granted_writer(name, inode, grant));
+        // A fenced stream must not interrupt its successor.
+        if claims.grant.is_some() && state.streams.has(inode) {
+            writer.file(inode, false).await?;
+        }
+        let mut tail = FileTail { writer, inode, end: claims.start, inline_max, stream: None };
         let turn = state.streams.take_over(inode).await;
         state.metrics.streams.inc();
         let (mut waiting, locations) = (PendingAcks::default(), request.targets.len() + 1);

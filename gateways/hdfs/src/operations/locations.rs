@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use client::{Attributes, ByteSize, Code, ExtentLocation, InodeId, Kind};
+use client::{Attributes, ByteSize, Code, ExtentLocation, InodeId, Kind, LocatedContent, LocatedFile};
 
+use super::block_pool::BlockPool;
 use super::{Call, place};
 use crate::identity::{Proof, block_token};
 use crate::peers::GatewayAddress;
@@ -19,6 +20,8 @@ pub(super) const STORAGE_DISK: u32 = 1;
 const READ_LOCATIONS: usize = 3;
 /// Bounds a reply. With blocks of 128 MiB, this is a range of 12 TiB.
 const MAX_BLOCKS: u64 = 100_000;
+/// The bytes of a token that its block map and its path may take. With SASL, a token in Base64 is part of a message of at most 4 KiB.
+const TOKEN_MAP: usize = 2048;
 
 /// Returns a gateway as a DataNode. `host` is for schedulers.
 pub(super) fn node(gateway: &GatewayAddress, host: &str) -> Node {
@@ -26,12 +29,6 @@ pub(super) fn node(gateway: &GatewayAddress, host: &str) -> Node {
     let uuid = format!("{host}@{}", gateway.address);
     let address = NodeAddress { ip, host: host.to_owned(), uuid, data_port: port, http_port: port, rpc_port: port };
     Node { address, rack: Some("/default-rack".to_owned()), ..Node::default() }
-}
-
-/// Returns the file of a block that this module has described.
-pub(super) fn inode_of(block: &Block) -> Result<InodeId> {
-    let inode = block.pool.rsplit_once('-').and_then(|(_, inode)| inode.parse().ok()).map(InodeId::new);
-    inode.ok_or_else(|| ExceptionClass::Io.with(format!("the block pool {:?} is not of this cluster", block.pool)))
 }
 
 /// Returns the hosts that store most of a range, best first.
@@ -78,9 +75,11 @@ impl Call {
         &self,
         claims: BlockClaims,
         (generation, length): (u64, u64),
+        rewrites: u64,
         nodes: Vec<Node>,
     ) -> LocatedBlock {
-        let pool = format!("BP-{}-{}", self.client().cluster(), claims.inode);
+        let pool = BlockPool { inode: InodeId::new(claims.inode), grant: claims.grant };
+        let pool = pool.name(self.client().cluster(), rewrites);
         let claims = BlockClaims { user: self.login.name.clone(), locations: nodes.len() as u32, ..claims };
         LocatedBlock {
             block: Block { pool, id: claims.start, generation, length: Some(length) },
@@ -94,25 +93,37 @@ impl Call {
         }
     }
 
+    /// Describes the blocks in a range. Without `located`, their tokens name no content, and each read checks the permission.
     fn blocks(
         &self,
         path: &str,
         file: &Attributes,
-        extents: &[ExtentLocation],
+        located: Option<&LocatedFile>,
         range: Range<u64>,
+        map_limit: usize,
     ) -> Result<LocatedBlocks> {
+        let extents = located.map_or(&[][..], |located| &located.extents);
+        let content = located.map(|located| &located.content);
+        // Older gateways ignore the content of a token, and would read the present file of this number.
+        let snapshot_path = client::is_in_snapshot(file.inode).then_some(path);
+        let map_limit = map_limit.saturating_sub(snapshot_path.map_or(0, str::len));
         let (length, size, gateways) = (file.length.get(), file.block_size.get().max(1), self.gateways());
-        let block = |index: u64| {
+        let block = |index: u64, map_limit: usize| {
             let range = index * size..length.min((index + 1) * size);
             let mut nodes = nodes_for(&hosts_of(extents, &range), &gateways);
             if self.endpoints.is_local() {
                 nodes.sort_by_key(|node| !is_at(node, &gateways[0]));
             }
-            // The numbers of inodes in snapshots are valid only in this process.
-            let path = client::is_in_snapshot(file.inode).then(|| path.to_owned());
-            let (start, length) = (range.start, range.end - range.start);
-            let claims = BlockClaims { inode: file.inode.get(), path, start, length, ..BlockClaims::default() };
-            self.located(claims, (FIRST_GENERATION, length), nodes)
+            let length = range.end - range.start;
+            let claims = BlockClaims {
+                inode: content.map_or(file.inode, LocatedContent::inode).get(),
+                path: snapshot_path.map(str::to_owned),
+                start: range.start,
+                length,
+                content: content.map(|content| content.handle(range, map_limit)),
+                ..BlockClaims::default()
+            };
+            self.located(claims, (FIRST_GENERATION, length), content.map_or(0, LocatedContent::rewrites), nodes)
         };
         let indexes = if range.start < length {
             range.start / size..range.end.max(range.start + 1).min(length).div_ceil(size)
@@ -125,34 +136,36 @@ impl Call {
         }
         Ok(LocatedBlocks {
             file_length: length,
-            blocks: indexes.map(block).collect(),
+            blocks: indexes.map(|index| block(index, map_limit)).collect(),
             is_open: file.writing,
-            last: length.checked_sub(1).map(|last| block(last / size)),
+            last: length.checked_sub(1).map(|last| block(last / size, 0)),
             is_last_complete: true,
         })
     }
 
     pub(crate) async fn block_locations(&self, request: LocationsRequest) -> Result<LocationsResponse> {
         let range = request.offset..request.offset.saturating_add(request.length);
-        let (mut file, extents) = self.client().locate(place(&request.path)?, range.clone()).await?;
-        file.length =
-            ByteSize::new(self.relay.flushed_length(&file).await.map_err(|error| error.about(&request.path))?);
-        Ok(LocationsResponse { locations: Some(self.blocks(&request.path, &file, &extents, range)?) })
+        let located = self.client().locate_content(place(&request.path)?, range.clone()).await?;
+        let length =
+            self.relay.flushed_length(&located.attributes).await.map_err(|error| error.about(&request.path))?;
+        let file = Attributes { length: ByteSize::new(length), ..located.attributes.clone() };
+        Ok(LocationsResponse { locations: Some(self.blocks(&request.path, &file, Some(&located), range, TOKEN_MAP)?) })
     }
 
-    /// Returns the blocks of a file that the caller may list but perhaps not read. A read checks the permission again.
+    /// Returns the blocks of a file that the caller may list but perhaps not read.
     pub(super) async fn locations_in_listing(&self, path: &str, file: &Attributes) -> Result<LocatedBlocks> {
         // One unavailable block must not fail a listing, whose lengths may lag.
         let length = self.relay.flushed_length(file).await.map_or(file.length, ByteSize::new);
         let (file, range) = (&Attributes { length, ..file.clone() }, 0..length.get());
-        let extents = match file.kind == Kind::File && !range.is_empty() {
-            false => Vec::new(),
-            true => match self.client().locate(file.inode, range.clone()).await {
-                Err(error) if matches!(error.code(), Code::Denied | Code::NotFound) => Vec::new(),
-                located => located?.1,
+        let located = match file.kind == Kind::File && !range.is_empty() {
+            false => None,
+            true => match self.client().locate_content(file.inode, range.clone()).await {
+                Err(error) if matches!(error.code(), Code::Denied | Code::NotFound) => None,
+                located => Some(located?),
             },
         };
-        self.blocks(path, file, &extents, range)
+        // Clients locate a file again when they open it, so these tokens need no block maps.
+        self.blocks(path, file, located.as_ref(), range, 0)
     }
 }
 

@@ -35,6 +35,11 @@ impl Streams {
         self.0.lock()
     }
 
+    /// Returns whether this gateway has a stream of a file.
+    pub(crate) fn has(&self, inode: InodeId) -> bool {
+        self.entries().contains_key(&inode)
+    }
+
     /// Asks the present stream of a file to end, and waits until it has.
     pub(crate) async fn take_over(&self, inode: InodeId) -> StreamTurn<'_> {
         let (replaced, commit_requested) = (CancellationToken::new(), Arc::default());

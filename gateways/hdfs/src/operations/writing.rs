@@ -1,16 +1,17 @@
 //! The life of a file that is written: its lease, its blocks, and its end.
 //!
 //! The cluster does not know the blocks of HDFS. A new block is a token for the bytes from the present end of the file, so the methods
-//! for blocks only check the lease.
+//! for blocks only check the lease. All streams of a client have the same name, so each block and token also names the grant of its lease.
 
 use std::time::{Duration, Instant};
 
-use client::{Attributes, ByteSize, Code, ContentOptions, CreateOptions, InodeId, NamedWriter};
+use client::{Attributes, ByteSize, Code, ContentOptions, CreateOptions, InodeId, LeaseGrant, NamedWriter};
 use tracing::warn;
 
 use super::attributes::replication;
+use super::block_pool::BlockPool;
 use super::listing::existing;
-use super::locations::{FIRST_GENERATION, inode_of, is_at, node};
+use super::locations::{FIRST_GENERATION, is_at, node};
 use super::names::{creation_error, mode_and_umask};
 use super::{Call, place};
 use crate::protocol::exception::{ExceptionClass, Result};
@@ -30,9 +31,17 @@ const ALL_OPEN_FILES: u32 = 1;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A file that is being written, and the grant of its lease.
+type GrantedFile = (Attributes, Option<LeaseGrant>);
+
 impl Call {
     fn writer(&self, name: &str) -> NamedWriter {
         self.relay.writer(name)
+    }
+
+    /// Returns a writer that acts only under a grant, if the stream has one.
+    fn writer_in(&self, name: &str, BlockPool { inode, grant }: BlockPool) -> NamedWriter {
+        grant.map_or_else(|| self.writer(name), |grant| self.relay.granted_writer(name, inode, grant))
     }
 
     /// Old clients name an open file only by its path.
@@ -98,20 +107,26 @@ impl Call {
 
     fn writable_block(
         &self,
-        file: &Attributes,
+        (file, grant): &GrantedFile,
         writer: String,
         block: &Block,
         nodes: Vec<Node>,
     ) -> BlockLocationResponse {
         let (inode, length) = (file.inode.get(), file.block_size.get());
-        let claims = BlockClaims { inode, start: block.id, length, writer: Some(writer), ..BlockClaims::default() };
-        BlockLocationResponse { block: self.located(claims, (block.generation, block.length()), nodes) }
+        let (writer, grant) = (Some(writer), grant.map(|grant| grant.number));
+        let claims = BlockClaims { inode, start: block.id, length, writer, grant, ..BlockClaims::default() };
+        BlockLocationResponse { block: self.located(claims, (block.generation, block.length()), 0, nodes) }
     }
 
     pub(crate) async fn add_block(&self, request: AddBlockRequest) -> Result<BlockLocationResponse> {
         let inode = self.inode(&request.path, request.id).await?;
-        let file = self.writer(&request.writer).file(inode, true).await.map_err(|error| error.about(&request.path))?;
-        check_end(&request.path, &file, request.previous.as_ref())?;
+        let writer = self.writer_in(&request.writer, pool_of(inode, request.previous.as_ref()));
+        let granted = writer.file_and_grant(inode, true).await.map_err(|error| error.about(&request.path))?;
+        let file = &granted.0;
+        match &request.previous {
+            Some(previous) => check_end(&request.path, file, Some(previous))?,
+            None => check_unwritten(&request.path, &granted)?,
+        }
         let mut gateways = self.gateways();
         let own = gateways[0].clone();
         gateways.retain(|gateway| !request.excluded.iter().any(|node| is_at(node, gateway)));
@@ -120,11 +135,12 @@ impl Call {
         gateways.extend(gateways.is_empty().then_some(own));
         let nodes = gateways.iter().map(|gateway| node(gateway, &gateway.host)).collect();
         let block = Block { id: file.length.get(), generation: FIRST_GENERATION, ..Block::default() };
-        Ok(self.writable_block(&file, request.writer, &block, nodes))
+        Ok(self.writable_block(&granted, request.writer, &block, nodes))
     }
 
-    async fn file_of_block(&self, writer: &str, block: &Block) -> Result<Attributes> {
-        Ok(self.writer(writer).file(inode_of(block)?, false).await?)
+    async fn file_of_block(&self, writer: &str, block: &Block) -> Result<GrantedFile> {
+        let pool = BlockPool::of(block)?;
+        Ok(self.writer_in(writer, pool).file_and_grant(pool.inode, false).await?)
     }
 
     pub(crate) async fn abandon_block(&self, request: AbandonBlockRequest) -> Result<Empty> {
@@ -179,8 +195,14 @@ impl Call {
     }
 
     pub(crate) async fn complete(&self, request: CompleteRequest) -> Result<BoolResponse> {
-        let (writer, inode) = (self.writer(&request.writer), self.inode(&request.path, request.id).await?);
+        let inode = self.inode(&request.path, request.id).await?;
+        let writer = self.writer_in(&request.writer, pool_of(inode, request.last.as_ref()));
         let about_path = |error: client::Error| error.about(&request.path);
+        if request.last.is_none()
+            && let Ok(granted) = writer.file_and_grant(inode, false).await
+        {
+            check_unwritten(&request.path, &granted)?;
+        }
         let lost = match writer.close(inode).await {
             Ok(file) => {
                 return check_end(&request.path, &file, request.last.as_ref()).map(|()| BoolResponse { result: true });
@@ -267,6 +289,21 @@ impl Call {
             }));
         }
         Ok(OpenFilesResponse { more: !files.is_empty(), files, kinds: request.kinds })
+    }
+}
+
+/// Returns the pool of a stream from its last block, if it has one.
+fn pool_of(inode: InodeId, last: Option<&Block>) -> BlockPool {
+    BlockPool { inode, grant: last.and_then(|block| BlockPool::of(block).ok()?.grant) }
+}
+
+/// Refuses a stream without a block, which cannot name its grant, if another stream has written under the present one.
+fn check_unwritten(path: &str, (file, grant): &GrantedFile) -> Result<()> {
+    match grant {
+        Some(grant) if grant.start != file.length.get() => {
+            Err(ExceptionClass::LeaseExpired.with(format!("{path} is being written by another stream of this client")))
+        }
+        _ => Ok(()),
     }
 }
 
