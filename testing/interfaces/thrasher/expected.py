@@ -21,6 +21,7 @@ class Row:
     detail: str
     after: list[str]
     witness: list[Step]
+    is_race: bool = False
 
     def matches(self, failure: Failure) -> bool:
         *earlier, last = map(str, failure.steps)
@@ -35,6 +36,8 @@ class Row:
 def check_row(world: World, row: Row) -> str | None:
     """Replays the witness of a row, and returns what is wrong with the row."""
     failure = replay(world, row.witness)
+    if not failure and row.is_race:
+        return None
     if not failure:
         return f"the row {row.cause!r} no longer fails; move its witness from expected.toml to regressions.toml"
     return None if row.matches(failure) else f"the witness of the row {row.cause!r} fails in another way:\n{failure}"
@@ -42,7 +45,10 @@ def check_row(world: World, row: Row) -> str | None:
 
 def load_rows(path: Path) -> list[Row]:
     rows = tomllib.loads(path.read_text()).get("failure", [])
-    return [Row(row["cause"], Check(row["check"]), row["step"], row["detail"], row.get("after", []), parse_steps(row["witness"])) for row in rows]
+    return [
+        Row(row["cause"], Check(row["check"]), row["step"], row["detail"], row.get("after", []), parse_steps(row["witness"]), row.get("is_race", False))
+        for row in rows
+    ]
 
 
 def load_regressions(path: Path) -> dict[str, list[Step]]:
