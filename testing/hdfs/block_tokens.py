@@ -80,6 +80,9 @@ class TokenClaims(WireClient):
             return str(error).endswith("LeaseExpiredException")
         return False
 
+    def recover(self, path: str, writer: str) -> None:
+        wait_until("the file is recovered", lambda: self.call("recoverLease", {1: path, 2: writer})[1])
+
     def claim_fenced_stream_cannot_disturb_its_successor_of_the_same_client(self) -> None:
         for gateway in ("hd1", "hd2"):
             path = f"/resumed-{gateway}"
@@ -87,7 +90,7 @@ class TokenClaims(WireClient):
             with ExitStack() as stack:
                 old = Stream(self, stack, path, "hd1")
                 assert old.flush(b"A" * PIECE)
-                wait_until("the file is recovered", lambda path=path: self.call("recoverLease", {1: path, 2: "task"})[1])
+                self.recover(path, "task")
                 self.call("append", {1: path, 2: "task"})
                 new = Stream(self, stack, path, gateway)
                 assert new.flush(b"B" * PIECE)
