@@ -68,6 +68,8 @@ struct OpenCount {
     known: Option<SessionId>,
     /// When the last handle was closed, if all are.
     closed: Option<(Instant, Ticket)>,
+    /// The cluster counts the file as open for writing, so S3 cannot make it a version until the close is reported.
+    is_writable: bool,
 }
 
 impl Holds {
@@ -95,6 +97,13 @@ impl Holds {
     /// A file is opened here; `known` if the cluster has been told by what opened it.
     pub(crate) fn open(self: &Arc<Self>, inode: InodeId, known: Option<SessionId>, actor: &Actor) {
         self.count_open(inode, known, actor, false);
+    }
+
+    /// Records that an open file was registered for writing, so that its close is reported without delay.
+    pub(crate) fn mark_writable(&self, inode: InodeId) {
+        if let Some(held) = self.lock().held.get_mut(&inode) {
+            held.is_writable = true;
+        }
     }
 
     /// Counts a read-only open of a file whose whole content is in memory. During a scan its registration is postponed: the descriptor
@@ -192,7 +201,7 @@ impl Holds {
             Entry::Occupied(mut held) if held.get().known.is_none() => held.get_mut().known = Some(session),
             // Closed meanwhile.
             Entry::Vacant(held) if lingers.is_some() => {
-                held.insert(OpenCount { count: 0, actor, known: Some(session), closed: lingers });
+                held.insert(OpenCount { count: 0, actor, known: Some(session), closed: lingers, is_writable: false });
                 state.lingering += 1;
             }
             // Or told by another.
@@ -220,7 +229,7 @@ impl Holds {
         if held.count > 0 {
             return;
         }
-        if lingers.is_some() && held.known.is_some() {
+        if lingers.is_some() && held.known.is_some() && !held.is_writable {
             held.closed = lingers;
             state.lingering += 1;
             return;

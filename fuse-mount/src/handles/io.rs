@@ -121,13 +121,13 @@ impl Files {
     ) -> Result<(Attributes, FileHandle), Failure> {
         let directory = place.0;
         let create = Some(NewHandleFile { exclusive: flags.exclusive(), ..new });
-        let (mut attributes, session) = client
-            .open_handle(
-                place,
-                HandleOptions { read: flags.reads(), write: flags.writes() || flags.truncate(), create },
-            )
-            .await?;
+        let write = flags.writes() || flags.truncate();
+        let (mut attributes, session) =
+            client.open_handle(place, HandleOptions { read: flags.reads(), write, create }).await?;
         self.holds.open(attributes.inode, Some(session), &actor);
+        if write {
+            self.holds.mark_writable(attributes.inode);
+        }
         if flags.truncate() {
             // It was there already, made by another machine since the kernel asked, or only what is dirty here has a length.
             match self.of_inode(attributes.inode) {
