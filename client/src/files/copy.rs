@@ -53,7 +53,7 @@ enum CloneOutcome {
 impl Client {
     /// Copies a file within the cluster. The copy appears atomically, and has a content that the source had during the call.
     ///
-    /// It shares the blocks of the source. Only a file with a block that is still being written is read and written anew.
+    /// It shares the blocks of the source. Only a file with a block that is still being written is copied byte by byte.
     ///
     /// # Errors
     ///

@@ -18,9 +18,9 @@ use crate::dirty::Batch;
 use crate::error::{Cause, Error};
 use crate::uploader::RetryPolicy;
 
-/// The way that a new write takes.
+/// The route of an admitted write: through the buffer, or directly to the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Admitted {
+pub(super) enum WriteRoute {
     /// Its memory is reserved.
     Buffered,
     WriteThrough,
@@ -31,8 +31,8 @@ impl BufferedFile {
     pub async fn write(self: &Arc<Self>, offset: u64, data: &Bytes, origin: WriteOrigin) -> Result<(), Error> {
         self.flush_appends().await?;
         match self.admit(data.len()).await? {
-            Admitted::Buffered => self.buffer(self.lock(), Some(offset), data, origin),
-            Admitted::WriteThrough => self.write_through(Some(offset), data, origin).await,
+            WriteRoute::Buffered => self.buffer(self.lock(), Some(offset), data, origin),
+            WriteRoute::WriteThrough => self.write_through(Some(offset), data, origin).await,
         }
     }
 
@@ -84,7 +84,7 @@ impl BufferedFile {
     }
 
     /// Decides the way of a write of `bytes` (invariant 1).
-    pub(super) async fn admit(&self, bytes: usize) -> Result<Admitted, Cause> {
+    pub(super) async fn admit(&self, bytes: usize) -> Result<WriteRoute, Cause> {
         let is_leased = {
             let state = self.lock();
             state.failed.map_or(Ok(state.attributes.writing), Err)?
@@ -94,22 +94,26 @@ impl BufferedFile {
         }
         // The commit fails unless the other writer has closed the file since.
         if is_leased {
-            return Ok(Admitted::WriteThrough);
+            return Ok(WriteRoute::WriteThrough);
         }
         let bytes = u32::try_from(bytes).map_err(|_| Cause::TooLarge)?;
-        if self.context.memory.try_reserve(bytes) { Ok(Admitted::Buffered) } else { self.wait_for_memory(bytes).await }
+        if self.context.memory.try_reserve(bytes) {
+            Ok(WriteRoute::Buffered)
+        } else {
+            self.wait_for_memory(bytes).await
+        }
     }
 
     #[boxed]
-    async fn wait_for_memory(&self, bytes: u32) -> Result<Admitted, Cause> {
+    async fn wait_for_memory(&self, bytes: u32) -> Result<WriteRoute, Cause> {
         let memory = &self.context.memory;
         let waiting = async {
             tokio::select! {
                 biased;
                 class = self.blocked() => Err(Cause::Blocked(class)),
-                () = memory.reserve(bytes) => Ok(Admitted::Buffered),
+                () = memory.reserve(bytes) => Ok(WriteRoute::Buffered),
                 // The blocked data of other files must not stop this one.
-                () = memory.mostly_pinned() => Ok(Admitted::WriteThrough),
+                () = memory.mostly_pinned() => Ok(WriteRoute::WriteThrough),
             }
         };
         self.context.uploader.while_progressing(waiting).await?

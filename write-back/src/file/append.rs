@@ -17,7 +17,7 @@ use types::journal::MAX_RECORD;
 use types::{Code, MAX_FILE, SessionId, Timestamp};
 
 use super::BufferedFile;
-use super::admission::Admitted;
+use super::admission::WriteRoute;
 use crate::actor::WriteOrigin;
 use crate::append_buffer::AppendBatch;
 use crate::error::{Cause, Error};
@@ -35,7 +35,7 @@ impl BufferedFile {
             // A permanent failure is reported below.
             drop(self.flush_appends().await);
         }
-        if self.admit(data.len()).await? == Admitted::WriteThrough {
+        if self.admit(data.len()).await? == WriteRoute::WriteThrough {
             return self.write_through(None, data, origin).await;
         }
         while self.lock().appends.conflicts_with(origin) {

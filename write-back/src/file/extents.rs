@@ -6,7 +6,7 @@ use std::sync::Arc;
 use client::{Attributes, Client, ContentOptions, ExtentMap};
 
 use super::BufferedFile;
-use super::admission::Admitted;
+use super::admission::WriteRoute;
 use crate::actor::WriteOrigin;
 use crate::dirty::HOLE_COST;
 use crate::error::Error;
@@ -55,7 +55,7 @@ impl BufferedFile {
             return Ok(());
         }
         self.flush_appends().await?;
-        if self.admit(HOLE_COST).await? == Admitted::WriteThrough {
+        if self.admit(HOLE_COST).await? == WriteRoute::WriteThrough {
             let client = self.writer(&self.context.uploader.client(origin.session));
             let length = range.end - range.start;
             let punch = |_, options| client.punch(self.inode, range.start, length, options);
