@@ -102,7 +102,8 @@ pub use model::error::Error;
 pub use model::lock::{HeldLock, LockFamily, LockKind, LockRequest};
 pub use model::options::ContentOptions;
 pub use model::options::{
-    AppendOptions, AttrChange, CreateOptions, HandleOptions, MkdirOptions, NewHandleFile, NodeOptions, XattrMode,
+    AppendOptions, AttrChange, CreateOptions, HandleOptions, MkdirOptions, NewHandleFile, NodeOptions, ReleasedHandles,
+    XattrMode,
 };
 pub use model::place::Place;
 pub use model::placement::{Copies, DirectoryPolicy, DirectorySetting, InForce, ParseSpreadError, Spread};

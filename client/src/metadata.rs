@@ -2,6 +2,7 @@
 //! stream to any member.
 
 mod classes;
+pub(crate) mod close_grace;
 mod connection;
 pub(crate) mod credentials;
 mod deferred;
@@ -308,7 +309,12 @@ impl Metadata {
     /// Sends one operation and waits for its answer, as [`Self::ask`] does. Symbolic links on the way are followed.
     #[boxed(Sync)]
     pub(crate) async fn call(&self, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
-        follow::call(self, op, scope).await.inspect(|(reply, _)| self.classes.record_reply(reply))
+        let answer = if close_grace::applies_to(&op) {
+            Box::pin(close_grace::retry(|| follow::call(self, op.clone(), scope))).await
+        } else {
+            follow::call(self, op, scope).await
+        };
+        answer.inspect(|(reply, _)| self.classes.record_reply(reply))
     }
 
     /// What is at a place in the end, if that is a symbolic link.

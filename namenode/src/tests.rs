@@ -114,7 +114,10 @@ async fn nonsense_gets_typed_errors_and_the_stream_goes_on() {
     assert_eq!(code(&client.update(1, mkdir("/early", false)).await), Some(Code::InvalidArgument), "no session");
     client.open_session().await;
     assert_eq!(code(&client.update(0, mkdir("/unnumbered", false)).await), Some(Code::InvalidArgument));
-    assert_eq!(code(&client.read(Kind::Stat(v1::Stat { place: None })).await), Some(Code::InvalidArgument));
+    assert_eq!(
+        code(&client.read(Kind::Stat(v1::Stat { place: None, with_writers: false })).await),
+        Some(Code::InvalidArgument)
+    );
     assert_eq!(code(&client.update(1, mkdir("/a/../b", false)).await), Some(Code::InvalidArgument));
     let create = v1::Create {
         destination: None,

@@ -413,7 +413,7 @@ impl Client {
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             // Who may write but not read cannot be told what is there, and needs not be while it is in blocks.
             Err(fault) if fault.code() == Code::Denied => {
-                let stat = Op::Stat(v1::Stat { place: Some(wire::place(at)) });
+                let stat = Op::Stat(v1::Stat { place: Some(wire::place(at)), with_writers: false });
                 let attributes = self.0.metadata.attributes(stat, Scope::Read).await?;
                 match attributes.kind {
                     Kind::File => Ok((attributes, None)),

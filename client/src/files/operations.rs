@@ -54,7 +54,7 @@ impl Client {
     /// Returns the same errors as [`Self::stat`], except that a dangling link is not an error.
     pub async fn lstat(&self, at: impl Into<Place>) -> Result<Attributes, Error> {
         let at = &at.into();
-        let op = Op::Stat(v1::Stat { place: Some(wire::place(at)) });
+        let op = Op::Stat(v1::Stat { place: Some(wire::place(at)), with_writers: false });
         self.0.metadata.attributes(op, Scope::Read).await.map_err(|fault| Error::new("stat", at, fault))
     }
 
@@ -495,7 +495,7 @@ impl Client {
         match self.0.metadata.call(op, Scope::Update).await?.0 {
             v1::reply::Result::Attributes(attributes) => wire::attributes(attributes),
             v1::reply::Result::Done(_) => {
-                let stat = Op::Stat(v1::Stat { place: Some(wire::place(at)) });
+                let stat = Op::Stat(v1::Stat { place: Some(wire::place(at)), with_writers: false });
                 self.0.metadata.attributes(stat, Scope::Read).await
             }
             other => Err(Metadata::unexpected(&other)),

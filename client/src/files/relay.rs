@@ -11,7 +11,7 @@ use crate::files::content::{Edit, write_extents};
 use crate::files::content_handle;
 use crate::files::reader::{FileReader, flushed_length};
 use crate::files::writer::FileWriter;
-use crate::metadata::{Metadata, Scope};
+use crate::metadata::{Metadata, Scope, close_grace};
 use crate::model::attributes::Attributes;
 use crate::model::config::User;
 use crate::model::error::{Error, Fault, broken};
@@ -117,6 +117,36 @@ impl Relay {
         reader.map_err(|fault| Error::new("open", "the located file", fault))
     }
 
+    /// Returns whether a file has a lease or, from cluster level 4, a write journal or the handle of a writer.
+    pub async fn is_open_for_writing(&self, file: &Attributes) -> Result<bool, Error> {
+        self.has_writer(file).await.map_err(|fault| Error::new("stat", file.inode, fault))
+    }
+
+    /// Checks that no mount or NBD server writes a file, and waits up to two seconds for one that is closing it.
+    ///
+    /// A file under a lease passes, because the operation that follows may take over an expired one.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::LeaseHeld`] if the file stays open for writing.
+    pub async fn check_no_writer_handle(&self, file: &Attributes) -> Result<(), Error> {
+        let check = || async {
+            if !file.writing && self.has_writer(file).await? {
+                return Err(Fault::refused(Code::LeaseHeld, "a mount or another client has it open for writing"));
+            }
+            Ok(())
+        };
+        close_grace::retry(check).await.map_err(|fault| Error::new("write", file.inode, fault))
+    }
+
+    async fn has_writer(&self, file: &Attributes) -> Result<bool, Fault> {
+        if file.writing || file.is_directory() {
+            return Ok(file.writing);
+        }
+        let stat = Op::Stat(v1::Stat { place: Some(wire::inode(file.inode)), with_writers: true });
+        Ok(self.client.relaying(None).0.metadata.attributes(stat, Scope::Read).await?.writing)
+    }
+
     /// Returns whether the user's call has succeeded, or was recorded with the same time `until`.
     pub async fn has_call(&self, call: CallId, until: Option<Timestamp>) -> Result<bool, Error> {
         let find = v1::FindCall { call: Some(call.into()), until: until.map(Timestamp::signed_nanos) };
@@ -181,6 +211,8 @@ pub struct LeaseGrant {
     pub number: u64,
     /// The length of the file at the time of the grant.
     pub start: u64,
+    /// Whether [`NamedWriter::stream`] was called under this grant.
+    pub has_streamed: bool,
 }
 
 impl NamedWriter {
@@ -253,10 +285,10 @@ impl NamedWriter {
             v1::RenewLeases { writer: self.name.clone(), inode: Some(inode.get()), for_block, with_grant: true };
         let found = self.metadata.ask_leader(Op::RenewLeases(renew)).await.and_then(|(reply, _)| match reply {
             Reply::Attributes(attributes) if self.grant.is_none() => Ok((wire::attributes(attributes)?, None)),
-            Reply::GrantedFile(v1::GrantedFile { attributes: Some(attributes), number, start })
+            Reply::GrantedFile(v1::GrantedFile { attributes: Some(attributes), number, start, has_streamed })
                 if self.grant.is_none_or(|own| own == number) =>
             {
-                Ok((wire::attributes(attributes)?, Some(LeaseGrant { number, start })))
+                Ok((wire::attributes(attributes)?, Some(LeaseGrant { number, start, has_streamed })))
             }
             Reply::Attributes(_) | Reply::GrantedFile(_) => Err(Fault::refused(
                 Code::LeaseLost,

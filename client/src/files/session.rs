@@ -14,7 +14,7 @@ use crate::metadata::{Answer, Metadata, Scope};
 use crate::model::attributes::Attributes;
 use crate::model::error::{Error, Fault};
 use crate::model::lock::{HeldLock, LockFamily, LockKind, LockRequest};
-use crate::model::options::HandleOptions;
+use crate::model::options::{HandleOptions, ReleasedHandles};
 use crate::model::place::Place;
 use crate::model::wire;
 
@@ -50,7 +50,25 @@ impl Client {
             exclusive: new.exclusive,
         });
         let (read, write) = (options.read, options.write);
-        let op = Op::OpenHandle(v1::OpenHandle { place: Some(wire::place(at)), read, write, create });
+        self.send_open(at, v1::OpenHandle { place: None, read, write, create, is_writer: write }).await
+    }
+
+    /// Opens a handle of an existing file that counts as a writer, for a caller that has checked the permissions of its own user.
+    ///
+    /// Unlike [`HandleOptions::write`], it admits the owner of the file whatever its mode is, as writes through a handle do.
+    ///
+    /// # Errors
+    ///
+    /// From cluster level 4:
+    ///
+    /// - [`Code::Denied`] if the user neither owns the file nor has write permission.
+    /// - [`Code::NotPermitted`] if the file is a version of an object.
+    pub async fn open_writer_handle(&self, inode: InodeId) -> Result<(Attributes, SessionId), Error> {
+        self.send_open(&inode.into(), v1::OpenHandle { is_writer: true, ..v1::OpenHandle::default() }).await
+    }
+
+    async fn send_open(&self, at: &Place, open: v1::OpenHandle) -> Result<(Attributes, SessionId), Error> {
+        let op = Op::OpenHandle(v1::OpenHandle { place: Some(wire::place(at)), ..open });
         let opened = match self.0.metadata.call(op, Scope::Update).await {
             Ok((v1::reply::Result::Attributes(row), session)) => wire::attributes(row).map(|row| (row, session)),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
@@ -63,8 +81,18 @@ impl Client {
     ///
     /// It succeeds if the session has ended, because its handles are already closed.
     pub async fn close_handles(&self, session: SessionId, closed: &[(InodeId, u32)]) -> Result<(), Error> {
-        for part in closed.chunks(CLOSED) {
-            let wire = |(inode, count): &(InodeId, u32)| v1::ClosedHandles { inode: inode.get(), count: *count };
+        let released = closed.iter().map(|&(inode, handles)| ReleasedHandles { inode, handles, writers: 0 });
+        self.release_handles(session, &released.collect::<Vec<_>>()).await
+    }
+
+    /// Like [`Self::close_handles`], but also ends writers of a file that the session keeps open.
+    pub async fn release_handles(&self, session: SessionId, released: &[ReleasedHandles]) -> Result<(), Error> {
+        for part in released.chunks(CLOSED) {
+            let wire = |file: &ReleasedHandles| v1::ClosedHandles {
+                inode: file.inode.get(),
+                count: file.handles,
+                writers: file.writers,
+            };
             let op = Op::CloseHandles(v1::CloseHandles { closed: part.iter().map(wire).collect() });
             match self.0.metadata.call(op, Scope::Lease(session)).await {
                 Ok(_) | Err(Fault::SessionLost) => {}

@@ -49,7 +49,11 @@ impl Client {
     /// Returns the status without following a final symbolic link, with the errors of [`Self::lstat`].
     pub async fn link_status(&self, at: impl Into<Place>) -> Result<InodeStatus, Error> {
         let at = &at.into();
-        let found = self.0.metadata.call(Op::Stat(v1::Stat { place: Some(wire::place(at)) }), Scope::Read).await;
+        let found = self
+            .0
+            .metadata
+            .call(Op::Stat(v1::Stat { place: Some(wire::place(at)), with_writers: false }), Scope::Read)
+            .await;
         let status = found.and_then(|(reply, _)| match reply {
             Reply::Attributes(attributes) => InodeStatus::of(attributes),
             other => Err(Metadata::unexpected(&other)),

@@ -440,7 +440,7 @@ pub(crate) async fn put_inline(
         v1::reply::Result::Attributes(attributes)
         | v1::reply::Result::Created(v1::Created { attributes: Some(attributes), .. }) => wire::attributes(attributes),
         v1::reply::Result::Done(_) => {
-            let stat = Op::Stat(v1::Stat { place: Some(wire::place(place)) });
+            let stat = Op::Stat(v1::Stat { place: Some(wire::place(place)), with_writers: false });
             client.0.metadata.attributes(stat, Scope::Read).await
         }
         other => Err(Metadata::unexpected(&other)),

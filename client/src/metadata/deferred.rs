@@ -192,7 +192,7 @@ impl Deferral {
                 self.fetch(metadata, page(*directory, name.clone())).await?;
             }
         }
-        self.fetch(metadata, Op::Stat(v1::Stat { place: target.place() })).await
+        self.fetch(metadata, Op::Stat(v1::Stat { place: target.place(), with_writers: false })).await
     }
 
     /// Counts a lookup that the cache could not answer, and reads the next page of the directory if one is due.

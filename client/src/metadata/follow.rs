@@ -64,7 +64,11 @@ impl LinkResolver<'_> {
     async fn lstat(&mut self, place: v1::Where) -> Result<(v1::Where, v1::Attributes), Fault> {
         let mut place = place;
         loop {
-            match self.metadata.ask(Op::Stat(v1::Stat { place: Some(place.clone()) }), Scope::Read).await {
+            match self
+                .metadata
+                .ask(Op::Stat(v1::Stat { place: Some(place.clone()), with_writers: false }), Scope::Read)
+                .await
+            {
                 Ok((v1::reply::Result::Attributes(attributes), _)) => return Ok((place, attributes)),
                 Ok((other, _)) => return Err(Metadata::unexpected(&other)),
                 Err(Fault::Symlink { link, rejection }) => place = self.follow(&link, &rejection).await?,

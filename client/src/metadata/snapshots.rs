@@ -165,7 +165,7 @@ const fn reference(snapshot: &v1::TreeSnapshot) -> v1::SnapshotRef {
 async fn read(metadata: &Metadata, past: &PastPlace, op: Op) -> Result<Answer, Fault> {
     let place = Some(past.inside.clone());
     let query = match op {
-        Op::Stat(_) => Query::Stat(v1::Stat { place }),
+        Op::Stat(_) => Query::Stat(v1::Stat { place, with_writers: false }),
         Op::List(op) => Query::List(v1::List { place, ..op }),
         Op::Open(op) => Query::Open(v1::Open { place, ..op }),
         Op::Extents(op) => Query::Extents(v1::Extents { place, ..op }),
@@ -252,7 +252,8 @@ async fn listing(
     let limit = if list.limit == 0 { usize::MAX } else { list.limit as usize };
     let more = snapshots.len() > limit;
     let entry = |snapshot: v1::TreeSnapshot| async move {
-        let stat = v1::Stat { place: Some(v1::Where { base: snapshot.directory, path: Vec::new() }) };
+        let stat =
+            v1::Stat { place: Some(v1::Where { base: snapshot.directory, path: Vec::new() }), with_writers: false };
         match query_snapshot(metadata, reference(&snapshot), Query::Stat(stat)).await {
             Ok((Reply::Attributes(found), _)) => {
                 Ok(Some(v1::Entry { name: snapshot.name.into_bytes(), attributes: Some(found) }))

@@ -1,6 +1,6 @@
 //! The options of operations on files and directories.
 
-use types::{ByteSize, Timestamp};
+use types::{ByteSize, InodeId, Timestamp};
 
 use crate::model::attributes::Durability;
 
@@ -128,10 +128,21 @@ pub enum XattrMode {
 pub struct HandleOptions {
     /// Whether the user must have read permission.
     pub read: bool,
-    /// Whether the user must have write permission.
+    /// Whether the user must have write permission. From cluster level 4, the file then counts as open for writing.
     pub write: bool,
     /// The settings of an empty file to create if none exists; `None` creates nothing.
     pub create: Option<NewHandleFile>,
+}
+
+/// The handles of one file that [`Client::release_handles`](crate::Client::release_handles) gives up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReleasedHandles {
+    /// The file.
+    pub inode: InodeId,
+    /// The number of handles to close.
+    pub handles: u32,
+    /// The number of handles that stop counting as writers, whether or not they are closed.
+    pub writers: u32,
 }
 
 /// The settings of a file that is created while a handle is opened.

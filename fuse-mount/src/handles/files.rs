@@ -15,7 +15,7 @@ use crate::coherence::{Coherence, Ticket};
 use crate::handles::accesses::Accesses;
 use crate::handles::admission::Admission;
 use crate::handles::closed_files::ClosedFiles;
-use crate::handles::holds::Holds;
+use crate::handles::holds::{Hold, Holds};
 use crate::handles::locks::Locks;
 use crate::model::errno::Failure;
 use crate::model::flags::Flags;
@@ -38,6 +38,8 @@ pub(crate) struct OpenFile {
     executes: bool,
     /// The directories whose quotas limit what is written through it.
     pub(crate) bounds: Vec<InodeId>,
+    /// Shared with the task that stores what is still dirty when the handle is closed.
+    pub(crate) hold: Arc<Hold>,
 }
 
 /// A file that is open here or has dirty data.
@@ -180,7 +182,7 @@ impl Files {
         (reader, ticket): (Option<FileReader>, Option<Ticket>),
         flags: Flags,
         place: InodeId,
-        actor: Actor,
+        (actor, hold): (Actor, Hold),
     ) -> FileHandle {
         let inode = attributes.inode;
         let file = {
@@ -219,7 +221,17 @@ impl Files {
             *self.mappable().entry(inode).or_default() += 1;
         }
         let executes = flags.executes();
-        let open = Arc::new(OpenFile { file, actor, direct, synchronous, notes, mappable, executes, bounds });
+        let open = Arc::new(OpenFile {
+            file,
+            actor,
+            direct,
+            synchronous,
+            notes,
+            mappable,
+            executes,
+            bounds,
+            hold: Arc::new(hold),
+        });
         self.open.lock().insert(handle, open);
         FileHandle(handle)
     }

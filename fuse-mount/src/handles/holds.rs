@@ -1,8 +1,12 @@
 //! Registers open files with the cluster, so that a file that loses its last name exists until it is closed.
 //!
-//! `open` does not wait for the registration. An operation that removes a name through this mount first waits for the registrations of
-//! all earlier opens ([`Holds::settle`]). Closes are reported later and in batches, so that reopening a file needs no request. A file that
-//! changes or loses its name is reported soon.
+//! The cluster has one handle for each file that is open here, however many programs have opened it.
+//!
+//! A reader does not wait for the registration. An operation that removes a name through this mount first waits for the registrations of
+//! all earlier opens ([`Holds::settle`]). A writer waits, because its registration keeps S3 from making the file an immutable version.
+//!
+//! Closes are reported later and in batches, so that reopening a file needs no request. The end of the last writer is reported soon, and
+//! so is a file that changes or loses its name.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -14,23 +18,38 @@ use client::{Client, HandleOptions};
 use futures::FutureExt as _;
 use futures::future::join_all;
 use nonpoison::{Mutex, MutexGuard};
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tracing::debug;
 use types::{Code, InodeId, SessionId};
 use write_back::{Actor, AttributeCache as _};
 
 use crate::coherence::{Coherence, Ticket};
+use crate::handles::registration::{Access, HeldFile, Registration, Releases};
 use crate::handles::scan::ScanDetector;
 
-/// Files closed within this time are told of at once.
-const GATHER: Duration = Duration::from_millis(100);
+/// Files that are closed within this time are reported together.
+const BATCH_DELAY: Duration = Duration::from_millis(100);
 /// Files that are reported at a time, as opened or as closed.
 const AT_ONCE: usize = 256;
 /// How long a file stays held after it was closed, and how many such files there are.
 const LINGER: Duration = Duration::from_secs(10);
 const LINGERING: usize = 1 << 14;
 /// The interval at which lingering files are checked.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// One use of a file, which ends when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Hold {
+    holds: Arc<Holds>,
+    inode: InodeId,
+    access: Access,
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.holds.close(self.inode, self.access);
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Holds {
@@ -41,50 +60,55 @@ pub(crate) struct Holds {
     turns: Semaphore,
     /// Ends the delay of postponed registrations.
     settling: Notify,
-    /// Everything below this number in [`State::next`] has been said.
-    said: watch::Sender<u64>,
+    /// All registrations with a lower number have ended.
+    registered: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    held: HashMap<InodeId, OpenCount>,
+    held: HashMap<InodeId, HeldFile>,
     /// How many of these are closed.
     lingering: usize,
-    /// Under which files are known.
+    /// Whether the last writer of a file has left since the last report.
+    has_idle_writers: bool,
+    /// The sessions under which files are registered.
     sessions: HashSet<SessionId>,
-    /// To be told, by session.
-    closed: HashMap<SessionId, Vec<(InodeId, u32)>>,
-    /// The numbers of opened files that are being said, and that of the next.
-    unsaid: BTreeSet<u64>,
+    releases: Releases,
+    /// The numbers of the registrations in progress, and that of the next one.
+    registering: BTreeSet<u64>,
     next: u64,
     scan: ScanDetector,
 }
 
-/// How often a file is open here, and under which session the cluster knows it.
-#[derive(Debug, Default)]
-struct OpenCount {
-    count: u32,
-    actor: Actor,
-    known: Option<SessionId>,
-    /// When the last handle was closed, if all are.
-    closed: Option<(Instant, Ticket)>,
-    /// The cluster counts the file as open for writing, so S3 cannot make it a version until the close is reported.
-    is_writable: bool,
+impl State {
+    fn count(&mut self, inode: InodeId, access: Access) -> &mut HeldFile {
+        let held = self.held.entry(inode).or_default();
+        held.count += 1;
+        held.writers += u32::from(access == Access::Write);
+        self.lingering -= usize::from(held.closed.take().is_some());
+        held
+    }
 }
 
 impl Holds {
     pub(crate) fn new(client: Client, coherence: Arc<Coherence>) -> Arc<Self> {
-        let said = watch::Sender::new(0);
-        let (closed, settling, turns) = (Notify::new(), Notify::new(), Semaphore::new(AT_ONCE));
-        let holds = Arc::new(Self { client, coherence, state: Mutex::default(), closed, turns, settling, said });
-        let closed = Arc::downgrade(&holds);
+        let holds = Arc::new(Self {
+            client,
+            coherence,
+            state: Mutex::default(),
+            closed: Notify::new(),
+            turns: Semaphore::new(AT_ONCE),
+            settling: Notify::new(),
+            registered: watch::Sender::new(0),
+        });
+        let weak = Arc::downgrade(&holds);
         tokio::spawn(async move {
-            while let Some(holds) = closed.upgrade() {
-                if tokio::time::timeout(LOOK, holds.closed.notified()).await.is_ok() {
-                    tokio::time::sleep(GATHER).await;
+            while let Some(holds) = weak.upgrade() {
+                if tokio::time::timeout(POLL_INTERVAL, holds.closed.notified()).await.is_ok() {
+                    tokio::time::sleep(BATCH_DELAY).await;
                 }
-                holds.let_go();
-                holds.tell_closed().await;
+                holds.expire();
+                holds.report_releases().await;
             }
         });
         holds
@@ -94,66 +118,116 @@ impl Holds {
         self.state.lock()
     }
 
-    /// A file is opened here; `known` if the cluster has been told by what opened it.
-    pub(crate) fn open(self: &Arc<Self>, inode: InodeId, known: Option<SessionId>, actor: &Actor) {
-        self.count_open(inode, known, actor, false);
+    fn hold(self: &Arc<Self>, inode: InodeId, access: Access) -> Hold {
+        Hold { holds: self.clone(), inode, access }
     }
 
-    /// Records that an open file was registered for writing, so that its close is reported without delay.
-    pub(crate) fn mark_writable(&self, inode: InodeId) {
-        if let Some(held) = self.lock().held.get_mut(&inode) {
-            held.is_writable = true;
+    /// Holds a file that the caller has already registered.
+    pub(crate) fn adopt(self: &Arc<Self>, inode: InodeId, registration: Registration, actor: &Actor) -> Hold {
+        if !client::is_in_snapshot(inode) {
+            self.lock().count(inode, registration.access).actor = actor.clone();
+            self.record(inode, registration, actor);
         }
+        self.hold(inode, registration.access)
     }
 
-    /// Counts a read-only open of a file whose whole content is in memory. During a scan its registration is postponed: the descriptor
-    /// stays readable even if another machine removes the file first.
-    pub(crate) fn open_cached(self: &Arc<Self>, inode: InodeId, actor: &Actor) {
-        self.count_open(inode, None, actor, true);
-    }
-
-    fn count_open(self: &Arc<Self>, inode: InodeId, known: Option<SessionId>, actor: &Actor, is_cached: bool) {
+    /// Holds a file for reading, and starts its registration.
+    ///
+    /// With `is_cached`, its whole content is in memory. During a scan the registration is then postponed: the descriptor stays readable
+    /// even if another machine removes the file first.
+    pub(crate) fn open_reader(self: &Arc<Self>, inode: InodeId, actor: &Actor, is_cached: bool) -> Hold {
         // A handle does not keep a snapshot from being deleted.
         if client::is_in_snapshot(inode) {
-            return;
+            return self.hold(inode, Access::Read);
         }
         let mut state = self.lock();
-        known.iter().for_each(|session| self.watch(&mut state, *session));
-        let State { held, lingering, closed, scan, .. } = &mut *state;
-        let held = held.entry(inode).or_default();
-        held.count += 1;
-        held.actor = actor.clone();
-        *lingering -= usize::from(held.closed.take().is_some());
-        let is_new = held.count == 1 && held.known.is_none();
-        match known {
-            // It is open twice for the cluster: once is enough.
-            Some(session) if held.known.is_some() => {
-                closed.entry(session).or_default().push((inode, 1));
-                self.closed.notify_one();
-            }
-            Some(session) => held.known = Some(session),
-            None if is_new => {
-                let due = is_cached.then(|| scan.count_open(Instant::now())).flatten();
+        let held = state.count(inode, Access::Read);
+        if held.writers == 0 {
+            held.actor = actor.clone();
+        }
+        // The registration of a writer may still fail.
+        let is_first = held.count - held.writers == 1;
+        match held.registration {
+            None if is_first => {
+                let due = is_cached.then(|| state.scan.count_open(Instant::now())).flatten();
                 drop(state);
                 self.start_registration(inode, due.map(|due| (due, actor.clone())));
             }
             // The registration of the first handle may be postponed, and this one is not covered by the cached content.
-            None if !is_cached && held.known.is_none() => self.settling.notify_waiters(),
-            None => {}
+            None if !is_cached => self.settling.notify_waiters(),
+            None | Some(_) => {}
+        }
+        self.hold(inode, Access::Read)
+    }
+
+    /// Holds a file for reading if it is registered.
+    pub(crate) fn reopen(self: &Arc<Self>, inode: InodeId) -> Option<Hold> {
+        let mut state = self.lock();
+        state.held.get(&inode)?.registration?;
+        state.count(inode, Access::Read);
+        Some(self.hold(inode, Access::Read))
+    }
+
+    /// Holds a file for writing, once the cluster has registered that. `client` has the rights of `actor`.
+    pub(crate) async fn open_writer(
+        self: &Arc<Self>,
+        client: &Client,
+        inode: InodeId,
+        actor: &Actor,
+    ) -> Result<Hold, client::Error> {
+        let is_registered = {
+            let mut state = self.lock();
+            let held = state.count(inode, Access::Write);
+            held.actor = actor.clone();
+            held.is_registered_for(Access::Write)
+        };
+        let hold = self.hold(inode, Access::Write);
+        if is_registered {
+            return Ok(hold);
+        }
+        let (sender, result) = oneshot::channel();
+        let holds = self.clone();
+        let client = client.clone();
+        let actor = actor.clone();
+        // If `open` is interrupted, the handle must still be recorded, or nothing would close it.
+        start(async move { drop(sender.send(holds.register_writer(&client, inode, &actor).await)) });
+        result.await.expect("the task runs as long as the runtime").map(|()| hold)
+    }
+
+    /// Records a new handle of the cluster, and releases one if the file then has two.
+    fn record(self: &Arc<Self>, inode: InodeId, new: Registration, actor: &Actor) {
+        let mut state = self.lock();
+        self.watch(&mut state, new.session);
+        let lingers = self.may_linger(&state, inode).filter(|_| new.access == Access::Read);
+        let State { held, lingering, releases, has_idle_writers, .. } = &mut *state;
+        let surplus = match held.entry(inode) {
+            Entry::Occupied(held) => {
+                let held = held.into_mut();
+                let is_covered = held.is_under(new.session) && held.is_registered_for(new.access);
+                let surplus = if is_covered { Some(new) } else { held.registration.replace(new) };
+                *has_idle_writers |= held.is_idle_writer();
+                surplus
+            }
+            // It was closed meanwhile.
+            Entry::Vacant(held) if lingers.is_some() => {
+                held.insert(HeldFile {
+                    actor: actor.clone(),
+                    registration: Some(new),
+                    closed: lingers,
+                    ..HeldFile::default()
+                });
+                *lingering += 1;
+                None
+            }
+            Entry::Vacant(_) => Some(new),
+        };
+        if let Some(surplus) = surplus {
+            releases.close(inode, surplus);
+            self.closed.notify_one();
         }
     }
 
-    /// A file that the cluster knows to be open here is opened once more. Returns whether that is so.
-    pub(crate) fn open_known(&self, inode: InodeId) -> bool {
-        let mut state = self.lock();
-        let State { held, lingering, .. } = &mut *state;
-        let Some(held) = held.get_mut(&inode).filter(|held| held.known.is_some()) else { return false };
-        held.count += 1;
-        *lingering -= usize::from(held.closed.take().is_some());
-        true
-    }
-
-    /// Files are known under this session. When it ends, the cluster is told again what is open here.
+    /// Registers the files of a session again when it ends.
     fn watch(self: &Arc<Self>, state: &mut State, session: SessionId) {
         if !state.sessions.insert(session) {
             return;
@@ -172,44 +246,25 @@ impl Holds {
         let State { held, lingering, sessions, .. } = &mut *state;
         sessions.remove(&session);
         held.retain(|_, held| {
-            let is_over = held.closed.is_some() && held.known == Some(session);
+            let is_over = held.closed.is_some() && held.is_under(session);
             *lingering -= usize::from(is_over);
             !is_over
         });
         let mut lost = Vec::new();
-        for (inode, held) in held.iter_mut().filter(|(_, held)| held.known == Some(session)) {
-            held.known = None;
+        for (inode, held) in held.iter_mut().filter(|(_, held)| held.is_under(session)) {
+            held.registration = None;
             lost.push(*inode);
         }
         drop(state);
         lost.into_iter().for_each(|inode| self.start_registration(inode, None));
     }
 
-    /// Waits until the cluster knows of every file that was opened here before.
+    /// Waits until every file that was opened here before is registered.
     pub(crate) async fn settle(&self) {
         let next = self.lock().next;
         self.settling.notify_waiters();
-        let mut said = self.said.subscribe();
-        said.wait_for(|below| *below >= next).await.expect("the sender is in this");
-    }
-
-    fn known(self: &Arc<Self>, inode: InodeId, session: SessionId, actor: Actor) {
-        let mut state = self.lock();
-        self.watch(&mut state, session);
-        let lingers = self.may_linger(&state, inode);
-        match state.held.entry(inode) {
-            Entry::Occupied(mut held) if held.get().known.is_none() => held.get_mut().known = Some(session),
-            // Closed meanwhile.
-            Entry::Vacant(held) if lingers.is_some() => {
-                held.insert(OpenCount { count: 0, actor, known: Some(session), closed: lingers, is_writable: false });
-                state.lingering += 1;
-            }
-            // Or told by another.
-            _ => {
-                state.closed.entry(session).or_default().push((inode, 1));
-                self.closed.notify_one();
-            }
-        }
+        let mut registered = self.registered.subscribe();
+        registered.wait_for(|below| *below >= next).await.expect("the sender is in this");
     }
 
     /// Whether a file may stay held that is closed now.
@@ -220,48 +275,58 @@ impl Holds {
         may.then(|| (Instant::now(), ticket))
     }
 
-    /// One handle of a file is closed here.
-    pub(crate) fn close(&self, inode: InodeId) {
+    fn close(&self, inode: InodeId, access: Access) {
         let mut state = self.lock();
         let lingers = self.may_linger(&state, inode);
-        let Some(held) = state.held.get_mut(&inode) else { return };
+        let State { held: files, lingering, releases, has_idle_writers, .. } = &mut *state;
+        let Some(held) = files.get_mut(&inode) else { return };
         held.count -= 1;
+        held.writers -= u32::from(access == Access::Write);
+        if held.is_idle_writer() {
+            *has_idle_writers = true;
+            self.closed.notify_one();
+        }
         if held.count > 0 {
             return;
         }
-        if lingers.is_some() && held.known.is_some() && !held.is_writable {
+        // An idle writer stays until the next report, so that a loop of opens and closes needs few requests.
+        if lingers.is_some() && held.registration.is_some() {
             held.closed = lingers;
-            state.lingering += 1;
-            return;
-        }
-        let held = state.held.remove(&inode).expect("just seen");
-        if let Some(session) = held.known {
-            state.closed.entry(session).or_default().push((inode, 1));
+            *lingering += 1;
+        } else if let Some(registration) = files.remove(&inode).and_then(|held| held.registration) {
+            releases.close(inode, registration);
             self.closed.notify_one();
         }
     }
 
-    /// A name was taken away through this mount: the bytes of what it stood for are not needed if no program has it open.
+    /// Notes that a name was removed through this mount, so that a lingering file frees its space soon.
     pub(crate) fn removed(&self) {
         if self.lock().lingering > 0 {
             self.closed.notify_one();
         }
     }
 
-    /// Lets go of files that were closed some time ago, or have changed since.
-    fn let_go(&self) {
+    /// Releases idle writers, and files that were closed some time ago or have changed since.
+    fn expire(&self) {
         let mut state = self.lock();
-        let State { held, lingering, closed, .. } = &mut *state;
-        if *lingering == 0 {
+        let State { held, lingering, releases, has_idle_writers, .. } = &mut *state;
+        if !mem::take(has_idle_writers) && *lingering == 0 {
             return;
         }
         held.retain(|inode, held| {
-            let Some((since, ticket)) = held.closed else { return true };
-            if since.elapsed() < LINGER && self.coherence.is_fresh(*inode, ticket) {
+            let is_idle_writer = held.is_idle_writer();
+            let Some(registration) = &mut held.registration else { return true };
+            let Some((since, ticket)) = held.closed else {
+                if is_idle_writer {
+                    releases.downgrade(*inode, registration);
+                }
+                return true;
+            };
+            if !is_idle_writer && since.elapsed() < LINGER && self.coherence.is_fresh(*inode, ticket) {
                 return true;
             }
             *lingering -= 1;
-            held.known.iter().for_each(|session| closed.entry(*session).or_default().push((*inode, 1)));
+            releases.close(*inode, *registration);
             false
         });
     }
@@ -273,55 +338,76 @@ impl Holds {
             let mut state = self.lock();
             let number = state.next;
             state.next += 1;
-            state.unsaid.insert(number);
+            state.registering.insert(number);
             number
         };
         let holds = self.clone();
-        let mut saying = Box::pin(async move {
+        start(async move {
             if let Some((due, _)) = &postponed {
                 let _ = tokio::time::timeout_at((*due).into(), holds.settling.notified()).await;
             }
             holds.register(inode, postponed.map(|(_, actor)| actor)).await;
             let mut state = holds.lock();
-            state.unsaid.remove(&number);
-            holds.said.send_replace(state.unsaid.first().copied().unwrap_or(state.next));
+            state.registering.remove(&number);
+            holds.registered.send_replace(state.registering.first().copied().unwrap_or(state.next));
         });
-        if saying.as_mut().now_or_never().is_none() {
-            tokio::spawn(saying);
-        }
     }
 
     /// With `opener`, a file that is already closed is registered too, so that the next scan needs no request.
     async fn register(self: &Arc<Self>, inode: InodeId, opener: Option<Actor>) {
         let _turn = self.turns.acquire().await.expect("the semaphore is never closed");
-        let actor = {
+        let (actor, has_writers) = {
             let state = self.lock();
             match state.held.get(&inode) {
-                Some(held) => held.known.is_none().then(|| held.actor.clone()),
-                None => opener.filter(|_| self.may_linger(&state, inode).is_some()),
+                Some(held) => (held.registration.is_none().then(|| held.actor.clone()), held.writers > 0),
+                None => (opener.filter(|_| self.may_linger(&state, inode).is_some()), false),
             }
         };
         let Some(actor) = actor else { return };
-        match actor.client(&self.client).open_handle(inode, HandleOptions::default()).await {
-            Ok((_, session)) => self.known(inode, session, actor),
-            // It was removed before it could be said: whoever reads it finds out.
+        let client = actor.client(&self.client);
+        // A file that cannot be written any more must still stay readable.
+        if has_writers && self.register_writer(&client, inode, &actor).await.is_ok() {
+            return;
+        }
+        match client.open_handle(inode, HandleOptions::default()).await {
+            Ok((_, session)) => self.record(inode, Registration { session, access: Access::Read }, &actor),
+            // It was removed first, which the next read reports.
             Err(error) => debug!(%inode, %error, "cannot register an open file"),
         }
     }
 
-    async fn tell_closed(&self) {
-        let closed = mem::take(&mut self.lock().closed);
-        let parts = closed.iter().flat_map(|(session, files)| files.chunks(AT_ONCE).map(|files| (*session, files)));
+    async fn register_writer(
+        self: &Arc<Self>,
+        client: &Client,
+        inode: InodeId,
+        actor: &Actor,
+    ) -> Result<(), client::Error> {
+        let (_, session) = client.open_writer_handle(inode).await?;
+        self.record(inode, Registration { session, access: Access::Write }, actor);
+        Ok(())
+    }
+
+    async fn report_releases(&self) {
+        let releases = mem::take(&mut self.lock().releases).0;
+        let parts = releases.iter().flat_map(|(session, files)| files.chunks(AT_ONCE).map(|files| (*session, files)));
         for (session, files) in parts.collect::<Vec<_>>() {
-            match self.client.close_handles(session, files).await {
+            match self.client.release_handles(session, files).await {
                 Ok(()) => {}
                 // The opening of one was a deferred change that was lost.
                 Err(error) if error.code() == Code::InvalidArgument => {
-                    join_all(files.chunks(1).map(|file| self.client.close_handles(session, file))).await;
+                    join_all(files.chunks(1).map(|file| self.client.release_handles(session, file))).await;
                 }
                 // They are closed with the session at the latest.
                 Err(error) => debug!(%error, files = files.len(), "cannot report closed files"),
             }
         }
+    }
+}
+
+/// Runs a task up to its first wait, and spawns the rest.
+fn start(task: impl Future<Output = ()> + Send + 'static) {
+    let mut task = Box::pin(task);
+    if task.as_mut().now_or_never().is_none() {
+        tokio::spawn(task);
     }
 }

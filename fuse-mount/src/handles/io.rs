@@ -5,12 +5,14 @@ use std::hash::{BuildHasher as _, RandomState};
 use bytes::Bytes;
 use client::{Attributes, Client, ContentOptions, FileReader, HandleOptions, NewHandleFile};
 use fuser::{Errno, FileHandle, LockOwner};
+use futures::future::join;
 use types::{Code, InodeId, MAX_FILE, Name};
 use write_back::{Actor, AttributeCache as _, WriteOrigin};
 
 use crate::coherence::Ticket;
 use crate::handles::files::Files;
 use crate::handles::locks::LockCall;
+use crate::handles::registration::{Access, Registration};
 use crate::model::errno::Failure;
 use crate::model::flags::Flags;
 
@@ -43,11 +45,9 @@ impl Files {
         }
         let (attributes, ticket) = self.known(inode)?;
         // The cluster keeps its bytes, whoever removes it in this moment.
-        if !self.holds.open_known(inode) {
-            return None;
-        }
+        let hold = self.holds.reopen(inode)?;
         self.coherence.probe();
-        Some(self.open(attributes, (None, Some(ticket)), flags, inode, actor.clone()))
+        Some(self.open(attributes, (None, Some(ticket)), flags, inode, (actor.clone(), hold)))
     }
 
     /// With `clear_suid`, emptying the file takes setuid and setgid away.
@@ -69,33 +69,17 @@ impl Files {
         }
         self.settle(inode).await?;
         let client = actor.client(&self.client);
-        let (attributes, known) = if flags.truncate() {
-            let truncated = match self.of_inode(inode) {
-                Some(file) => {
-                    file.write_as(actor.clone());
-                    file.truncate(0, clear_suid).await?
-                }
-                None => {
-                    let options = ContentOptions { clear_suid, ..ContentOptions::default() };
-                    let truncated = client.truncate(inode, 0, options).await?;
-                    if clear_suid {
-                        self.coherence.invalidate_attributes(inode);
-                    }
-                    truncated
-                }
-            };
-            (truncated, (None, None))
-        } else if flags.reads() {
-            // One question for the attributes, and for a short file's content or a long one's map.
-            let reader = client.open(inode).await?;
-            (reader.attributes().clone(), (Some(reader), Some(ticket)))
-        } else {
-            (client.lstat(inode).await?, (None, None))
+        let writer = async {
+            if flags.writes() { self.holds.open_writer(&client, inode, &actor).await.map(Some) } else { Ok(None) }
         };
+        // The two requests share a round trip. The registration is sent first, so that it covers a truncation.
+        let (writer, prepared) = join(writer, self.prepare(&client, &actor, inode, (flags, clear_suid))).await;
+        let (attributes, reader) = prepared?;
         if attributes.is_directory() {
             return Err(Errno::EISDIR.into());
         }
-        // A version of an object is immutable. Writes are buffered, so it must be refused here.
+        let writer = writer?;
+        // Below cluster level 4, the registration does not refuse a version of an object, which is immutable.
         if flags.writes()
             && !attributes.no_xattrs
             && let Err(error) = client.access(inode, libc::W_OK.cast_unsigned()).await
@@ -103,12 +87,39 @@ impl Files {
         {
             return Err(error.into());
         }
-        if !flags.writes() && known.0.as_ref().is_some_and(FileReader::is_inline) {
-            self.holds.open_cached(inode, &actor);
+        let hold = writer.unwrap_or_else(|| {
+            self.holds.open_reader(inode, &actor, reader.as_ref().is_some_and(FileReader::is_inline))
+        });
+        let ticket = reader.is_some().then_some(ticket);
+        Ok(self.open(attributes, (reader, ticket), flags, inode, (actor, hold)))
+    }
+
+    /// Truncates a file that is being opened or looks it up, and returns a reader if it has read the block map.
+    async fn prepare(
+        &self,
+        client: &Client,
+        actor: &Actor,
+        inode: InodeId,
+        (flags, clear_suid): (Flags, bool),
+    ) -> Result<(Attributes, Option<FileReader>), Failure> {
+        if flags.truncate() {
+            if let Some(file) = self.of_inode(inode) {
+                file.write_as(actor.clone());
+                return Ok((file.truncate(0, clear_suid).await?, None));
+            }
+            let truncated =
+                client.truncate(inode, 0, ContentOptions { clear_suid, ..ContentOptions::default() }).await?;
+            if clear_suid {
+                self.coherence.invalidate_attributes(inode);
+            }
+            Ok((truncated, None))
+        } else if flags.reads() {
+            // One request returns the attributes, and the content of a short file or the map of a long one.
+            let reader = client.open(inode).await?;
+            Ok((reader.attributes().clone(), Some(reader)))
         } else {
-            self.holds.open(inode, None, &actor);
+            Ok((client.lstat(inode).await?, None))
         }
-        Ok(self.open(attributes, known, flags, inode, actor))
     }
 
     pub(crate) async fn create_file(
@@ -124,10 +135,8 @@ impl Files {
         let write = flags.writes() || flags.truncate();
         let (mut attributes, session) =
             client.open_handle(place, HandleOptions { read: flags.reads(), write, create }).await?;
-        self.holds.open(attributes.inode, Some(session), &actor);
-        if write {
-            self.holds.mark_writable(attributes.inode);
-        }
+        let access = if write { Access::Write } else { Access::Read };
+        let hold = self.holds.adopt(attributes.inode, Registration { session, access }, &actor);
         if flags.truncate() {
             // It was there already, made by another machine since the kernel asked, or only what is dirty here has a length.
             match self.of_inode(attributes.inode) {
@@ -142,7 +151,7 @@ impl Files {
                 None => {}
             }
         }
-        let handle = self.open(attributes.clone(), (None, Some(ticket)), flags, directory, actor);
+        let handle = self.open(attributes.clone(), (None, Some(ticket)), flags, directory, (actor, hold));
         Ok((attributes, handle))
     }
 
@@ -296,22 +305,23 @@ impl Files {
             open.file.wait_until_durable().await;
         }
         let dirty = open.file.dirty_since().map(|_| open.file.clone());
+        // Ends after the handle is closed, and outside the locks that this takes.
+        let hold = open.hold.clone();
         drop(open);
         if let Some(owner) = owner {
             self.locks.closed(inode, owner.0).await;
         }
         self.locks.handle_closed(inode, handle.0).await;
         self.close(handle);
-        let Some(file) = dirty else { return self.holds.close(inode) };
+        let Some(file) = dirty else { return };
         // No flush follows writes through a mapping. The hold keeps the file until they are stored, even if its name is removed.
-        let holds = self.holds.clone();
         tokio::spawn(async move {
             tokio::select! {
                 () = file.wait_until_stored() => {}
                 // The hold would keep the space that the data waits for.
                 () = file.removed_while_blocked() => {}
             }
-            holds.close(inode);
+            drop(hold);
         });
     }
 

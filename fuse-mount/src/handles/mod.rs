@@ -7,4 +7,5 @@ pub(crate) mod files;
 pub(crate) mod holds;
 pub(crate) mod io;
 pub(crate) mod locks;
+pub(crate) mod registration;
 mod scan;

@@ -14,6 +14,7 @@ use types::{Code, InodeId, Name};
 
 use crate::coherence::{Coherence, Slot};
 use crate::handles::files::Files;
+use crate::handles::registration::{Access, Registration};
 use crate::model::attributes::Numbers;
 use crate::model::caller;
 use crate::model::errno::Failure;
@@ -195,11 +196,11 @@ impl Names {
     /// Looks a file up and opens it in one step, so that it outlives its name for [`RETRY_WINDOW`].
     async fn pin(&self, user: &User, place: (InodeId, Name)) -> Option<Attributes> {
         let (file, session) = self.of(user).open_handle(place, HandleOptions::default()).await.ok()?;
-        let (holds, inode) = (self.files.holds.clone(), file.inode);
-        holds.open(inode, Some(session), &self.users.actor(user));
+        let registration = Registration { session, access: Access::Read };
+        let hold = self.files.holds.adopt(file.inode, registration, &self.users.actor(user));
         tokio::spawn(async move {
             tokio::time::sleep(RETRY_WINDOW).await;
-            holds.close(inode);
+            drop(hold);
         });
         Some(file)
     }

@@ -22,6 +22,7 @@ mod scripts;
 mod shared;
 mod snapshots;
 mod two_mounts;
+mod writers;
 
 /// Says loudly that a test does not run, and why.
 #[allow(clippy::print_stderr, reason = "a skipped test must not look like a passed one")]

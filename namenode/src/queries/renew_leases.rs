@@ -35,10 +35,10 @@ impl Operation for RenewLeases {
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
         let Some(inode) = self.inode else { return Ok(wire::done()) };
-        let (file, grant) = query::written_file(ctx.state, ctx.caller, (&self.writer, inode), self.for_block)?;
-        Ok(match grant.filter(|_| self.with_grant) {
+        let file = query::written_file(ctx.state, ctx.caller, (&self.writer, inode), self.for_block)?;
+        Ok(match file.grant.filter(|_| self.with_grant) {
             Some(grant) => wire::relay::granted_file(&file, grant, ctx.classes),
-            None => wire::stated(&file, ctx.classes),
+            None => wire::stated(&file.attributes, ctx.classes),
         })
     }
 }

@@ -12,13 +12,14 @@ use crate::wire::fields::place;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Stat {
     place: Where,
+    with_writers: bool,
 }
 
 impl TryFrom<v1::Stat> for Stat {
     type Error = WireError;
 
     fn try_from(message: v1::Stat) -> Result<Self, WireError> {
-        Ok(Self { place: place(message.place, "Stat.place")? })
+        Ok(Self { place: place(message.place, "Stat.place")?, with_writers: message.with_writers })
     }
 }
 
@@ -28,6 +29,7 @@ impl Operation for Stat {
     }
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
-        query::stat(ctx.state, ctx.caller, &self.place).map(|row| wire::stated(&row, ctx.classes))
+        let stat = if self.with_writers { query::stat_with_writers } else { query::stat };
+        stat(ctx.state, ctx.caller, &self.place).map(|row| wire::stated(&row, ctx.classes))
     }
 }

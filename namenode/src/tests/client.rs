@@ -220,7 +220,7 @@ pub(crate) fn create(path: &str) -> Kind {
 }
 
 pub(crate) fn stat(path: &str) -> Kind {
-    Kind::Stat(v1::Stat { place: place(path) })
+    Kind::Stat(v1::Stat { place: place(path), with_writers: false })
 }
 
 pub(crate) fn open(path: &str) -> Kind {

@@ -72,20 +72,25 @@ async fn an_open_file_outlives_its_name_and_its_leader() {
     let session = client.open_session().await;
     let inode = file(&mut client, 1, "/f").await;
     let itself = || Some(v1::Where { base: inode, path: Vec::new() });
-    let open = v1::OpenHandle { place: itself(), read: true, write: true, create: None };
+    let open = v1::OpenHandle { place: itself(), read: true, write: true, is_writer: false, create: None };
     assert!(matches!(client.update(2, Kind::OpenHandle(open)).await, Answer::Attributes(_)));
     assert_eq!(code(&client.update(3, delete("/f")).await), None);
     cluster.stop(cluster.leader().await).await;
     let mut client = Client::connect(&cluster, session).await;
-    let Answer::Attributes(row) = client.read(Kind::Stat(v1::Stat { place: itself() })).await else {
+    let Answer::Attributes(row) = client.read(Kind::Stat(v1::Stat { place: itself(), with_writers: false })).await
+    else {
         panic!("it lives")
     };
     assert_eq!((row.links, row.length), (0, 7));
-    let close = |count| Kind::CloseHandles(v1::CloseHandles { closed: vec![v1::ClosedHandles { inode, count }] });
+    let close =
+        |count| Kind::CloseHandles(v1::CloseHandles { closed: vec![v1::ClosedHandles { inode, count, writers: 0 }] });
     assert_eq!(code(&client.update(4, close(2)).await), Some(Code::InvalidArgument));
     assert_eq!(code(&client.update(5, close(1)).await), None);
-    assert_eq!(code(&client.read(Kind::Stat(v1::Stat { place: itself() })).await), Some(Code::NotFound));
-    let many = vec![v1::ClosedHandles { inode, count: 1 }; 1001];
+    assert_eq!(
+        code(&client.read(Kind::Stat(v1::Stat { place: itself(), with_writers: false })).await),
+        Some(Code::NotFound)
+    );
+    let many = vec![v1::ClosedHandles { inode, count: 1, writers: 0 }; 1001];
     let many = Kind::CloseHandles(v1::CloseHandles { closed: many });
     assert_eq!(code(&client.update(6, many).await), Some(Code::InvalidArgument));
     let create = v1::NewOpenFile {
@@ -94,7 +99,7 @@ async fn an_open_file_outlives_its_name_and_its_leader() {
         exclusive: true,
     };
     let place = Some(v1::Where { base: 0, path: b"/new".to_vec() });
-    let make = v1::OpenHandle { place, read: true, write: true, create: Some(create) };
+    let make = v1::OpenHandle { place, read: true, write: true, is_writer: false, create: Some(create) };
     assert_eq!(code(&client.update(7, Kind::OpenHandle(make.clone())).await), None);
     assert_eq!(code(&client.update(8, Kind::OpenHandle(make)).await), Some(Code::Exists));
     cluster.stop_all().await;

@@ -2,8 +2,8 @@
 
 use namespace::class::ClassTable;
 use namespace::command::{Command, RecordCall};
+use namespace::query::WrittenFile;
 use namespace::relay::{CallId, LeaseGrant, Relay};
-use namespace::row::Attributes;
 use proto::{WireError, v1};
 use types::{InodeId, Timestamp};
 
@@ -42,7 +42,12 @@ pub(super) fn record_call(wire: v1::RecordCall) -> Result<Command, WireError> {
     Ok(RecordCall { call: call_id(wire.call)?, until: Timestamp::from_signed_nanos(wire.until) }.into())
 }
 
-pub(crate) fn granted_file(file: &Attributes, grant: LeaseGrant, classes: &ClassTable) -> v1::reply::Result {
-    let attributes = Some(attributes(file, classes));
-    v1::reply::Result::GrantedFile(v1::GrantedFile { attributes, number: grant.number, start: grant.start.get() })
+pub(crate) fn granted_file(file: &WrittenFile, grant: LeaseGrant, classes: &ClassTable) -> v1::reply::Result {
+    let attributes = Some(attributes(&file.attributes, classes));
+    v1::reply::Result::GrantedFile(v1::GrantedFile {
+        attributes,
+        number: grant.number,
+        start: grant.start.get(),
+        has_streamed: file.has_streamed,
+    })
 }

@@ -55,7 +55,7 @@ pub(super) fn cancel(cancel: &v1::CancelLocks) -> Result<ClientRequest, Refused>
 }
 
 pub(super) fn open(open: v1::OpenHandle, settings: &Settings) -> Result<Command, WireError> {
-    let v1::OpenHandle { place: at, read, write, create } = open;
+    let v1::OpenHandle { place: at, read, write, create, is_writer } = open;
     let create = match create {
         Some(new) => Some(NewOpenFile {
             ownership: ownership(new.ownership)?,
@@ -68,6 +68,7 @@ pub(super) fn open(open: v1::OpenHandle, settings: &Settings) -> Result<Command,
         place: place(at, "OpenHandle.place")?,
         rights: HandleRights { read, write },
         create,
+        is_writer: is_writer.then_some(true),
     }))
 }
 
@@ -77,7 +78,7 @@ pub(super) fn close(close: v1::CloseHandles) -> Result<Command, WireError> {
     }
     let closed = |wire: v1::ClosedHandles| {
         let inode = inode(wire.inode, "ClosedHandles.inode")?;
-        Ok(ClosedHandles { inode, count: wire.count })
+        Ok(ClosedHandles { inode, count: wire.count, writers: (wire.writers > 0).then_some(wire.writers) })
     };
     Ok(Command::CloseHandles(CloseHandles {
         closed: close.closed.into_iter().map(closed).collect::<Result<_, WireError>>()?,

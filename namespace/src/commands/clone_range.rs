@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 use types::{ClusterLevel, InodeId, SnapshotId};
 
-use crate::commands::operation::{Operation, level_3_if};
+use crate::commands::operation::{Operation, level_3_if, level_4_if};
 use crate::model::limits::{MAX_CLONED, MAX_OBJECT_EXTENTS};
 use crate::model::{AuditedOperation, ContentTerms, Data, Error, Outcome, Reply, View, Where};
 use crate::rules::content::Content;
@@ -35,7 +35,7 @@ pub struct CloneRange {
 
 impl Operation for CloneRange {
     fn since_fields(&self) -> ClusterLevel {
-        if self.large_step.is_some() { ClusterLevel::new(4) } else { level_3_if(self.snapshot.is_some()) }
+        level_3_if(self.snapshot.is_some()).max(level_4_if(self.large_step.is_some()))
     }
 
     fn audit(&self) -> AuditedOperation {

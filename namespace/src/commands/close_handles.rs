@@ -1,6 +1,7 @@
 use minicbor::{Decode, Encode};
+use types::ClusterLevel;
 
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_4_if};
 use crate::model::limits::MAX_CLOSED;
 use crate::model::{AuditedOperation, ClosedHandles, Error, Outcome, Reply, View};
 use crate::rules::handles;
@@ -14,6 +15,10 @@ pub struct CloseHandles {
 }
 
 impl Operation for CloseHandles {
+    fn since_fields(&self) -> ClusterLevel {
+        level_4_if(self.closed.iter().any(|closed| closed.writers.is_some()))
+    }
+
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::internal("CloseHandles")
     }

@@ -2,12 +2,12 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use minicbor::{Decode, Encode};
-use types::{InodeId, Timestamp};
+use types::{ClusterLevel, InodeId, Timestamp};
 
 use crate::commands::link::Link;
 use crate::commands::mkdir::Mkdir;
 use crate::commands::open_handle::OpenHandle;
-use crate::commands::operation::Operation;
+use crate::commands::operation::{Operation, level_4_if};
 use crate::commands::rename::Rename;
 use crate::commands::set_attr::SetAttr;
 use crate::commands::soft_delete::SoftDelete;
@@ -90,6 +90,11 @@ struct SharedWalks {
 }
 
 impl Operation for CommitDeferred {
+    fn since_fields(&self) -> ClusterLevel {
+        let opens_writer = |change: &DeferredChange| matches!(&change.command, DeferredCommand::OpenHandle(open) if open.is_writer.is_some());
+        level_4_if(self.changes.iter().any(opens_writer))
+    }
+
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::internal("CommitDeferred")
     }

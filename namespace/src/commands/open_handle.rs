@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 use types::{ByteSize, ClusterLevel};
 
-use crate::commands::operation::{Operation, level_3_if};
+use crate::commands::operation::{Operation, level_3_if, level_4_if};
 use crate::model::{
     AuditedOperation, Body, Data, Destination, Error, HandleRights, NewOpenFile, Outcome, QueryError, Reply, Right,
     View, Where, path,
@@ -22,15 +22,19 @@ pub struct OpenHandle {
     /// Creates an empty file if nothing is there.
     #[n(2)]
     pub create: Option<NewOpenFile>,
+    /// Set, and never `false`, if the file counts as open for writing while this handle exists. From level 4 on.
+    #[n(3)]
+    pub is_writer: Option<bool>,
 }
 
 impl Operation for OpenHandle {
     fn since_fields(&self) -> ClusterLevel {
         level_3_if(self.create.is_some_and(|create| create.layout.class.is_some()))
+            .max(level_4_if(self.is_writer.is_some()))
     }
 
     fn audit(&self) -> AuditedOperation {
-        let changes = self.rights.write || self.create.is_some();
+        let changes = self.rights.write || self.is_writer.is_some() || self.create.is_some();
         let audited = if changes { AuditedOperation::change } else { AuditedOperation::read };
         audited("OpenHandle").on(&self.place)
     }
@@ -38,6 +42,7 @@ impl Operation for OpenHandle {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let place = &self.place;
         let session = txn.need_session()?;
+        let is_writer = self.is_writer.is_some();
         let found = match resolve::find_inode(&txn.rows, txn.caller, place) {
             Err(QueryError::Refused(Error::NotFound { .. })) if self.create.is_some() => None,
             found => Some(found?.1),
@@ -59,9 +64,11 @@ impl Operation for OpenHandle {
                     return Err(Error::NotFound { place: shown() }.into());
                 }
                 let asked = |asked: bool, right: Right| if asked { right.bit() } else { 0 };
-                let mask = asked(self.rights.read, Right::Read) | asked(self.rights.write, Right::Write);
+                // An owner may write through a handle whatever the mode is.
+                let needs_write = self.rights.write || (is_writer && !txn.caller.owns(&row));
+                let mask = asked(self.rights.read, Right::Read) | asked(needs_write, Right::Write);
                 txn.caller.check_all(&row, mask, shown)?;
-                if self.rights.write {
+                if self.rights.write || is_writer {
                     protection::check_writable(&row, place)?;
                 }
                 row
@@ -76,7 +83,7 @@ impl Operation for OpenHandle {
             }
             (None, None) => return Err(Error::NotFound { place: path::show(place) }.into()),
         };
-        handles::open(txn, session, row.inode, self.rights.write)?;
+        handles::open(txn, session, row.inode, is_writer)?;
         Ok(Reply::Attributes { attributes: row.attributes(None) })
     }
 }

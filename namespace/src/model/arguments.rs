@@ -110,6 +110,9 @@ pub struct ClosedHandles {
     pub inode: InodeId,
     #[n(1)]
     pub count: u32,
+    /// How many handles stop counting as writers, whether or not they are closed. From level 4 on.
+    #[n(2)]
+    pub writers: Option<u32>,
 }
 
 /// Something was read, and when. It counts as read when the command is applied, if that is earlier.

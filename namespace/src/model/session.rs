@@ -37,13 +37,13 @@ pub(crate) struct SessionRow {
 pub(crate) struct HandlesRow {
     #[n(0)]
     pub(crate) count: u32,
-    /// Set, and never `false`, once one of these handles was opened for writing.
+    /// How many of these handles belong to writers; absent rather than zero.
     #[n(1)]
-    pub(crate) is_writable: Option<bool>,
+    pub(crate) writers: Option<u32>,
 }
 
 impl HandlesRow {
-    pub(crate) const WRITABLE_SINCE: ClusterLevel = ClusterLevel::new(4);
+    pub(crate) const WRITERS_SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 
 /// The answer of an operation, kept for retries.

@@ -44,4 +44,4 @@ pub use uploads::{
     AbandonedUpload, MAX_UPLOADS, Part, Parts, Upload, UploadItem, UploadPage, UploadQuery, abandoned_uploads, parts,
     upload_bytes, uploads,
 };
-pub use writers::{LeasedFile, is_named_writer, leased_files, written_file};
+pub use writers::{LeasedFile, WrittenFile, is_named_writer, leased_files, stat_with_writers, written_file};

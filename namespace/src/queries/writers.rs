@@ -3,10 +3,21 @@
 use types::{InodeId, SessionId};
 
 use crate::model::{Attributes, Error, LeaseGrant, LeaseRow, QueryError, Rows, View, ViewError, Where, codec, key};
+use crate::queries::files;
 use crate::rules::access::Caller;
-use crate::rules::{named_writers, quota, resolve};
+use crate::rules::{named_writers, open_for_writing, quota, resolve};
 
-/// Returns the attributes and the grant of a file in the tree whose lease belongs to the caller's writer of this name.
+/// A file of a named writer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WrittenFile {
+    pub attributes: Attributes,
+    /// `None` if the lease was granted below level 4.
+    pub grant: Option<LeaseGrant>,
+    /// Whether a gateway has started a stream under this lease.
+    pub has_streamed: bool,
+}
+
+/// Returns a file in the tree whose lease belongs to the caller's writer of this name.
 ///
 /// With `for_block`, the quotas above the file must also have room for a full block.
 pub fn written_file(
@@ -14,7 +25,7 @@ pub fn written_file(
     caller: Caller<'_>,
     (writer, inode): (&str, InodeId),
     for_block: bool,
-) -> Result<(Attributes, Option<LeaseGrant>), QueryError> {
+) -> Result<WrittenFile, QueryError> {
     let (slot, row) = resolve::find(view, Caller::SYSTEM, &Where { base: inode, path: Vec::new() })?;
     let session = named_writers::session_of(view, caller.uid(), writer)?;
     let lease = view.lease(inode)?.filter(|lease| session.is_some() && lease.writer == session);
@@ -23,7 +34,14 @@ pub fn written_file(
         let file = row.need_file()?;
         quota::check_room(view, slot.directory, file.block_size.get() * u64::from(file.replication))?;
     }
-    Ok((row.attributes(None), lease.grant))
+    Ok(WrittenFile { attributes: row.attributes(None), grant: lease.grant, has_streamed: lease.is_relayed.is_some() })
+}
+
+/// Returns attributes whose field `writing` covers every way in which a file is open for writing, and not only a lease.
+pub fn stat_with_writers(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<Attributes, QueryError> {
+    let row = files::find(view, caller, place)?;
+    let writing = open_for_writing::by(view, &row)?.is_some();
+    Ok(Attributes { writing, ..files::attributes(view, &row)? })
 }
 
 /// Returns whether a session is that of a named writer.

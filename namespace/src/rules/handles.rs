@@ -17,10 +17,10 @@ pub(crate) fn open<V: View>(
     txn: &mut Transaction<'_, V>,
     session: SessionId,
     inode: InodeId,
-    for_writing: bool,
+    is_writer: bool,
 ) -> Outcome<()> {
     let key = key::handle(inode, session);
-    let HandlesRow { count, is_writable } = match txn.rows.row(&key)? {
+    let HandlesRow { count, writers } = match txn.rows.row(&key)? {
         Some(row) => row,
         None => {
             let mut row: SessionRow = txn.rows.need(&key::session(session))?;
@@ -30,14 +30,14 @@ pub(crate) fn open<V: View>(
             row.open_files += 1;
             txn.put(key::session(session), &row);
             txn.mark(key::opened_inode(session, inode));
-            HandlesRow { count: 0, is_writable: None }
+            HandlesRow { count: 0, writers: None }
         }
     };
     if count >= MAX_HANDLES_OF_INODE {
         return Err(Error::TooManyOpen { session, limit: MAX_HANDLES_OF_INODE }.into());
     }
-    let is_writable = is_writable.or((for_writing && txn.level() >= HandlesRow::WRITABLE_SINCE).then_some(true));
-    txn.put(key, &HandlesRow { count: count + 1, is_writable });
+    let writers = if is_writer { Some(writers.unwrap_or(0) + 1) } else { writers };
+    txn.put(key, &HandlesRow { count: count + 1, writers });
     Ok(())
 }
 
@@ -45,12 +45,13 @@ pub(crate) fn open<V: View>(
 pub(crate) fn close<V: View>(
     txn: &mut Transaction<'_, V>,
     session: SessionId,
-    ClosedHandles { inode, count }: ClosedHandles,
+    ClosedHandles { inode, count, writers }: ClosedHandles,
 ) -> Outcome<()> {
     let key = key::handle(inode, session);
-    let held = txn.rows.row(&key)?.unwrap_or(HandlesRow { count: 0, is_writable: None });
+    let held = txn.rows.row(&key)?.unwrap_or(HandlesRow { count: 0, writers: None });
     match held.count.checked_sub(count) {
         None => Err(Error::NotOpen { session, inode }.into()),
+        Some(_) if held.count == 0 && writers.is_some() => Err(Error::NotOpen { session, inode }.into()),
         Some(0) => {
             let mut row: SessionRow = txn.rows.need(&key::session(session))?;
             row.open_files = row.open_files.saturating_sub(1);
@@ -58,7 +59,8 @@ pub(crate) fn close<V: View>(
             Ok(forget(txn, session, inode)?)
         }
         Some(left) => {
-            txn.put(key, &HandlesRow { count: left, ..held });
+            let writers = held.writers.unwrap_or(0).saturating_sub(writers.unwrap_or(0)).min(left);
+            txn.put(key, &HandlesRow { count: left, writers: (writers > 0).then_some(writers) });
             Ok(())
         }
     }

@@ -1,4 +1,4 @@
-//! The definition of "open for writing": a file has a lease, a write journal, or a handle that was opened for writing.
+//! The definition of "open for writing": a file has a lease, a write journal, or the handle of a writer.
 
 use types::SessionId;
 
@@ -11,14 +11,14 @@ pub(crate) fn by(view: &impl View, row: &InodeRow) -> Result<Option<SessionId>, 
     if file.writing {
         return Ok(view.lease(row.inode)?.map(|lease| lease.session));
     }
-    if view.system()?.is_none_or(|system| system.level < HandlesRow::WRITABLE_SINCE) {
+    if view.system()?.is_none_or(|system| system.level < HandlesRow::WRITERS_SINCE) {
         return Ok(None);
     }
     if let Some(journal) = journals::journal_of(view, row.inode)? {
         return Ok(Some(journal.session));
     }
     for (key, value) in view.page(&key::handles(row.inode), usize::MAX)? {
-        if codec::decode::<HandlesRow>(&key, &value)?.is_writable.is_some() {
+        if codec::decode::<HandlesRow>(&key, &value)?.writers.is_some() {
             return key::session_of_handle(&key).map(Some);
         }
     }

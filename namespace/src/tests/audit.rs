@@ -54,7 +54,7 @@ fn written() -> PartContent {
 
 fn open(write: bool, create: bool) -> OpenHandle {
     let create = create.then_some(NewOpenFile { ownership: OWNER, layout: LAYOUT, exclusive: false });
-    OpenHandle { place: at("/f"), rights: HandleRights { read: true, write }, create }
+    OpenHandle { place: at("/f"), rights: HandleRights { read: true, write }, create, is_writer: None }
 }
 
 fn complete(publish: Option<Destination>) -> Complete {

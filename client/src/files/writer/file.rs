@@ -348,7 +348,7 @@ impl FileTask {
         match self.call_when_copied(Op::Complete(complete)).await? {
             v1::reply::Result::Attributes(attributes) => wire::attributes(attributes),
             v1::reply::Result::Done(_) => {
-                let stat = Op::Stat(v1::Stat { place: Some(wire::inode(self.facts.inode)) });
+                let stat = Op::Stat(v1::Stat { place: Some(wire::inode(self.facts.inode)), with_writers: false });
                 self.client.0.metadata.attributes(stat, Scope::Read).await
             }
             other => Err(Metadata::unexpected(&other)),

@@ -107,7 +107,8 @@ impl LocalChange<'_> {
             let new = v1::Attributes { replication, block_size, spread, storage_class, ..new };
             self.create(&entry, new, Body::Inline(Vec::new()))
         } else {
-            let (inode, found) = self.existing(op.place.as_ref())?;
+            let place = op.place.as_ref();
+            let (inode, found) = if op.is_writer { self.writable(place)? } else { self.existing(place)? };
             require(found.kind() == v1::Kind::File && !op.read && !op.write)?;
             inode
         };

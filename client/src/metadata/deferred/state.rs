@@ -364,7 +364,7 @@ fn target_of(op: &Op) -> Option<(Target, bool)> {
         | Op::RemoveXattr(v1::RemoveXattr { place, .. })
         | Op::WriteExtents(v1::WriteExtents { place, .. })
         | Op::Truncate(v1::Truncate { place, .. })
-        | Op::Stat(v1::Stat { place })
+        | Op::Stat(v1::Stat { place, .. })
         | Op::List(v1::List { place, .. })
         | Op::Open(v1::Open { place, .. })
         | Op::GetXattr(v1::GetXattr { place, .. })

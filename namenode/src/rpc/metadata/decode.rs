@@ -59,7 +59,9 @@ mod tests {
     #[test]
     fn invalid_queries_are_refused() {
         let place = Some(v1::Where { base: 1, path: Vec::new() });
-        for kind in [Kind::Stat(v1::Stat { place: None }), Kind::Access(v1::Access { place, mask: 8 })] {
+        for kind in
+            [Kind::Stat(v1::Stat { place: None, with_writers: false }), Kind::Access(v1::Access { place, mask: 8 })]
+        {
             let refused = DecodedOp::new(Some(kind), &Settings::default()).expect_err("an invalid query");
             assert_eq!(refused.class.code(), Code::InvalidArgument);
         }

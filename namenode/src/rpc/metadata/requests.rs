@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use namespace::command::{
-    AddBlock, AllocateBlocks, Append, CloseSession, Command, Create, Delegate, Holder, NextGeneration, OpenJournal,
-    OpenSession, Origin, Principal, RecoverLease, Request, Where,
+    AddBlock, AllocateBlocks, Append, CloseSession, Command, Create, DeferredCommand, Delegate, Holder, NextGeneration,
+    OpenJournal, OpenSession, Origin, Principal, RecoverLease, Request, Where,
 };
 use namespace::directory_policy::{self, DirectoryPolicy};
 use namespace::lock::{LockKind, LockOwner, LockRequest};
@@ -428,10 +428,19 @@ impl Client {
 }
 
 /// Removes the fields that older leaders ignore, too. These operations must keep working during an upgrade.
-const fn drop_hints(command: &mut Command) {
+fn drop_hints(command: &mut Command) {
     match command {
         Command::SoftDelete(removal) => removal.is_directory = None,
         Command::CloneRange(clone) => clone.large_step = None,
+        Command::OpenHandle(open) => open.is_writer = None,
+        Command::CloseHandles(close) => close.closed.iter_mut().for_each(|closed| closed.writers = None),
+        Command::CommitDeferred(commit) => {
+            for change in &mut commit.changes {
+                if let DeferredCommand::OpenHandle(open) = &mut change.command {
+                    open.is_writer = None;
+                }
+            }
+        }
         _ => {}
     }
 }

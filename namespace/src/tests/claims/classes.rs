@@ -199,7 +199,8 @@ fn commands_with_a_class_need_level_3() {
             Create { destination: None, ownership, layout, targets: Vec::new() }.into(),
             PutInline { destination: to("/f"), ownership, layout, content: Vec::new(), mtime: None }.into(),
             PutBlocks { destination, ownership, layout, blocks: Vec::new(), min_replicas: 1, mtime: None }.into(),
-            OpenHandle { place: at("/f"), rights: HandleRights { read: true, write: true }, create }.into(),
+            OpenHandle { place: at("/f"), rights: HandleRights { read: true, write: true }, create, is_writer: None }
+                .into(),
         ]
     };
     assert_eq!(commands(None).map(|command| command.since().get()), [1; 4]);

@@ -128,7 +128,13 @@ fn version_is_immutable_for_every_interface() {
             Link { from: place.clone(), to: at("/linked") }.into(),
             Truncate { place: place.clone(), length: 1, terms }.into(),
             Append { place: place.clone(), holder: None }.into(),
-            OpenHandle { place: place.clone(), rights: HandleRights { read: false, write: true }, create: None }.into(),
+            OpenHandle {
+                place: place.clone(),
+                rights: HandleRights { read: false, write: true },
+                create: None,
+                is_writer: None,
+            }
+            .into(),
             SetAttr { place: place.clone(), change: AttrChange { replication: Some(1), ..AttrChange::default() } }
                 .into(),
             attribute(&place, "trusted.s3.properties").into(),

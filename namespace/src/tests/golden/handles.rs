@@ -34,7 +34,7 @@ fn handles_keep_their_bytes() {
     let found = [
         codec::encode(&Relay { writer: Some("w".to_owned()), call: None, grant: Some((inode, 8)) }),
         codec::encode(&LeaseRow { grant, ..LeaseRow::new(SessionId::new(4)) }),
-        codec::encode(&HandlesRow { count: 2, is_writable: Some(true) }),
+        codec::encode(&HandlesRow { count: 2, writers: Some(1) }),
         codec::encode(&BucketRow { inode, created: time, layout: BucketLayout::Tree, sealing }),
         codec::encode(&Command::from(SealObjects { bucket: "b".to_owned() })),
         codec::encode(&Command::from(clone)),
@@ -46,7 +46,7 @@ fn handles_keep_their_bytes() {
 const GOLDEN: [&str; 7] = [
     "01836177f6820708",
     "018604f6f6f6f6820803",
-    "018202f5",
+    "01820201",
     "01840709008207416b",
     "018219015c816162",
     "0182182d888201422f6600018201422f670084f6f40000f6f5",

@@ -47,6 +47,7 @@ impl Step {
                 place: place(at),
                 rights: HandleRights { read: true, write: true },
                 create: Some(NewOpenFile { ownership, layout: LAYOUT, exclusive: true }),
+                is_writer: Some(true),
             }),
             Self::Truncate(at, length) => {
                 let terms = ContentTerms { mtime: None, clear_suid: false, grace_nanos: 0, inline_max: ByteSize::ZERO };

@@ -14,7 +14,8 @@ impl Cluster {
 
     fn open_handle(&mut self, session: SessionId, path: &str, write: bool) {
         let rights = HandleRights { read: true, write };
-        self.by(session, OpenHandle { place: at(path), rights, create: None }).expect("opened");
+        self.by(session, OpenHandle { place: at(path), rights, create: None, is_writer: write.then_some(true) })
+            .expect("opened");
     }
 }
 
@@ -70,17 +71,42 @@ fn writable_handle_keeps_a_file_from_becoming_a_version() {
     for command in [Command::from(publish("k", None)), delete_key("k").into(), hold.into()] {
         assert_eq!(code(cluster.run(command)), Code::LeaseHeld);
     }
-    let closed = vec![ClosedHandles { inode: cluster.stat("/b/k").inode, count: 1 }];
+    let closed = vec![ClosedHandles { inode: cluster.stat("/b/k").inode, count: 1, writers: None }];
     cluster.by(writer, CloseHandles { closed }).expect("closed");
     cluster.put_version("k", None);
 }
 
 #[test]
-fn level_3_neither_seals_older_objects_nor_counts_handles() {
+fn reader_does_not_protect_a_file_after_the_writer_of_its_session_has_left() {
+    let mut cluster = with_bucket(&[Versioning::Enabled]);
+    let session = cluster.open_session();
+    cluster.write(session, "/b/k");
+    let inode = cluster.stat("/b/k").inode;
+    let release = |count| CloseHandles { closed: vec![ClosedHandles { inode, count, writers: Some(1) }] };
+    assert_eq!(code(cluster.by(session, release(0))), Code::InvalidArgument);
+    cluster.open_handle(session, "/b/k", true);
+    cluster.open_handle(session, "/b/k", true);
+    cluster.by(session, release(1)).expect("one writer is closed");
+    assert_eq!(code(cluster.run(publish("k", None))), Code::LeaseHeld);
+    cluster.by(session, release(0)).expect("the other one only reads");
+    cluster.put_version("k", None);
+}
+
+/// Released mounts keep such a handle for ten seconds after `close`.
+#[test]
+fn write_permission_alone_does_not_make_a_writer() {
+    let mut cluster = with_bucket(&[Versioning::Enabled]);
+    let session = cluster.open_session();
+    cluster.write(session, "/b/k");
+    let rights = HandleRights { read: true, write: true };
+    cluster.by(session, OpenHandle { place: at("/b/k"), rights, create: None, is_writer: None }).expect("opened");
+    cluster.put_version("k", None);
+}
+
+#[test]
+fn level_3_does_not_seal_older_objects() {
     let mut cluster = with_bucket_at(ClusterLevel::new(3), &[]);
     cluster.run(publish("k", None)).expect("stored");
     cluster.enable_versioning();
-    let session = cluster.open_session();
-    cluster.open_handle(session, "/b/k", true);
-    cluster.put_version("k", None);
+    assert!(!cluster.is_sealed("/b/k"));
 }

@@ -362,7 +362,8 @@ fn simple(action: Action, (entry, file, slot): (Where, Where, Where), other: Whe
             NoteReads { reads: vec![NotedRead { inode: file.base, at: Timestamp::from_nanos(1 << 60) }] }.into()
         }
         Action::OpenHandle => {
-            OpenHandle { place: file, rights: HandleRights { read: true, write: false }, create: None }.into()
+            OpenHandle { place: file, rights: HandleRights { read: true, write: false }, create: None, is_writer: None }
+                .into()
         }
         Action::BeginFile if number < 4 => Append { place: file, holder: None }.into(),
         Action::BeginFile => {

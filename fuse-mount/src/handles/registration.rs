@@ -1,0 +1,66 @@
+//! The record of which open files the cluster has a handle for, and of the handles that are to be released.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use client::ReleasedHandles;
+use types::{InodeId, SessionId};
+use write_back::Actor;
+
+use crate::coherence::Ticket;
+
+/// The purpose for which a file is held.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Access {
+    Read,
+    Write,
+}
+
+/// A handle that the cluster has for this mount.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Registration {
+    pub(crate) session: SessionId,
+    pub(crate) access: Access,
+}
+
+/// A file that is open here, or was a short time ago.
+#[derive(Debug, Default)]
+pub(super) struct HeldFile {
+    pub(super) count: u32,
+    /// How many of these holds are for writing.
+    pub(super) writers: u32,
+    pub(super) actor: Actor,
+    pub(super) registration: Option<Registration>,
+    /// When the last hold ended, if all have.
+    pub(super) closed: Option<(Instant, Ticket)>,
+}
+
+impl HeldFile {
+    pub(super) fn is_registered_for(&self, access: Access) -> bool {
+        self.registration.is_some_and(|registration| registration.access >= access)
+    }
+
+    pub(super) fn is_under(&self, session: SessionId) -> bool {
+        self.registration.is_some_and(|registration| registration.session == session)
+    }
+
+    pub(super) fn is_idle_writer(&self) -> bool {
+        self.writers == 0 && self.is_registered_for(Access::Write)
+    }
+}
+
+/// The releases that are not reported yet, by session.
+#[derive(Debug, Default)]
+pub(super) struct Releases(pub(super) HashMap<SessionId, Vec<ReleasedHandles>>);
+
+impl Releases {
+    pub(super) fn close(&mut self, inode: InodeId, Registration { session, access }: Registration) {
+        let writers = u32::from(access == Access::Write);
+        self.0.entry(session).or_default().push(ReleasedHandles { inode, handles: 1, writers });
+    }
+
+    pub(super) fn downgrade(&mut self, inode: InodeId, registration: &mut Registration) {
+        registration.access = Access::Read;
+        self.0.entry(registration.session).or_default().push(ReleasedHandles { inode, handles: 0, writers: 1 });
+    }
+}
