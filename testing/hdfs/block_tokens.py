@@ -93,6 +93,8 @@ class TokenClaims(WireClient):
                 self.recover(path, "task")
                 self.call("append", {1: path, 2: "task"})
                 new = Stream(self, stack, path, gateway)
+                if gateway == "hd1":
+                    assert self.is_fenced("complete", {1: path, 2: "task"}), "a client that has failed closes its file without a block"
                 assert new.flush(b"B" * PIECE)
                 assert not old.connect(STREAMING_RECOVERY)
                 assert self.is_fenced("updateBlockForPipeline", {1: old.described(), 2: "task"})

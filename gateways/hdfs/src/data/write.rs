@@ -107,7 +107,7 @@ impl DataConnection<'_> {
             writer.file(inode, false).await?;
         }
         let mut tail = FileTail { writer, inode, end: claims.start, inline_max, stream: None };
-        let turn = state.streams.take_over(inode).await;
+        let turn = state.streams.take_over(inode, claims.grant).await;
         state.metrics.streams.inc();
         let (mut waiting, locations) = (PendingAcks::default(), request.targets.len() + 1);
         let received = self.receive(&request, &claims, &mut tail, &mut waiting, &turn).await;

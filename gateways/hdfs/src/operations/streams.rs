@@ -13,6 +13,8 @@ pub(crate) struct Streams(Mutex<HashMap<InodeId, NewestStream>>);
 
 #[derive(Debug, Default)]
 struct NewestStream {
+    /// The number of the grant under which it writes.
+    grant: Option<u64>,
     lock: Arc<tokio::sync::Mutex<()>>,
     replaced: CancellationToken,
     commit_requested: Arc<Notify>,
@@ -40,14 +42,20 @@ impl Streams {
         self.entries().contains_key(&inode)
     }
 
+    /// Returns whether this gateway has a stream of a file under this grant of its lease.
+    pub(crate) fn has_grant(&self, inode: InodeId, grant: u64) -> bool {
+        self.entries().get(&inode).is_some_and(|newest| newest.grant == Some(grant))
+    }
+
     /// Asks the present stream of a file to end, and waits until it has.
-    pub(crate) async fn take_over(&self, inode: InodeId) -> StreamTurn<'_> {
+    pub(crate) async fn take_over(&self, inode: InodeId, grant: Option<u64>) -> StreamTurn<'_> {
         let (replaced, commit_requested) = (CancellationToken::new(), Arc::default());
         let mut turn = StreamTurn { streams: self, inode, guard: None, replaced, commit_requested };
         let lock = {
             let mut entries = self.entries();
             let newest = entries.entry(inode).or_default();
             std::mem::replace(&mut newest.replaced, turn.replaced.clone()).cancel();
+            newest.grant = grant;
             newest.commit_requested = turn.commit_requested.clone();
             newest.lock.clone()
         };
@@ -82,8 +90,8 @@ mod tests {
     #[tokio::test]
     async fn newer_stream_waits_for_the_one_that_it_replaces() {
         let (streams, inode) = (Streams::default(), InodeId::new(7));
-        let first = streams.take_over(inode).await;
-        let mut second = Box::pin(streams.take_over(inode));
+        let first = streams.take_over(inode, None).await;
+        let mut second = Box::pin(streams.take_over(inode, None));
         assert!((&mut second).now_or_never().is_none() && first.replaced.is_cancelled());
         drop(first);
         assert!(!second.await.replaced.is_cancelled());

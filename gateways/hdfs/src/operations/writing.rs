@@ -14,7 +14,7 @@ use super::listing::existing;
 use super::locations::{FIRST_GENERATION, is_at, node};
 use super::names::{creation_error, mode_and_umask};
 use super::{Call, place};
-use crate::protocol::exception::{ExceptionClass, Result};
+use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::{
     AbandonBlockRequest, AddBlockRequest, AdditionalNodeRequest, AppendResponse, BadBlocksRequest, Block, BlockClaims,
     BlockLocationResponse, BoolResponse, CompleteRequest, ConcatRequest, CreateRequest, Empty, FsyncRequest, Node,
@@ -92,8 +92,16 @@ impl Call {
         }
     }
 
+    /// Hadoop's programs expect to be the only writer of a file, but mounts and disks take no lease.
+    pub(crate) async fn check_no_writer_handle(&self, path: &str) -> Result<()> {
+        // The operation that follows reports what is wrong with the path.
+        let Ok(file) = self.client().stat(place(path)?).await else { return Ok(()) };
+        Ok(self.relay.check_no_writer_handle(&file).await.map_err(|error| error.about(path))?)
+    }
+
     /// Returns no last block, so the client begins a new one.
     pub(crate) async fn append(&self, request: PathAndName) -> Result<AppendResponse> {
+        self.check_no_writer_handle(&request.path).await?;
         match self.writer(request.name()).append(place(&request.path)?).await {
             Ok(Some(file)) => Ok(AppendResponse { status: Some(self.status_of(b"", &file).await?) }),
             Ok(None) => Err(ExceptionClass::RecoveryInProgress.with(format!(
@@ -202,6 +210,10 @@ impl Call {
             && let Ok(granted) = writer.file_and_grant(inode, false).await
         {
             check_unwritten(&request.path, &granted)?;
+            // The cluster learns of a stream with its first packet. A client that has failed calls this without its block.
+            if granted.1.is_some_and(|grant| self.state.streams.has_grant(inode, grant.number)) {
+                return Err(written_by_another_stream(&request.path));
+            }
         }
         let lost = match writer.close(inode).await {
             Ok(file) => {
@@ -212,7 +224,7 @@ impl Call {
         };
         if writer.file(inode, false).await.is_ok() {
             // A stream has not returned the lease. The client repeats the call.
-            let _turn = self.state.streams.take_over(inode).await;
+            let _turn = self.state.streams.take_over(inode, None).await;
             writer.stream(inode).await.map_err(about_path)?.close().await.map_err(about_path)?;
             return Ok(BoolResponse { result: false });
         }
@@ -231,7 +243,9 @@ impl Call {
     }
 
     pub(crate) async fn is_file_closed(&self, request: PathRequest) -> Result<BoolResponse> {
-        Ok(BoolResponse { result: !self.file(&request.path).await?.writing })
+        let file = self.file(&request.path).await?;
+        let is_open = self.relay.is_open_for_writing(&file).await.map_err(|error| error.about(&request.path))?;
+        Ok(BoolResponse { result: !is_open })
     }
 
     /// Needs no recovery of a last block, so the result is always `true`.
@@ -244,6 +258,7 @@ impl Call {
             );
             return Err(ExceptionClass::IllegalArgument.with(message));
         }
+        self.check_no_writer_handle(&request.path).await?;
         self.client()
             .truncate(file.inode, length, ContentOptions::default())
             .await
@@ -300,11 +315,13 @@ fn pool_of(inode: InodeId, last: Option<&Block>) -> BlockPool {
 /// Refuses a stream without a block, which cannot name its grant, if another stream has written under the present one.
 fn check_unwritten(path: &str, (file, grant): &GrantedFile) -> Result<()> {
     match grant {
-        Some(grant) if grant.start != file.length.get() => {
-            Err(ExceptionClass::LeaseExpired.with(format!("{path} is being written by another stream of this client")))
-        }
+        Some(grant) if grant.has_streamed || grant.start != file.length.get() => Err(written_by_another_stream(path)),
         _ => Ok(()),
     }
+}
+
+fn written_by_another_stream(path: &str) -> Exception {
+    ExceptionClass::LeaseExpired.with(format!("{path} is being written by another stream of this client"))
 }
 
 /// Refuses to go on if the file does not end where the client's last block does.

@@ -63,7 +63,10 @@ pub(super) async fn upload(call: &Call, query: &Query, request: Request<Incoming
     let is_new = query.operation == "CREATE";
     let mut file = match is_new {
         true => create(call, query).await?,
-        false => call.client().append(place(&query.path)?, AppendOptions::default()).await?,
+        false => {
+            call.check_no_writer_handle(&query.path).await?;
+            call.client().append(place(&query.path)?, AppendOptions::default()).await?
+        }
     };
     let mut body = request.into_body();
     while let Some(frame) = body.frame().await {
