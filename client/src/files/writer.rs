@@ -5,6 +5,7 @@ mod file;
 mod journal;
 mod once;
 mod pipeline;
+mod recovery;
 mod spares;
 
 use std::sync::{Arc, OnceLock};
@@ -30,12 +31,12 @@ use crate::model::place::Place;
 use crate::model::placement::Copies;
 use crate::model::wire;
 
-pub(crate) use append::{recover, start_recovery};
 pub(crate) use file::Closed;
 pub use file::StoredPart;
 pub use journal::FileJournal;
 pub use once::StoredBlock;
 pub(crate) use once::{probe, store};
+pub(crate) use recovery::{recover, start_recovery};
 
 use file::{Command, FileTask, Finish, NO_TARGETS, Naming, TARGETS_WITHIN};
 use pipeline::FileFacts;

@@ -1,7 +1,8 @@
 //! A directory that is full is full for everyone, and only that directory.
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Options};
+use client::{AppendOptions, Code, Path};
+use integration_tests::{Cluster, Options, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_directory_refuses_more_and_nothing_half_written_stays() -> Result<()> {
@@ -41,6 +42,26 @@ async fn refused_close_always_names_the_quota() -> Result<()> {
     for _ in 0..30 {
         let output = cluster.shell("head -c 3000000 /dev/zero | ashlar fs put - /full/file 2>&1; :")?;
         ensure!(output.contains("quota exceeded"), "{output}");
+    }
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_append_releases_the_file_while_its_session_lives() -> Result<()> {
+    const FITS: usize = 100_000;
+    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
+    let client = cluster.client().await?;
+    cluster.shell("ashlar fs mkdir /small && ashlar fs quota --space 512KiB /small")?;
+    for (name, flushed) in [("/small/unflushed", 0), ("/small/flushed", FITS)] {
+        let path = Path::parse(name.as_bytes())?;
+        cluster.ashlar(&["fs", "touch", name])?;
+        let mut writer = client.append(&path, AppendOptions::default()).await?;
+        writer.write_all(&vec![1; flushed]).await?;
+        writer.flush().await?;
+        writer.write_all(&vec![2; 1 << 20]).await?;
+        ensure!(writer.close().await.err().map(|error| error.code()) == Some(Code::QuotaExceeded), "{name}");
+        until("the file is closed", async || Ok(!client.stat(&path).await?.writing)).await?;
+        ensure!(client.open(&path).await?.bytes_at(0, 2 << 20).await? == vec![1; flushed], "{name}");
     }
     cluster.finish(&[]).await
 }

@@ -1,6 +1,4 @@
-//! Going on with a file that is there, and taking files from writers that are lost.
-
-use std::time::Duration;
+//! Opens an existing file for appending.
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
@@ -9,19 +7,15 @@ use tokio::time::Instant;
 use types::Code;
 
 use super::file::{FileTask, Naming};
-use super::{OpenedFile, Running, run};
-use crate::boxed;
+use super::{OpenedFile, Running, recovery, run};
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::Fault;
 use crate::model::options::AppendOptions;
-use crate::model::place::Place;
 use crate::model::wire;
 
 /// No cluster stores a longer file inline.
 const MAX_INLINE: u64 = 64 << 10;
-/// Between two looks at a file that is being recovered.
-const LOOK: Duration = Duration::from_millis(250);
 
 /// Opens the file at its end, and starts the task that writes it. Gives the position, too.
 pub(super) async fn start(
@@ -34,7 +28,7 @@ pub(super) async fn start(
     let (created, session) = loop {
         match metadata.call(op.clone(), Scope::Update).await? {
             (Answer::Created(created), session) => break (created, session),
-            (Answer::Lease(_), _) => wait(client, deadline).await?,
+            (Answer::Lease(_), _) => recovery::wait(client, deadline).await?,
             (other, _) => return Err(Metadata::unexpected(&other)),
         }
     };
@@ -72,31 +66,4 @@ async fn inline(client: &Client, attributes: &crate::model::attributes::Attribut
         Answer::Opened(opened) => Ok(opened.inline.filter(|content| !content.is_empty())),
         other => Err(Metadata::unexpected(&other)),
     }
-}
-
-/// Takes a file from its writer, and waits until it is closed.
-#[boxed(Sync)]
-pub(crate) async fn recover(client: &Client, place: &Place, force: bool) -> Result<(), Fault> {
-    let deadline = Instant::now() + client.0.config.op_timeout;
-    while !start_recovery(client, place, force).await? {
-        wait(client, deadline).await?;
-    }
-    Ok(())
-}
-
-/// Takes a file from its writer, and returns whether it is closed.
-pub(crate) async fn start_recovery(client: &Client, place: &Place, force: bool) -> Result<bool, Fault> {
-    let recover = Op::RecoverLease(v1::RecoverLease { place: Some(wire::place(place)), force });
-    match client.0.metadata.call(recover, Scope::Update).await?.0 {
-        Answer::Lease(lease) => Ok(!lease.recovering),
-        other => Err(Metadata::unexpected(&other)),
-    }
-}
-
-async fn wait(client: &Client, deadline: Instant) -> Result<(), Fault> {
-    if Instant::now() >= deadline {
-        return Err(Fault::StillRecovering { after: client.0.config.op_timeout });
-    }
-    tokio::time::sleep(LOOK).await;
-    Ok(())
 }

@@ -12,6 +12,7 @@ use tracing::{info, warn};
 use types::{ByteSize, Code, InodeId, NodeId, Timestamp};
 
 use super::pipeline::{FileFacts, Pipeline, PipelineError};
+use super::recovery;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
@@ -513,7 +514,24 @@ impl FileTask {
             self.abandon_block(block).await?;
         }
         self.replace_in_need().await?;
-        self.complete(self.previous.clone()).await.map(|_| ())
+        match self.complete(self.previous.clone()).await {
+            Err(fault) if fault.code() == Code::QuotaExceeded => self.close_without_last_block(fault).await,
+            closed => closed.map(drop),
+        }
+    }
+
+    /// Releases the lease of a file whose last block exceeds a quota. The file would otherwise stay open until the session ends.
+    async fn close_without_last_block(&mut self, refusal: Fault) -> Result<(), Fault> {
+        let Some(block) = self.previous.take().and_then(|done| done.block) else { return Err(refusal) };
+        let abandon = v1::AbandonBlock { inode: self.facts.inode.get(), block: Some(block) };
+        match self.call(Op::AbandonBlock(abandon)).await {
+            Ok(_) => self.complete(None).await.map(drop),
+            // A part of the block is visible, which recovery keeps. The lease of a relayed stream belongs to its named writer.
+            Err(fault) if fault.code() == Code::InvalidArgument && self.deferral.is_none() => {
+                recovery::recover(&self.client, &self.facts.inode.into(), true).await
+            }
+            Err(fault) => Err(fault),
+        }
     }
 
     /// Asks again while blocks that were ended in need are being copied.
