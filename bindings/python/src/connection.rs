@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::{AppendOptions, AttrChange, Attributes, Client, Kind};
 use client_config::{ClientSettings, ConfigError};
 use nonpoison::Mutex;
@@ -186,8 +187,16 @@ impl Connection {
     }
 
     fn put(&self, py: Python<'_>, path: PathArgument, data: PyBuffer<u8>, overwrite: bool) -> PyResult<Operation> {
-        let data = data.to_vec(py)?.into();
+        let data = Bytes::from(data.to_vec(py)?);
         self.operation(py, move |client| async move {
+            // A failed attempt to store an inline file costs only one request.
+            if data.len() as u64 <= client.defaults().inline_max.get() {
+                let vacant = Destination::vacant(client.clone(), path.0.clone(), FILE_MODE).await?;
+                match client.put(&vacant.path, data.clone(), vacant.options).await {
+                    Err(error) if error.code() == Code::Exists => {}
+                    stored => return Ok(stored.map(|_| None::<()>)?),
+                }
+            }
             let destination = Destination::new(client.clone(), path.0, overwrite, FILE_MODE).await?;
             let file = client.put(&destination.path, data, destination.options.clone()).await?;
             destination.finish(&file).await?;
@@ -196,12 +205,15 @@ impl Connection {
     }
 
     fn read_ranges(&self, py: Python<'_>, path: PathArgument, ranges: Vec<SliceBounds>) -> PyResult<Operation> {
-        self.operation(py, |client| async move { reader::read_ranges(&client.open(path.0).await?, ranges).await })
+        self.operation(
+            py,
+            |client| async move { reader::read_ranges(&client.open_pinned(path.0).await?, ranges).await },
+        )
     }
 
     fn open(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
         let runtime = process::runtime(py)?;
-        self.operation(py, move |client| async move { Ok(Reader::new(runtime, client.open(path.0).await?)) })
+        self.operation(py, move |client| async move { Ok(Reader::new(runtime, client.open_pinned(path.0).await?)) })
     }
 
     fn create(&self, py: Python<'_>, path: PathArgument, overwrite: bool) -> PyResult<Operation> {

@@ -126,6 +126,21 @@ impl Destination {
             return Err(OperationError::new(libc::EEXIST, format!("cannot create {path}: already exists")));
         }
         let (path, replaced) = if overwrite { follow_link(&client, path).await? } else { (path, None) };
+        Self::replacing(client, path, replaced, overwrite, mode).await
+    }
+
+    /// Assumes that nothing is at `path`, which saves a request. If that is wrong, storing the file fails with [`Code::Exists`].
+    pub(crate) async fn vacant(client: Client, path: Path, mode: u32) -> Result<Self, OperationError> {
+        Self::replacing(client, path, None, false, mode).await
+    }
+
+    async fn replacing(
+        client: Client,
+        path: Path,
+        replaced: Option<Attributes>,
+        overwrite: bool,
+        mode: u32,
+    ) -> Result<Self, OperationError> {
         let mut options = CreateOptions { overwrite, parents: true, atomic: true, ..CreateOptions::default() };
         let mut acl = None;
         match &replaced {
