@@ -182,6 +182,13 @@ groups:
         annotations:
           summary: "A scheduled snapshot of {{ $labels.directory }} has been due for {{ $value }} s."
           runbook: Check the snapshot limit of the directory, and that the task `snapshots` is not paused.
+      - alert: AshlarWritesKept
+        expr: max(ashlar_namenode_clients_with_kept_writes) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} mounts or NBD disks have the only copy of written data."
+          runbook: "`ashlar admin doctor` names them and the cause. Do not stop them."
       - alert: AshlarMirrorLate
         expr: min by (directory) (ashlar_namenode_mirror_lag_seconds) > 2 * max by (directory) (ashlar_namenode_mirror_interval_seconds) + 600
         for: 5m

@@ -11,7 +11,7 @@ use client::{Client, User};
 use fuser::{MountOption, Session, SessionACL};
 use rustix::mount::UnmountFlags;
 use tokio::sync::oneshot;
-use write_back::{Losses, WriteBack};
+use write_back::WriteBack;
 
 use crate::coherence::Coherence;
 use crate::handles::accesses::Accesses;
@@ -119,11 +119,7 @@ impl Mount {
         std::thread::Builder::new().name("fuse".to_owned()).spawn(run).map_err(failed)?;
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let description: Arc<str> = format!("the mount on {host}:{}", point.display()).into();
-        tokio::spawn(Losses::publish_periodically(
-            Arc::downgrade(write_back.losses()),
-            client.clone(),
-            description.clone(),
-        ));
+        write_back.report_as(description.clone());
         Ok(Self { point: point.to_owned(), ended, write_back, accesses, client, description })
     }
 

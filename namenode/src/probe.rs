@@ -1,6 +1,7 @@
 //! The view of a running namenode for its HTTP server.
 
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use crate::clock::wall_clock;
 use crate::rpc::{self, Service};
@@ -17,6 +18,8 @@ impl Probe {
     /// Brings the numbers up to date. What cannot be read keeps its last value, and is in the log.
     pub async fn observe(&self) {
         let Some(service) = self.0.upgrade() else { return };
+        let kept_writes = service.clients.kept_writes.problems(Instant::now()).len();
+        service.metrics.observed.clients_with_kept_writes.set(i64::try_from(kept_writes).unwrap_or(i64::MAX));
         let reader = Arc::clone(&service);
         let observe = move || {
             let (observed, state) = (&reader.metrics.observed, reader.state.store.state());

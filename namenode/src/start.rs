@@ -156,6 +156,7 @@ pub(crate) fn open(
             audit,
             certificates: ServerReports::default(),
             gateways: ServerReports::default(),
+            kept_writes: ServerReports::default(),
             next_stream: AtomicU64::new(1),
         },
         datanodes,

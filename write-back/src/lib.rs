@@ -16,6 +16,7 @@ mod outage;
 mod plan;
 mod range_set;
 mod renewal;
+mod reports;
 mod state;
 mod store;
 mod sync_rate;

@@ -4,8 +4,6 @@
 //! to the leader, where `admin doctor` finds it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use client::Client;
 use nonpoison::{Mutex, MutexGuard};
@@ -14,8 +12,6 @@ use types::{Code, InodeId};
 
 use crate::error::{Cause, Error};
 
-/// The time between two reports to the leader.
-const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// Files that are remembered. Any one of them fails a barrier.
 const MAX_FILES: usize = 1024;
 /// Files that a report names.
@@ -96,15 +92,6 @@ impl Losses {
             debug!(%error, "lost writes are not reported yet");
             let mut record = self.record();
             losses.into_iter().for_each(|(inode, count)| record.add_unpublished(inode, count));
-        }
-    }
-
-    /// Publishes losses for as long as the mount exists.
-    pub async fn publish_periodically(losses: Weak<Self>, client: Client, mount: Arc<str>) {
-        loop {
-            tokio::time::sleep(REPORT_INTERVAL).await;
-            let Some(losses) = losses.upgrade() else { return };
-            losses.publish(&client, &mount).await;
         }
     }
 }

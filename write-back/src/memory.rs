@@ -46,6 +46,11 @@ impl MemoryBudget {
         self.pinned.send_modify(|pinned| *pinned = *pinned - old + new);
     }
 
+    /// Returns the bytes of all blocked files.
+    pub(crate) fn pinned(&self) -> u64 {
+        *self.pinned.borrow()
+    }
+
     /// Resolves while blocked files hold more than half of the memory.
     pub(crate) async fn mostly_pinned(&self) {
         let half = self.limit as u64 / 2;

@@ -15,6 +15,7 @@ use crate::losses::Losses;
 use crate::memory::MemoryBudget;
 use crate::outage::Outage;
 use crate::renewal::SessionRenewal;
+use crate::reports;
 use crate::uploader::Uploader;
 
 /// The age at which dirty data is stored without a flush.
@@ -50,6 +51,11 @@ impl WriteBack {
     /// Lets buffered data outlive its session if the lock can be taken again. The engine must have only one file.
     pub fn renew_sessions_with(&self, renewal: Arc<dyn SessionRenewal>) {
         self.context.uploader.renewal.set(renewal).expect("an engine has one lock");
+    }
+
+    /// Starts to report kept and lost writes to the namenodes. `reporter` describes this interface to an operator.
+    pub fn report_as(&self, reporter: Arc<str>) {
+        tokio::spawn(reports::run(Arc::downgrade(&self.context), reporter));
     }
 
     /// Creates the buffer of a file. The caller must not create a second one while the first exists.

@@ -27,6 +27,8 @@ pub struct NetworkReport {
     pub certificates: BTreeMap<String, String>,
     /// The gateways that registered in the last 15 seconds, each with the problem that its self-check found, if any.
     pub gateways: BTreeMap<String, Option<String>>,
+    /// The mounts and NBD disks that keep written data in memory, each with the amount and the cause.
+    pub kept_writes: BTreeMap<String, String>,
     /// The current public key of the cluster, if it uses keys.
     pub cluster_key: Option<PublicKey>,
     /// The previous cluster key, which the namenode also accepts while it is being replaced.
@@ -74,6 +76,7 @@ fn report(reply: v1::ExamineNetworkReply) -> NetworkReport {
         heard_datanodes: reply.heard_datanodes.into_iter().map(NodeId::new).collect(),
         silent_datanodes: reply.silent_datanodes.into_iter().map(NodeId::new).collect(),
         certificates: reply.certificates.into_iter().map(|warning| (warning.server, warning.problem)).collect(),
+        kept_writes: reply.kept_writes.into_iter().map(|report| (report.server, report.problem)).collect(),
         gateway_remedies: reply
             .gateways
             .iter()
@@ -126,6 +129,21 @@ impl Admin {
             async move { member.report_gateway(report).await }
         };
         self.ask_leader_first(call).await.map(drop).map_err(|fault| Error::new("register", server, fault))
+    }
+
+    /// Reports the written data that `client` keeps in memory because the cluster refuses it. A namenode keeps the report for 15 seconds.
+    ///
+    /// `None` withdraws it. Namenodes before version 0.4.0 do not support this request.
+    pub async fn report_kept_writes(&self, client: &str, kept: Option<&str>) -> Result<(), Error> {
+        let call = |mut member: AdminClient<_>| {
+            let report = v1::ServerReport {
+                server: client.to_owned(),
+                problem: kept.unwrap_or_default().to_owned(),
+                remedy: None,
+            };
+            async move { member.report_kept_writes(report).await }
+        };
+        self.ask_leader_first(call).await.map(drop).map_err(|fault| Error::new("report", "kept writes", fault))
     }
 
     /// Reports a problem with the certificate of a node or a gateway. A namenode keeps it for 15 seconds.

@@ -105,6 +105,8 @@ pub enum Cause {
     UnavailableMedium,
     /// Some blocks are due to be coded, and cannot be.
     WaitingBlocks,
+    /// A mount or an NBD server has accepted data that the cluster refuses for now, and has the only copy of it.
+    KeptWrites,
 }
 
 impl Cause {
@@ -158,6 +160,7 @@ impl Cause {
             Self::DegradedStripes => "degraded stripes",
             Self::UnavailableMedium => "unavailable medium",
             Self::WaitingBlocks => "waiting blocks",
+            Self::KeptWrites => "kept writes",
         }
     }
 }

@@ -81,6 +81,7 @@ impl Assessment {
         self.check_space(&mut found);
         self.check_racks(&mut found);
         self.check_files(&mut found);
+        self.check_kept_writes(&mut found);
         self.check_snapshots(&mut found);
         self.check_incidents(&mut found);
         self.check_writes(&mut found);

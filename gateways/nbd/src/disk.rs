@@ -10,7 +10,7 @@ use nonpoison::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 use types::{ByteSize, InodeId, Path};
-use write_back::{AttributeCache, BufferedFile, Losses, Outage, SessionRenewal as _, Ticket, WriteBack, WriteOrigin};
+use write_back::{AttributeCache, BufferedFile, Outage, SessionRenewal as _, Ticket, WriteBack, WriteOrigin};
 
 use crate::error::ExportError;
 use crate::lease::{DiskLease, DiskLock};
@@ -93,11 +93,7 @@ impl Disk {
         if let Some(lease) = &lease {
             engine.renew_sessions_with(lease.clone());
         }
-        tokio::spawn(Losses::publish_periodically(
-            Arc::downgrade(engine.losses()),
-            client.clone(),
-            reporter(&path).into(),
-        ));
+        engine.report_as(reporter(&path).into());
         let file = engine.open(attributes);
         Ok(Self { path, inode, timeout: context.timeout, client, engine, file, lease, loss: Mutex::new(None) })
     }
@@ -184,6 +180,15 @@ impl Disk {
     /// Waits without a timeout until all writes are stored or refused.
     pub(crate) async fn wait_until_stored(&self) {
         self.file.wait_until_stored().await;
+    }
+
+    /// Resolves while the cluster refuses buffered writes for a cause that needs an operator.
+    pub(crate) async fn blocked(&self) {
+        self.file.blocked().await;
+    }
+
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.file.is_blocked()
     }
 
     /// Stores the buffered writes and releases the lock. Returns whether all writes were stored.

@@ -64,8 +64,10 @@ impl Cluster {
 /// Returns the overview as any user may see it. This process gets its facts as a superuser, and some of them name files.
 pub(crate) fn public_overview(cluster: &Assessment) -> DetailedOverview {
     let mut overview = cluster.detailed_overview();
-    for finding in
-        overview.findings.iter_mut().filter(|finding| matches!(finding.cause, Cause::StuckFile | Cause::LostWrites))
+    for finding in overview
+        .findings
+        .iter_mut()
+        .filter(|finding| matches!(finding.cause, Cause::StuckFile | Cause::LostWrites | Cause::KeptWrites))
     {
         finding.what = format!("{}; ashlar admin doctor has the details", finding.cause.name());
         finding.commands.clear();

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use client::{AppendOptions, Code, Path};
 use integration_tests::{Cluster, Mounted, Options, binary, until};
 use libc::{EACCES, EBUSY, EDQUOT, ENOSPC};
@@ -117,6 +117,9 @@ async fn lease_of_another_writer_costs_no_accepted_byte() -> Result<()> {
     ensure!(accepted > 0 && errno(file.sync_all()) == Some(EBUSY));
     fs::write(&other, vec![1; 16 * MIB])?;
     File::open(&other)?.sync_all()?;
+    let doctor = || String::from_utf8_lossy(&cluster.ashlar_raw(&["admin", "doctor"]).stdout).into_owned();
+    let finding = format!("{} keeps {accepted}.00MiB written to 1 file in memory", mount.path().display());
+    until("the doctor reports the kept data", async || Ok(doctor().contains(&finding))).await.with_context(doctor)?;
 
     for writer in writers {
         writer.close().await?;
@@ -124,6 +127,7 @@ async fn lease_of_another_writer_costs_no_accepted_byte() -> Result<()> {
     until("the kept data is stored", async || Ok(file.sync_all().is_ok())).await?;
     ensure!(cluster.ashlar(&["fs", "cat", "/early"])?.as_bytes() == content.repeat(accepted));
     ensure!(cluster.ashlar(&["fs", "cat", "/late"])?.is_empty());
+    until("the report ends", async || Ok(!doctor().contains("keeps"))).await?;
     drop(file);
     mount.finish().await?;
     cluster.finish(&[]).await

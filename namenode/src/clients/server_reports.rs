@@ -1,4 +1,4 @@
-//! The periodic reports of other servers on their certificates or their function, kept for `admin doctor`.
+//! The periodic reports of other servers and of mounts on their certificates or their function, kept for `admin doctor`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -40,6 +40,11 @@ impl ServerReports {
 
     pub(crate) fn current(&self, now: Instant) -> Vec<v1::ServerReport> {
         self.unexpired(now).values().map(|(report, _)| report.clone()).collect()
+    }
+
+    /// Returns the current reports that name a problem.
+    pub(crate) fn problems(&self, now: Instant) -> Vec<v1::ServerReport> {
+        self.current(now).into_iter().filter(|report| !report.problem.is_empty()).collect()
     }
 }
 

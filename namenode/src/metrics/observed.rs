@@ -18,6 +18,7 @@ pub(crate) struct ObservedGauges {
     stripes: StripeGauges,
     pub(crate) journals: JournalGauges,
     pub(crate) snapshots: SnapshotGauges,
+    pub(crate) clients_with_kept_writes: Gauge,
 }
 
 /// Of this member: its part in Raft, and its disk.
@@ -88,6 +89,8 @@ impl ObservedGauges {
         to.register("file_bytes", "Total size of all files", self.contents.bytes.clone());
         to.register("blocks", "Blocks of all files", self.contents.blocks.clone());
         to.register("sessions", "Client sessions", self.contents.sessions.clone());
+        let help = "Mounts and NBD disks that report written data which the cluster refuses for now";
+        to.register("clients_with_kept_writes", help, self.clients_with_kept_writes.clone());
         to.register("datanodes", "Datanodes, as this member sees them", self.contents.datanodes.clone());
         to.register("scanned_blocks", "Blocks examined by the last full scan (leader)", self.leader.scanned.clone());
         let help = "Under-replicated blocks (leader)";

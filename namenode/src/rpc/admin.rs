@@ -256,6 +256,14 @@ impl v1::admin_server::Admin for Admin {
         Ok(Response::new(v1::ReportGatewayReply {}))
     }
 
+    async fn report_kept_writes(
+        &self,
+        request: Request<v1::ServerReport>,
+    ) -> Result<Response<v1::ReportKeptWritesReply>, Status> {
+        self.0.clients.kept_writes.record(request.get_ref(), Instant::now());
+        Ok(Response::new(v1::ReportKeptWritesReply {}))
+    }
+
     async fn jobs(&self, request: Request<v1::JobsRequest>) -> Result<Response<v1::JobsReply>, Status> {
         let mut reply = super::jobs::list(&self.0).await?;
         if let Requester::User(user) = Requester::of(&request)

@@ -68,6 +68,7 @@ pub(super) async fn network(service: &Service, passive: bool) -> v1::ExamineNetw
         silent_datanodes,
         certificates,
         gateways: service.clients.gateways.current(Instant::now()),
+        kept_writes: service.clients.kept_writes.problems(Instant::now()),
         cluster_key: config.credentials.as_ref().map(|own| own.cluster_key.to_string()).unwrap_or_default(),
         old_cluster_key: config.old_key.as_ref().map(|old| old.public().to_string()).unwrap_or_default(),
         old_key_peers: service.clients.access.old_key_peers(),

@@ -72,6 +72,7 @@ pub(crate) struct Clients {
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) certificates: ServerReports,
     pub(crate) gateways: ServerReports,
+    pub(crate) kept_writes: ServerReports,
     /// Numbers their streams.
     pub(crate) next_stream: AtomicU64,
 }

@@ -17,7 +17,8 @@ use super::client::{Client, code, superuser};
 use super::cluster::eventually;
 use super::identities::ClusterWithKeys;
 
-const OF_USERS: &str = "Classes Describe Fsck Jobs Policies Report ReportLostWrites Status Upgrade Writable Stream";
+const OF_USERS: &str =
+    "Classes Describe Fsck Jobs Policies Report ReportKeptWrites ReportLostWrites Status Upgrade Writable Stream";
 
 /// Every method of every service, as a request names it.
 pub(crate) fn methods() -> BTreeSet<String> {

@@ -33,12 +33,17 @@ impl BufferedFile {
     }
 
     /// Resolves with the refusal while the file is blocked.
-    pub(super) async fn blocked(&self) -> ErrorClass {
+    pub async fn blocked(&self) -> ErrorClass {
         self.wait_for(|progress| progress.blocked.is_some()).await.blocked.expect("that was the condition")
     }
 
-    pub(crate) fn is_blocked(&self) -> bool {
-        self.progress.borrow().blocked.is_some()
+    /// Returns whether the cluster refuses the dirty data of this file for now.
+    pub fn is_blocked(&self) -> bool {
+        self.refusal().is_some()
+    }
+
+    pub(crate) fn refusal(&self) -> Option<ErrorClass> {
+        self.progress.borrow().blocked
     }
 
     pub(super) fn lacks_space(&self) -> bool {

@@ -1,10 +1,22 @@
 //! Files that no client can write.
 
+use std::collections::BTreeMap;
+
 use super::{Assessment, Cause, HealthFinding, seconds};
 use crate::admin::examine::StuckFile;
 use types::shell_word;
 
 impl Assessment {
+    /// A notice, because the quota of one user does not degrade the cluster.
+    pub(super) fn check_kept_writes(&self, found: &mut Vec<HealthFinding>) {
+        let reports: BTreeMap<_, _> = self.network.values().flat_map(|report| &report.kept_writes).collect();
+        for (client, kept) in reports {
+            let way_out = "end the cause, and leave the client running until it has stored the data";
+            let finding = HealthFinding::notice(Cause::KeptWrites, format!("{client} keeps {kept}"), way_out);
+            found.push(finding.so("the data is lost if that client stops, and new writes to these files fail"));
+        }
+    }
+
     pub(super) fn check_files(&self, found: &mut Vec<HealthFinding>) {
         for file in self.observer().into_iter().flat_map(|observer| &observer.stuck) {
             let path = if file.path.is_empty() {

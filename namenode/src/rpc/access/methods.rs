@@ -26,7 +26,7 @@ pub(super) fn permission(method: &str) -> Option<Permission> {
         "Metadata/Stream" => EachOperation,
 
         "Admin/Status" | "Admin/Report" | "Admin/Policies" | "Admin/Jobs" | "Admin/Describe" | "Admin/Upgrade" => User,
-        "Admin/Writable" | "Admin/ReportLostWrites" | "Admin/Classes" => User,
+        "Admin/Writable" | "Admin/ReportKeptWrites" | "Admin/ReportLostWrites" | "Admin/Classes" => User,
         // Only of what belongs to the user: the handler checks that.
         "Admin/Fsck" => User,
         "Admin/Audit" | "Admin/Examine" | "Admin/ExamineNetwork" | "Admin/Backup" => Superuser,

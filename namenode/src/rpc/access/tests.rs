@@ -54,6 +54,7 @@ fn each_kind_of_caller_may_call_its_methods_and_no_others() {
         "Admin/Jobs",
         "Admin/Policies",
         "Admin/Report",
+        "Admin/ReportKeptWrites",
         "Admin/ReportLostWrites",
         "Admin/Status",
         "Admin/Upgrade",
