@@ -121,6 +121,20 @@ def test_flush_waits_until_the_obstacle_ends(cluster, disk, obstacle):
     assert cluster.run("fs", "cat", disk)[:9] == "keptlater"
 
 
+def test_client_reconnects_while_its_writes_are_kept(cluster, disk):
+    server = NbdServer(cluster, disk)
+    handle = connect(server)
+    with safe_mode(cluster):
+        handle.pwrite(b"kept", 0)
+        handle.shutdown()
+        wait_until("the write is refused", lambda: "new writes are refused" in server.log.read_text())
+        handle = connect(server)
+        assert handle.pread(4, 0) == b"kept"
+    handle.flush()
+    assert server.stop() == 0
+    assert cluster.run("fs", "cat", disk)[:4] == "kept"
+
+
 def test_request_that_timed_out_on_a_full_quota_can_be_repeated(cluster, directory, disk):
     server = NbdServer(cluster, disk, "--timeout=3s")
     handle = connect(server)

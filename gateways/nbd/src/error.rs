@@ -20,6 +20,10 @@ pub enum ExportError {
     #[error("{0} was replaced while a client is connected to it; disconnect that client first")]
     Replaced(Path),
     #[error(
+        "{0} was replaced, and writes to the previous file are not stored yet; `ashlar admin doctor` names the cause"
+    )]
+    ReplacedWithKeptWrites(Path),
+    #[error(
         "{path} is in use: process {pid} of session {id} has locked it; stop that process, or, if it is dead, run \
          `ashlar admin session end {id}`",
         id = .session.get()

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use client::{Attributes, Kind};
 use nonpoison::{Mutex, MutexGuard};
+use tokio::sync::OwnedMutexGuard;
 use tokio_util::sync::CancellationToken;
 use types::{InodeId, Name, Path};
 
@@ -127,20 +128,44 @@ impl Exports {
 
     /// Ends the use of a disk. The last connection waits until its writes are stored, unless the server stops.
     pub(crate) async fn detach(&self, Attachment { served, .. }: Attachment, stop: &CancellationToken) {
-        let slot = self.slot(served.disk.inode);
-        let mut open = slot.lock_owned().await;
+        let mut open = self.slot(served.disk.inode).lock_owned().await;
         let shared = open.as_mut().expect("an attached disk is open");
         shared.connections -= 1;
-        if shared.connections == 0
-            && !stop.is_cancelled()
-            && stop.run_until_cancelled(served.wait_until_stored()).await.is_some()
-            && matches!(self.root, ExportRoot::Directory(_))
-        {
-            self.close_disk(&served).await;
+        if shared.connections == 0 && !stop.is_cancelled() {
+            self.settle(open, &served, stop).await;
+        } else {
+            drop(open);
+        }
+        self.remove_unused_slots();
+    }
+
+    /// Waits until the writes of a disk without connections are stored, and then closes it if it is one of a directory.
+    async fn settle(
+        &self,
+        mut open: OwnedMutexGuard<Option<SharedDisk>>,
+        served: &Arc<ServedDisk>,
+        stop: &CancellationToken,
+    ) {
+        loop {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return,
+                () = served.wait_until_stored() => break,
+                () = served.disk.blocked() => {}
+            }
+            // This can take hours, during which a guest must be able to reconnect.
+            let slot = OwnedMutexGuard::mutex(&open).clone();
+            drop(open);
+            stop.run_until_cancelled(served.disk.wait_until_stored()).await;
+            open = slot.lock_owned().await;
+            if !open.as_ref().is_some_and(|shared| Arc::ptr_eq(&shared.served, served) && shared.connections == 0) {
+                return;
+            }
+        }
+        if matches!(self.root, ExportRoot::Directory(_)) {
+            self.close_disk(served).await;
             *open = None;
         }
-        drop(open);
-        self.remove_unused_slots();
     }
 
     /// Closes all disks, after all connections have ended. Returns whether every write of this server was stored.
@@ -164,6 +189,9 @@ impl Exports {
         // The connections of one client must not see different files.
         if previous.as_ref().is_some_and(|shared| shared.connections > 0) {
             return Err(ExportError::Replaced(self.path.clone()));
+        }
+        if previous.as_ref().is_some_and(|shared| shared.served.disk.is_blocked()) {
+            return Err(ExportError::ReplacedWithKeptWrites(self.path.clone()));
         }
         let attachment = self.attach_to(self.path.clone(), named).await?;
         *current = named;
