@@ -84,6 +84,12 @@ async fn describe_entry(client: &Client, path: &Path, entry: &Attributes) -> Res
     }
 }
 
+/// Changes the attributes of a file or, as chmod(2) and utime(2) do, of the target of a symbolic link.
+async fn change_target(client: Client, path: Path, change: AttrChange) -> Result<Attributes, client::Error> {
+    let target = client.stat(&path).await?;
+    client.set_attr(target.inode, change).await.map_err(|error| error.about(&path))
+}
+
 #[pymethods]
 impl Connection {
     #[new]
@@ -176,14 +182,13 @@ impl Connection {
     }
 
     fn touch(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
-        self.change(py, |client| async move {
-            client.set_attr(path.0, AttrChange { touch: true, ..AttrChange::default() }).await
-        })
+        let change = AttrChange { touch: true, ..AttrChange::default() };
+        self.change(py, move |client| change_target(client, path.0, change))
     }
 
     fn chmod(&self, py: Python<'_>, path: PathArgument, mode: u32) -> PyResult<Operation> {
         let change = AttrChange { mode: Some(mode), ..AttrChange::default() };
-        self.change(py, move |client| async move { client.set_attr(path.0, change).await })
+        self.change(py, move |client| change_target(client, path.0, change))
     }
 
     fn put(&self, py: Python<'_>, path: PathArgument, data: PyBuffer<u8>, overwrite: bool) -> PyResult<Operation> {
