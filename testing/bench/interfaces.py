@@ -21,6 +21,7 @@ import pyarrow
 import pyarrow.dataset
 import tables
 from cluster import Cluster
+from fio_jobs import FIO_JOBS, drop_caches, fio
 from hadoop import HdfsCluster
 from nbd_servers import NbdServer, run
 from results import report
@@ -31,23 +32,10 @@ ROUNDS = 3
 LARGE_MIB = 512
 SMALL_FILES = 1000
 SMALL_CONTENT = os.urandom(4096)
-FIO_SECONDS = 6
 AGING_SECONDS = int(os.environ.get("ASHLAR_AGING_SECONDS", "600"))
-# The unit and the options of each job of fio.
-FIO_JOBS = {
-    "sequential write, 1 MiB": ("MiB/s", "--rw=write --bs=1M --iodepth=8 --end_fsync=1"),
-    "sequential read, 1 MiB": ("MiB/s", "--rw=read --bs=1M --iodepth=8"),
-    "random read, 4 KiB": ("ops/s", f"--rw=randread --bs=4k --iodepth=16 --runtime={FIO_SECONDS}"),
-    "random write and flush, 4 KiB": ("ops/s", f"--rw=randwrite --bs=4k --fsync=1 --runtime={FIO_SECONDS}"),
-}
 
 # The values by metric, unit and column.
 Samples = dict[tuple[str, str, str], list[float]]
-
-
-def drop_caches() -> None:
-    os.sync()
-    Path("/proc/sys/vm/drop_caches").write_text("1")
 
 
 def seconds(work: Callable[[], object]) -> float:
@@ -125,16 +113,6 @@ def python(cluster: Cluster, samples: Samples) -> None:
                 files = {f"{root}/{turn}-{len(content)}/{number}": content for number in range(SMALL_FILES)}
                 samples[f"pipe, files of {size}", "files/s", column].append(SMALL_FILES / seconds(lambda: fs.pipe(files)))
                 samples[f"cat, files of {size}", "files/s", column].append(SMALL_FILES / seconds(lambda: fs.cat(list(files))))
-
-
-def fio(uri: str, unit: str, options: str) -> float:
-    drop_caches()
-    command = ["fio", "--name=job", "--ioengine=nbd", f"--uri={uri}", "--size=1G", "--randrepeat=0", "--output-format=json", *options.split()]
-    output = run(*command)
-    job = json.loads(output[output.index("{") :])["jobs"][0]
-    # The run time of the job includes its last flush.
-    amount = sum(job[side]["io_bytes"] / MIB if unit == "MiB/s" else job[side]["total_ios"] for side in ("read", "write"))
-    return amount / job["job_runtime"] * 1000
 
 
 def nbd(cluster: Cluster, samples: Samples) -> None:

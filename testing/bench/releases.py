@@ -16,17 +16,22 @@ from pathlib import Path
 import tables
 from results import Measurement, report
 from stores import Stores
-from suites import Suites, run
+from suites import HERE, Suites, run
 
 TIME_UNITS = ("s", "ms", "us")
 NEW_FILES = "create,write-small,open,stat-cold,rename,unlink,mkdir,unpack,append-fsync,write-random,write-large,read-large,read-random"
 
 
-def compare(suites: Suites, driver: str, nodes: int) -> list[Measurement]:
+def compare(suites: Suites, driver: str, nodes: int, workloads: str = NEW_FILES) -> list[Measurement]:
     with Stores(suites.ashlar, suites.scratch) as stores:
         point = stores.mount_ashlar("ashlar", nodes, "fsync")
-        found = run(driver, "bench", "compare", "--json", "--runs=1", "--files=1000", "--size=128MiB", f"--only={NEW_FILES}", point)
+        found = run(driver, "bench", "compare", "--json", "--runs=1", "--files=1000", "--size=128MiB", f"--only={workloads}", point)
     return [measurement | {"metric": f"{measurement['metric']} {nodes}+{nodes}"} for measurement in found]
+
+
+def gateway(suites: Suites, name: str) -> list[Measurement]:
+    modules = f"PYTHONPATH={HERE.parent}/hdfs:{HERE.parent}/nbd"
+    return run("env", modules, sys.executable, HERE / "gateways.py", suites.ashlar, suites.scratch, name)
 
 
 def benchmarks(driver: str) -> dict[str, Callable[[Suites], list[Measurement]]]:
@@ -42,6 +47,9 @@ def benchmarks(driver: str) -> dict[str, Callable[[Suites], list[Measurement]]]:
         "mount": lambda suites: suites.bench("mount --files=3000 --runs=1"),
         "compare-1": lambda suites: compare(suites, driver, 1),
         "compare-3": lambda suites: compare(suites, driver, 3),
+        "rewrite": lambda suites: compare(suites, driver, 1, "rewrite-old"),
+        "nbd": lambda suites: gateway(suites, "nbd"),
+        "hdfs": lambda suites: gateway(suites, "hdfs"),
         "growth": lambda suites: suites.growth("5000"),
     }
 
