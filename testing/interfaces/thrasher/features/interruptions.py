@@ -91,6 +91,9 @@ class InterruptedCopy(InterruptedRead):
     method = "copy"
     weight = 6
 
+    def changes(self) -> tuple[str, ...]:
+        return (TARGET,)
+
     def call(self, client: Interface) -> bytes:
         client.copy(self.path, TARGET)
         return client.world.observer.cat_file(client.absolute(TARGET))
