@@ -98,7 +98,8 @@ fn python_package_serves_data_tools() -> Result<()> {
 
 #[test]
 fn interfaces_agree_with_a_local_file_system() -> Result<()> {
-    run("interfaces/run.sh --recorded --seeds 15", &[])
+    // The seeds from 50 on run in a cluster with keys.
+    run("interfaces/run.sh --recorded --seed 42 --seeds 15", &[])
 }
 
 #[test]

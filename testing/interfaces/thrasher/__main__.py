@@ -13,7 +13,7 @@ from pathlib import Path
 from .expected import Row, check_row, load_regressions, load_rows
 from .features.registry import FEATURES
 from .interfaces import INTERFACES
-from .search import Coverage, Failure, Focus, explore, replay, shrink
+from .search import CONDITIONS, Coverage, Failure, Focus, explore, replay, shrink
 from .steps import parse_steps
 from .trial import Hung
 from .world import World, running_world
@@ -33,6 +33,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--features", nargs="+", choices=FEATURES, default=(), help="use these in every seed")
     parser.add_argument("--recorded", action="store_true", help="replay the witnesses of expected.toml, and regressions.toml")
     parser.add_argument("--replay", type=Path, nargs="+", metavar="FILE", help="replay the steps in each file, one on each line")
+    parser.add_argument("--keys", action="store_true", help="give all clusters keys; by default, the seeds 50 to 99 of each hundred have them")
     parser.add_argument("--no-shrink", action="store_true", help="print failures as they were found")
     parser.add_argument("--verbose", action="store_true", help="print each step before it runs")
     return parser.parse_args()
@@ -64,7 +65,7 @@ class Search:
         """Yields the failures that the table lacks."""
         for seed in seeds:
             self.count += 1
-            yield from self.report(world, f"seed {seed}", explore(world, seed, self.focus, self.coverage))
+            yield from self.report(world, f"seed {seed}{', with --keys' if world.has_keys else ''}", explore(world, seed, self.focus, self.coverage))
 
     def report(self, world: World, origin: str, failure: Failure | None) -> Iterator[str]:
         if not failure or self.is_known(failure):
@@ -85,7 +86,7 @@ class Search:
     def print_report(self) -> None:
         print(f"{self.count} seeds. Steps of each interface while a feature was in use:")
         print(" " * 14 + "".join(f"{interface:>12}" for interface in INTERFACES))
-        for feature in FEATURES:
+        for feature in CONDITIONS:
             print(f"{feature:14}" + "".join(f"{self.coverage[interface, feature]:12}" for interface in INTERFACES))
         for cause, count in self.known.most_common():
             print(f"expected failure, {count} seeds: {cause}")
@@ -96,20 +97,19 @@ def find_problems(arguments: argparse.Namespace) -> Iterator[str]:
     rows = load_rows(DIRECTORY / "expected.toml")
     search = Search(arguments, rows)
     if arguments.replay:
-        with running_world(ashlar) as world:
+        with running_world(ashlar, arguments.keys) as world:
             for path in arguments.replay:
                 yield from search.report(world, str(path), replay(world, parse_steps(path.read_text())))
     if arguments.recorded:
-        with running_world(ashlar) as world:
+        with running_world(ashlar, arguments.keys) as world:
             yield from check_recorded(world, rows)
-    seeds = search.seeds()
-    for first in seeds:
-        with running_world(ashlar) as world:
-            yield from search.run(world, itertools.chain([first], itertools.islice(seeds, SEEDS_PER_WORLD - 1)))
+    for number, seeds in itertools.groupby(search.seeds(), lambda seed: seed // SEEDS_PER_WORLD):
+        with running_world(ashlar, arguments.keys or number % 2 == 1) as world:
+            yield from search.run(world, seeds)
     if search.count:
         search.print_report()
     if arguments.all_pairs:
-        yield from (f"no step of {pair[0]} ran with {pair[1]}" for pair in itertools.product(INTERFACES, FEATURES) if not search.coverage[pair])
+        yield from (f"no step of {pair[0]} ran with {pair[1]}" for pair in itertools.product(INTERFACES, CONDITIONS) if not search.coverage[pair])
 
 
 def main() -> int:

@@ -2,20 +2,41 @@
 
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from typing import BinaryIO
 
 # RFC 9113, sections 3.4, 4.1 and 6.1.
 PREFACE_LENGTH = 24
 HEADER_LENGTH = 9
 DATA_FRAME = 0
+# RFC 8446, section 5.1.
+RECORD_HEADER_LENGTH = 5
+APPLICATION_DATA = 23
+
+# The pieces of a client's stream, each with whether it counts as a request.
+Pieces = Iterator[tuple[bytes, bool]]
+
+
+def http2_frames(stream: BinaryIO) -> Pieces:
+    yield stream.read(PREFACE_LENGTH), False
+    while len(header := stream.read(HEADER_LENGTH)) == HEADER_LENGTH:
+        payload = stream.read(int.from_bytes(header[:3]))
+        yield header + payload, header[3] == DATA_FRAME and bool(payload)
+
+
+def tls_records(stream: BinaryIO) -> Pieces:
+    """Counts every encrypted record, although some hold only the handshake or control frames."""
+    while len(header := stream.read(RECORD_HEADER_LENGTH)) == RECORD_HEADER_LENGTH:
+        yield header + stream.read(int.from_bytes(header[3:])), header[0] == APPLICATION_DATA
 
 
 class Relay:
-    """Forwards HTTP/2 connections to a loopback port, and counts the DATA frames of clients as requests."""
+    """Forwards connections to a loopback port, and counts the requests that `split` finds in them."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, split: Callable[[BinaryIO], Pieces]) -> None:
         self._port = port
+        self._split = split
         self._listener = socket.create_server(("127.0.0.1", 0))
         self._lock = threading.Lock()
         self._remaining = 0
@@ -49,12 +70,10 @@ class Relay:
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(target=self._forward_replies, args=(server, client), daemon=True).start()
             try:
-                server.sendall(requests.read(PREFACE_LENGTH))
-                while len(header := requests.read(HEADER_LENGTH)) == HEADER_LENGTH:
-                    payload = requests.read(int.from_bytes(header[:3]))
-                    if header[3] == DATA_FRAME and payload:
+                for piece, is_request in self._split(requests):
+                    if is_request:
                         self._count_request()
-                    server.sendall(header + payload)
+                    server.sendall(piece)
             finally:
                 server.shutdown(socket.SHUT_RDWR)
 

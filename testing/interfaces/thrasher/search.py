@@ -21,6 +21,9 @@ STEPS = 40
 ATTEMPTS = 10
 # The steps of each interface, by the features that were in use.
 Coverage = Counter[tuple[str, str]]
+# A property of the cluster, which is counted like a feature.
+KEYS = "keys"
+CONDITIONS = (*FEATURES, KEYS)
 
 
 @dataclass(frozen=True)
@@ -76,7 +79,7 @@ def explore(world: World, seed: int, focus: Focus, coverage: Coverage) -> Failur
         owners = {operation: name for name, feature in features.items() for operation in feature.operations}
         # Each seed has its own mixture.
         weights = {operation: operation.weight * dice.choice((0.3, 1, 1, 3)) for operation in (*OPERATIONS, *owners)}
-        in_use = {name for name, feature in features.items() if feature.setup}
+        in_use = {name for name, feature in features.items() if feature.setup} | ({KEYS} if world.has_keys else set())
         yield from (step for feature in features.values() for step in feature.setup)
         for _ in range(STEPS):
             # Few operations are of interest in an empty tree.

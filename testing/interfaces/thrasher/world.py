@@ -16,7 +16,7 @@ from cluster import Cluster
 from ports import reserve_ports
 from stores import wait_until
 
-from .relay import Relay
+from .relay import Relay, http2_frames, tls_records
 from .users import OWNER, ROOT, USERS, User
 
 # Three datanodes are the fewest that can store a stripe.
@@ -44,8 +44,9 @@ def unmount(point: Path) -> None:
 class World(Cluster):
     """A cluster whose gateways and mounts start when an interface first needs them."""
 
-    def __init__(self, ashlar: str, directory: Path, memory: Path) -> None:
-        super().__init__(ashlar, memory / "cluster", nodes=1, datanodes=DATANODES)
+    def __init__(self, ashlar: str, directory: Path, memory: Path, has_keys: bool) -> None:
+        super().__init__(ashlar, memory / "cluster", nodes=1, keys=has_keys, datanodes=DATANODES)
+        self.has_keys = has_keys
         self.directory = directory
         self._numbers = itertools.count()
         self._relays: dict[str, Relay] = {}
@@ -71,7 +72,7 @@ class World(Cluster):
 
     def relay(self, name: str) -> Relay:
         if name not in self._relays:
-            self._relays[name] = Relay(int(self._namenode.rpartition(":")[2]))
+            self._relays[name] = Relay(int(self._namenode.rpartition(":")[2]), tls_records if self.has_keys else http2_frames)
         return self._relays[name]
 
     def config(self, user: User, relay: Relay | None = None) -> Path:
@@ -79,7 +80,21 @@ class World(Cluster):
         address = relay.address if relay else self._namenode
         path = self.root / f"client-{user.name}-{address}.toml"
         if not path.exists():
-            path.write_text(f'namenodes = ["{address}"]\n[client]\nuser = {{ uid = {user.uid}, gid = {user.gid} }}\n')
+            path.touch(0o600)
+            path.write_text(self._identity(user).replace(self._namenode, address))
+        return path
+
+    def _identity(self, user: User) -> str:
+        """Returns a configuration with the key of the user, or without keys one that claims to be the user."""
+        if not self.has_keys:
+            return f'namenodes = ["{self._namenode}"]\n[client]\nuser = {{ uid = {user.uid}, gid = {user.gid} }}\n'
+        # Only the key of the cluster may define storage classes.
+        return (self.root / "client.toml" if user == ROOT else self._key_file(user.name, f"--user={user.name}")).read_text()
+
+    def _key_file(self, name: str, *options: str) -> Path:
+        path = self.root / f"key-{name}.toml"
+        if not path.exists():
+            self.run("admin", "key", "create", f"--client-file={path}", *options)
         return path
 
     def file_system(self, user: User, relay: Relay | None = None) -> fsspec.AbstractFileSystem:
@@ -126,13 +141,14 @@ class World(Cluster):
             self.callback(unmount, point)
             # The kernel's caches follow other clients with a delay, which would make a step's result depend on the time.
             options = f"allow_other,attr_timeout=0s,durability={durability}"
-            self.spawn(point.name, "mount", "--foreground", f"--config={self.root}/client.toml", "-o", options, str(point))
+            config = self._key_file("host", "--user=0", "--acts-for=all") if self.has_keys else self.root / "client.toml"
+            self.spawn(point.name, "mount", "--foreground", f"--config={config}", "-o", options, str(point))
             wait_until(f"{point} is mounted", lambda: self.check() or point.is_mount())
         return point
 
 
 @contextmanager
-def running_world(ashlar: str) -> Iterator[World]:
+def running_world(ashlar: str, has_keys: bool = False) -> Iterator[World]:
     # The groups of root would count for every user.
     os.setgroups([])
     os.umask(0o022)
@@ -142,7 +158,7 @@ def running_world(ashlar: str) -> Iterator[World]:
         memory = directory / "memory"
         subprocess.run(["mount", "--mkdir", "--types=tmpfs", "--options=size=32g,mode=755", "tmpfs", memory], check=True)
         stack.callback(unmount, memory)
-        world = stack.enter_context(World(ashlar, directory, memory))
+        world = stack.enter_context(World(ashlar, directory, memory, has_keys))
         world.directory.chmod(0o755)
         world.start()
         world.run("fs", "mkdir", "-p", "/s3")
