@@ -156,7 +156,7 @@ python)
     test_if_built python
     ;;
 interfaces)
-    prepare thrasher binary
+    prepare thrasher binary release
     prepare_wheel
     test_if_built interfaces
     ;;

@@ -9,6 +9,8 @@ need_tool thrasher/bin/pytest thrasher "the interface thrasher"
 [[ $(id -u) -eq 0 && -e /dev/fuse ]] || skip "the interface thrasher" "it needs root and /dev/fuse"
 python=$tools/thrasher/bin/python
 "$python" -m zipfile --extract "${ASHLAR_WHEELS:-$(dirname "$ashlar")/wheel}"/ashlar_fs-*.whl "$dir/site"
+ASHLAR_RELEASED=$(scripts/released.sh "$(<integration-tests/released/NEWEST)")
+export ASHLAR_RELEASED
 # The four users reach the mounts and the reference tree through this directory.
 chmod 755 "$dir"
 export TMPDIR=$dir PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$dir/site:testing/interfaces:testing/bench:testing/hdfs:testing/nbd

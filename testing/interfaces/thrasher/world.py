@@ -59,9 +59,9 @@ class World(Cluster):
         self._keys: dict[User, tuple[str, str]] = {}
         self._namenode = re.findall(r"127\.0\.0\.1:\d+", (self.root / "client.toml").read_text())[0]
 
-    def spawn(self, name: str, *arguments: str) -> None:
+    def spawn(self, name: str, *arguments: str, program: str = "") -> None:
         with self.log(name).open("a") as log:
-            self.processes[name] = subprocess.Popen([self.ashlar, *arguments], env=os.environ | SETTINGS, stdout=log, stderr=subprocess.STDOUT)
+            self.processes[name] = subprocess.Popen([program or self.ashlar, *arguments], env=os.environ | SETTINGS, stdout=log, stderr=subprocess.STDOUT)
 
     def create_bucket(self) -> str:
         """Returns the directory of a new bucket, in which all users can write."""
@@ -134,15 +134,16 @@ class World(Cluster):
                 os.fsync(descriptor)
             os.close(descriptor)
 
-    def mount_point(self, durability: str) -> Path:
-        point = self.root / f"mount-{durability}"
+    def mount_point(self, name: str, *arguments: str, program: str = "") -> Path:
+        """Returns the directory of the mount of this name. The first call starts it, with further arguments of `ashlar mount`."""
+        point = self.root / f"mount-{name}"
         if point.name not in self.processes:
             point.mkdir()
             self.callback(unmount, point)
-            # The kernel's caches follow other clients with a delay, which would make a step's result depend on the time.
-            options = f"allow_other,attr_timeout=0s,durability={durability}"
             config = self._key_file("host", "--user=0", "--acts-for=all") if self.has_keys else self.root / "client.toml"
-            self.spawn(point.name, "mount", "--foreground", f"--config={config}", "-o", options, str(point))
+            # The kernel's caches follow other clients with a delay, which would make a step's result depend on the time.
+            options = "allow_other,attr_timeout=0s"
+            self.spawn(point.name, "mount", "--foreground", f"--config={config}", "-o", options, *arguments, str(point), program=program)
             wait_until(f"{point} is mounted", lambda: self.check() or point.is_mount())
         return point
 

@@ -6,6 +6,7 @@ from .hdfs import Hdfs
 from .mount import DeferringMount, Mount
 from .nbd import Nbd
 from .python import Python
+from .released import ReleasedCommandLine, ReleasedMount
 from .s3 import S3
 from .webhdfs import WebHdfs
 
@@ -18,4 +19,6 @@ INTERFACES: dict[str, type[Interface]] = {
     "hdfs": Hdfs,
     "webhdfs": WebHdfs,
     "nbd": Nbd,
+    "old-cli": ReleasedCommandLine,
+    "old-mount": ReleasedMount,
 }

@@ -30,12 +30,13 @@ class CommandLine(Interface):
 
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)
+        self.program = world.ashlar
         self.relay = world.relay("cli")
         self._environment = {"ASHLAR_CONFIG": str(world.config(user, self.relay))}
 
     def run(self, *arguments: str, data: bytes = b"") -> bytes:
         """Runs a command of `ashlar`, and returns its output."""
-        done = subprocess.run([self.world.ashlar, *arguments], input=data, env=self._environment, check=False, capture_output=True)
+        done = subprocess.run([self.program, *arguments], input=data, env=self._environment, check=False, capture_output=True)
         if done.returncode != 0:
             raise command_error(os.fsdecode(done.stderr))
         return done.stdout

@@ -8,10 +8,12 @@ from .posix import Posix
 
 
 class Mount(Posix):
-    durability = "close"
-
     def __init__(self, world: World, root: str, user: User) -> None:
-        super().__init__(world, f"{world.mount_point(self.durability)}{root}", user)
+        super().__init__(world, self.local_directory(world, root), user)
+
+    def local_directory(self, world: World, root: str) -> str:
+        """Returns where a directory of the cluster appears on this machine."""
+        return f"{world.mount_point('close', '-o', 'durability=close')}{root}"
 
     def create_snapshot(self, name: str) -> None:
         self.mkdir(f".snapshot/{name}")
@@ -22,4 +24,5 @@ class Mount(Posix):
 
 
 class DeferringMount(Mount):
-    durability = "fsync"
+    def local_directory(self, world: World, root: str) -> str:
+        return f"{world.mount_point('fsync', '-o', 'durability=fsync')}{root}"
