@@ -12,11 +12,12 @@ from thrasher.checks import Check
 from thrasher.expected import Row, check_row
 from thrasher.interfaces import INTERFACES
 from thrasher.interfaces.base import Reader
+from thrasher.interfaces.command_line import CommandLine
 from thrasher.interfaces.python import Python
 from thrasher.operations.names import Chmod
 from thrasher.search import Focus, explore, replay, shrink
 from thrasher.steps import Step, parse_steps
-from thrasher.users import ROOT
+from thrasher.users import MEMBER, ROOT
 from thrasher.world import running_world
 
 STEPS = parse_steps("""
@@ -123,6 +124,13 @@ def test_break_violates_its_check(world, monkeypatch, broken, check, operation):
     monkeypatch.setitem(INTERFACES, "python", broken)
     failure = replay(world, STEPS)
     assert (failure.violation.check, type(failure.steps[-1].operation).__name__) == (check, operation)
+
+
+def test_wrong_acl_violates_agreement(world, monkeypatch):
+    grant = CommandLine.grant
+    monkeypatch.setattr(CommandLine, "grant", lambda self, path, user, permissions: grant(self, path, MEMBER, permissions))
+    failure = replay(world, STEPS[:1] + parse_steps("owner cli Grant(path='a', grantee='stranger', permissions='r--')"))
+    assert "agreement: the ACLs of 'a'" in str(failure)
 
 
 def test_hung_call_violates_termination(world, monkeypatch):

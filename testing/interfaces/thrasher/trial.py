@@ -13,10 +13,11 @@ from .checks import DENIED, Check, Result, Violation, check_cause, check_confine
 from .features.base import Feature
 from .interfaces import INTERFACES
 from .interfaces.base import Interface
+from .interfaces.mount import Mount
 from .reference import Reference, ReferenceClient
 from .steps import Step, literal_part
 from .tree import ContentCache, Tree, differing_paths, is_directory, is_within, scan_cluster
-from .users import USERS
+from .users import ROOT, USERS
 from .world import World
 
 LOG = logging.getLogger(__name__)
@@ -59,6 +60,11 @@ class Trial(ExitStack):
         self.features = [feature(self) for feature in features]
         for feature in self.features:
             self.callback(feature.close)
+
+    @property
+    def inspector(self) -> Interface:
+        """The client that reads what the observer does not show."""
+        return Mount(self.world, self.root, ROOT)
 
     def feature(self, kind: type[F]) -> F:
         return next(feature for feature in self.features if isinstance(feature, kind))
@@ -146,10 +152,12 @@ class Trial(ExitStack):
         for feature in self.features:
             feature.settle(actual)
         expected = self.reference.scan()
-        if actual != expected and operation.inherits_attributes(before):
+        if operation.inherits_attributes(before):
             targets = [literal_part(path, before, client) for path in operation.changes()]
-            for path in differing_paths(actual, expected):
-                if path in actual and path in expected and any(is_within(path, target) for target in targets):
+            for path in actual.keys() & expected.keys():
+                if any(is_within(path, target) for target in targets):
+                    for feature in self.features:
+                        feature.adopt(path)
                     self.reference.set_attributes(path, actual[path])
             expected = self.reference.scan()
         if actual != expected and (result.error or operation.is_ambiguous(before, client)):

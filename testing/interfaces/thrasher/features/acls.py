@@ -1,13 +1,34 @@
 """Access control lists."""
 
+import errno
+import os
 from dataclasses import dataclass
 
+from ..checks import Check, Result, Violation
 from ..dice import Dice
 from ..interfaces.base import Interface
 from ..steps import Operation, Step
-from ..tree import is_directory
+from ..tree import Tree, is_directory
 from ..users import USERS
 from .base import Feature
+
+ATTRIBUTES = ("system.posix_acl_access", "system.posix_acl_default")
+
+
+def read_acls(path: str) -> dict[str, bytes]:
+    acls = {}
+    for name in ATTRIBUTES:
+        try:
+            acls[name] = os.getxattr(path, name)
+        except OSError as error:
+            if error.errno != errno.ENODATA:
+                raise
+    return acls
+
+
+def describe(acls: dict[str, bytes]) -> str:
+    # A version of four bytes, and eight bytes for each entry.
+    return ", ".join(f"{name} {value[4:].hex(' ', 8)}" for name, value in acls.items()) or "none"
 
 
 @dataclass(frozen=True)
@@ -38,3 +59,24 @@ class Grant(Operation):
 
 class Acls(Feature):
     operations = (Grant,)
+    is_used = False
+
+    def _actual(self, path: str) -> dict[str, bytes]:
+        return dict(self.trial.require("reading an ACL", lambda: read_acls(self.trial.inspector.absolute(path))).value)
+
+    def adopt(self, path: str) -> None:
+        if not self.is_used:
+            return
+        local = self.trial.reference.local(path)
+        for name in read_acls(local):
+            os.removexattr(local, name)
+        for name, value in self._actual(path).items():
+            os.setxattr(local, name, value)
+
+    def record(self, step: Step, result: Result, before: Tree) -> None:
+        self.is_used |= isinstance(step.operation, Grant)
+        for path in self.trial.reference.scan() if self.is_used else ():
+            actual = self._actual(path)
+            expected = read_acls(self.trial.reference.local(path))
+            if actual != expected:
+                raise Violation(Check.AGREEMENT, f"the ACLs of {path!r} are {describe(actual)}, and in the reference {describe(expected)}")

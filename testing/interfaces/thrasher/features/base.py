@@ -55,6 +55,9 @@ class Feature:
     def settle(self, actual: Tree) -> None:
         """Applies to the reference what the cluster may do at a time of its choice, and has done."""
 
+    def adopt(self, path: str) -> None:
+        """Copies to the reference the attributes that an interface has derived by a rule of its own."""
+
     def record(self, step: Step, result: Result, before: Tree) -> None:
         """Follows a step that the trial has verified."""
 
