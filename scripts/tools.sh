@@ -157,7 +157,7 @@ install_python() {
 # The clients of the interface thrasher. Only Debian has the bindings of libnbd.
 install_thrasher() {
     install_maturin
-    scripts/packages.sh acl curl python3-libnbd
+    scripts/packages.sh acl curl python3-grpcio python3-libnbd python3-protobuf
     once from_pypi_with_debian thrasher pytest==9.2.0 fsspec==2026.9.0 boto3==1.44.5 hdfs-native==0.13.3
 }
 

@@ -2,8 +2,10 @@
 
 import functools
 import importlib
+import shutil
 import sys
 import tempfile
+import weakref
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +27,7 @@ class CsiClient:
     def __init__(self, socket: Path) -> None:
         # The path may be longer than that of a socket can be.
         link = Path(tempfile.mkdtemp(dir="/run")) / "socket"
+        weakref.finalize(self, shutil.rmtree, link.parent)
         link.symlink_to(socket)
         self.channel = grpc.insecure_channel(f"unix:{link}", options=[("grpc.default_authority", "localhost")])
 

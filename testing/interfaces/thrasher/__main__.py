@@ -13,7 +13,7 @@ from pathlib import Path
 from .expected import Row, check_row, load_regressions, load_rows
 from .features.registry import FEATURES
 from .interfaces import INTERFACES
-from .search import CONDITIONS, Coverage, Failure, Focus, explore, replay, shrink
+from .search import CONDITIONS, Coverage, Failure, Focus, explore, possible_pairs, replay, shrink
 from .steps import parse_steps
 from .trial import Hung
 from .world import World, running_world
@@ -109,7 +109,7 @@ def find_problems(arguments: argparse.Namespace) -> Iterator[str]:
     if search.count:
         search.print_report()
     if arguments.all_pairs:
-        yield from (f"no step of {pair[0]} ran with {pair[1]}" for pair in itertools.product(INTERFACES, CONDITIONS) if not search.coverage[pair])
+        yield from (f"no step of {pair[0]} ran with {pair[1]}" for pair in possible_pairs() if not search.coverage[pair])
 
 
 def main() -> int:

@@ -1,5 +1,6 @@
 """Generates, replays and shrinks sequences of steps."""
 
+import itertools
 import logging
 import re
 from collections import Counter
@@ -9,6 +10,7 @@ from dataclasses import dataclass
 from .checks import Violation
 from .dice import Dice
 from .features.registry import FEATURES
+from .interfaces import INTERFACES, VOLUME_INTERFACE
 from .operations import FIRST_OPERATIONS, OPERATIONS
 from .steps import Step
 from .tree import files_within, overlap
@@ -17,6 +19,7 @@ from .world import World
 
 LOG = logging.getLogger(__name__)
 STEPS = 40
+SEEDS_PER_VOLUME = 7
 # Draws for each step; many find no interface or do not apply.
 ATTEMPTS = 10
 # The steps of each interface, by the features that were in use.
@@ -49,10 +52,16 @@ class Failure:
         return shape(self) == shape(other)
 
 
-def execute(world: World, source: Callable[[Trial], Iterable[Step]]) -> Failure | None:
+def possible_pairs() -> list[tuple[str, str]]:
+    """Returns the pairs of interface and feature that a trial can have."""
+    impossible = [(VOLUME_INTERFACE, name) for name, feature in FEATURES.items() if feature.needs_bucket]
+    return [pair for pair in itertools.product(INTERFACES, CONDITIONS) if pair not in impossible]
+
+
+def execute(world: World, source: Callable[[Trial], Iterable[Step]], is_volume: bool) -> Failure | None:
     """Runs steps in a new trial until one violates a check."""
     done: list[Step] = []
-    with Trial(world, list(FEATURES.values())) as trial:
+    with Trial(world, list(FEATURES.values()), is_volume) as trial:
         try:
             for step in source(trial):
                 done.append(step)
@@ -67,8 +76,13 @@ def execute(world: World, source: Callable[[Trial], Iterable[Step]]) -> Failure 
     return None
 
 
+def uses_volume(step: Step) -> bool:
+    """Also finds the interface in a step that interrupts another."""
+    return re.search(rf"\b{VOLUME_INTERFACE} [A-Z]", str(step)) is not None
+
+
 def replay(world: World, steps: list[Step]) -> Failure | None:
-    return execute(world, lambda trial: filter(trial.applies, steps))
+    return execute(world, lambda trial: filter(trial.applies, steps), any(uses_volume(step) for step in steps))
 
 
 def explore(world: World, seed: int, focus: Focus, coverage: Coverage) -> Failure | None:
@@ -76,6 +90,7 @@ def explore(world: World, seed: int, focus: Focus, coverage: Coverage) -> Failur
         dice = Dice(seed, trial)
         dice.interfaces = list(focus.interfaces) or dice.interfaces
         features = {name: feature for name, feature in FEATURES.items() if (name in focus.features if focus.features else dice.chance(feature.frequency))}
+        features = {name: feature for name, feature in features.items() if not (feature.needs_bucket and trial.is_volume)}
         owners = {operation: name for name, feature in features.items() for operation in feature.operations}
         # Each seed has its own mixture.
         weights = {operation: operation.weight * dice.choice((0.3, 1, 1, 3)) for operation in (*OPERATIONS, *owners)}
@@ -91,7 +106,7 @@ def explore(world: World, seed: int, focus: Focus, coverage: Coverage) -> Failur
         for feature in trial.features:
             yield from filter(trial.applies, feature.closing_steps(dice))
 
-    return execute(world, generate)
+    return execute(world, generate, VOLUME_INTERFACE in focus.interfaces if focus.interfaces else seed % SEEDS_PER_VOLUME == 0)
 
 
 def related_steps(steps: list[Step]) -> list[Step]:

@@ -18,6 +18,7 @@ from .reference import Reference, ReferenceClient
 from .steps import Step, literal_part
 from .tree import ContentCache, Tree, differing_paths, is_directory, is_within, scan_cluster
 from .users import ROOT, USERS
+from .volumes import published_volume
 from .world import World
 
 LOG = logging.getLogger(__name__)
@@ -44,12 +45,13 @@ def attempt(call: Callable[[], object]) -> Result:
 
 
 class Trial(ExitStack):
-    """A new bucket with its reference."""
+    """A new bucket or volume with its reference."""
 
-    def __init__(self, world: World, features: list[type[Feature]]) -> None:
+    def __init__(self, world: World, features: list[type[Feature]], is_volume: bool) -> None:
         super().__init__()
         self.world = world
-        self.root = world.create_bucket()
+        self.is_volume = is_volume
+        self.root = self.enter_context(published_volume(world)) if is_volume else world.create_bucket()
         self.reference = Reference(world)
         self.callback(shutil.rmtree, self.reference.directory)
         self.callback(world.clear_losses)
@@ -80,6 +82,8 @@ class Trial(ExitStack):
         return ReferenceClient(self.world, self.reference, USERS[step.user], INTERFACES[step.interface].dialect)
 
     def applies(self, step: Step) -> bool:
+        if not INTERFACES[step.interface].reaches(self.is_volume):
+            return False
         client = self.client(step)
         operation = step.operation
         sizes = {path: None if entry.content is None else len(entry.content) for path, entry in self.tree.items()}

@@ -63,9 +63,12 @@ class World(Cluster):
         with self.log(name).open("a") as log:
             self.processes[name] = subprocess.Popen([program or self.ashlar, *arguments], env=os.environ | SETTINGS, stdout=log, stderr=subprocess.STDOUT)
 
+    def new_name(self) -> str:
+        return f"trial-{next(self._numbers)}"
+
     def create_bucket(self) -> str:
         """Returns the directory of a new bucket, in which all users can write."""
-        name = f"trial-{next(self._numbers)}"
+        name = self.new_name()
         self.run("object", "mb", name, ASHLAR_CONFIG=str(self.config(OWNER)))
         self.observer.chmod(f"/s3/{name}", 0o777)
         return f"/s3/{name}"

@@ -24,6 +24,7 @@ class Feature:
     operations: ClassVar[tuple[type[Operation], ...]] = ()
     # The share of the seeds that select the feature.
     frequency: ClassVar[float] = 0.25
+    needs_bucket: ClassVar[bool] = False
 
     def __init__(self, trial: "Trial") -> None:
         self.trial = trial

@@ -99,8 +99,10 @@ class InterruptedCopy(InterruptedRead):
         return client.world.observer.cat_file(client.absolute(TARGET))
 
     def clean_up(self, trial: Trial) -> None:
-        client = trial.client(Step("root", "s3", self))
-        trial.require("removing the copy", lambda: client.remove(TARGET))
+        # Only S3 can remove a version of an object.
+        client = trial.client(Step("root", "python" if trial.is_volume else "s3", self))
+        if trial.world.observer.exists(client.absolute(TARGET)):
+            trial.require("removing the copy", lambda: client.remove(TARGET))
 
 
 class Interruptions(Feature):

@@ -48,3 +48,4 @@ class ExpireByRule(Operation):
 class Lifecycle(Feature):
     operations = (ExpireByRule,)
     frequency = 0.15
+    needs_bucket = True

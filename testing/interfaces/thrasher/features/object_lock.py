@@ -48,3 +48,4 @@ class ObjectLock(Feature):
     setup = (Step("owner", "s3", EnableVersioning()),)
     operations = (Hold,)
     frequency = 0.1
+    needs_bucket = True

@@ -35,6 +35,7 @@ class EnableVersioning(Operation):
 
 class Versions(Feature):
     operations = (EnableVersioning,)
+    needs_bucket = True
 
     def __init__(self, trial: Trial) -> None:
         super().__init__(trial)

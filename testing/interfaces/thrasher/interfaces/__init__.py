@@ -2,6 +2,7 @@
 
 from .base import Interface
 from .command_line import CommandLine
+from .csi import Csi
 from .hdfs import Hdfs
 from .mount import DeferringMount, Mount
 from .nbd import Nbd
@@ -10,6 +11,8 @@ from .released import ReleasedCommandLine, ReleasedMount
 from .s3 import S3
 from .webhdfs import WebHdfs
 
+# A trial with this interface runs in a volume instead of a bucket.
+VOLUME_INTERFACE = "csi"
 INTERFACES: dict[str, type[Interface]] = {
     "mount": Mount,
     "mount-fsync": DeferringMount,
@@ -19,6 +22,7 @@ INTERFACES: dict[str, type[Interface]] = {
     "hdfs": Hdfs,
     "webhdfs": WebHdfs,
     "nbd": Nbd,
+    VOLUME_INTERFACE: Csi,
     "old-cli": ReleasedCommandLine,
     "old-mount": ReleasedMount,
 }

@@ -90,6 +90,11 @@ class Interface:
     def offers(cls, method: str) -> bool:
         return getattr(cls, method, None) is not getattr(Interface, method, None)
 
+    @classmethod
+    def reaches(cls, is_volume: bool) -> bool:
+        """Returns whether the interface can take part in a trial in a volume of the CSI driver, or else in a bucket."""
+        return True
+
     def accepts(self, method: str, paths: tuple[str, ...], sizes: Listing) -> bool:
         """Returns whether the interface can express a call. `sizes` describes the present tree."""
         return True

@@ -45,6 +45,10 @@ class S3(Interface):
         self._api = connect(world.gateway("s3", self.relay), *world.access_key(user))
         self._bucket = name_of(root)
 
+    @classmethod
+    def reaches(cls, is_volume: bool) -> bool:
+        return not is_volume
+
     def accepts(self, method: str, paths: tuple[str, ...], sizes: Listing) -> bool:
         # The reference lacks implicit directories, which vanish with their last object.
         if any(sizes.get(parent(path), 0) is not None for path in paths):

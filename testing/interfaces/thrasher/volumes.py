@@ -1,0 +1,44 @@
+"""The volumes of the CSI driver."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from csi_client import CsiClient
+from stores import wait_until
+
+from .tree import name_of, parent
+from .users import OWNER
+from .world import World
+
+CONTROLLER = "/kubernetes"
+# More than any trial stores.
+CAPACITY = 1 << 40
+
+
+def target_path(world: World, root: str) -> Path:
+    """Returns where the volume with this directory is published."""
+    return world.root / f"pod-{name_of(parent(root))}"
+
+
+@contextmanager
+def published_volume(world: World) -> Iterator[str]:
+    """Creates and publishes a volume, and yields its directory in the cluster."""
+    socket = world.root / "csi.sock"
+    if "csi" not in world.processes:
+        world.observer.makedirs(f"{CONTROLLER}/volumes")
+        point = world.mount_point("volumes", f"--subdir={CONTROLLER}/volumes")
+        services = [f"--controller={CONTROLLER}", "--node-id=node", f"--volumes={point}"]
+        world.spawn("csi", "csi", f"--endpoint={socket}", *services, f"--config={world.root}/client.toml")
+        # gRPC would wait a second before it connects again.
+        wait_until("the CSI driver listens", lambda: world.check() or socket.exists())
+    driver = CsiClient(socket)
+    with driver.channel:
+        volume = driver.create(world.new_name(), CAPACITY)
+        root = f"{CONTROLLER}/volumes/{volume}/data"
+        world.run("fs", "chown", f"{OWNER.uid}:{OWNER.gid}", root)
+        target = driver.publish(volume, target_path(world, root))
+        try:
+            yield root
+        finally:
+            driver.unpublish(volume, target)
