@@ -12,6 +12,7 @@ from ..tree import Tree, is_directory
 from ..users import USERS
 from .base import Feature
 
+GRANTEES = ("owner", "member", "stranger")
 ATTRIBUTES = ("system.posix_acl_access", "system.posix_acl_default")
 
 
@@ -45,7 +46,7 @@ class Grant(Operation):
     def draw(cls, dice: Dice) -> Step | None:
         path = dice.entry()
         permissions = ("rwx", "r-x", "--x") if is_directory(dice.trial.tree, path) else ("rw-", "r--", "-w-")
-        return dice.step(cls(path, dice.choice(("owner", "member", "stranger")), dice.choice(permissions)))
+        return dice.step(cls(path, dice.choice(GRANTEES), dice.choice(permissions)))
 
     def sources(self) -> tuple[str, ...]:
         return (self.path,)

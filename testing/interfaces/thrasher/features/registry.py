@@ -3,6 +3,7 @@
 from .acls import Acls
 from .base import Feature
 from .coding import Coding
+from .default_acls import DefaultAcls
 from .holes import Holes
 from .interruptions import Interruptions
 from .lifecycle import Lifecycle
@@ -32,6 +33,7 @@ FEATURES: dict[str, type[Feature]] = {
     "trash": Trash,
     "ttl": TimeToLive,
     "acls": Acls,
+    "default-acls": DefaultAcls,
     "links": Links,
     "holes": Holes,
     "umask": Umask,

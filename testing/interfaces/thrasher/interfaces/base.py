@@ -71,6 +71,11 @@ class Writer:
     drop: Callable[[], object] | None = None
 
 
+def acl_entry(user: str | int, permissions: str, is_default: bool) -> str:
+    """Returns an entry in the text form of acl(5)."""
+    return f"{'default:' if is_default else ''}user:{user}:{permissions}"
+
+
 class Interface:
     """A client of one user for the directory of one trial. A subclass overrides the methods that it offers.
 
@@ -156,8 +161,8 @@ class Interface:
     def chmod(self, path: str, mode: int) -> None:
         raise NotImplementedError
 
-    def grant(self, path: str, user: User, permissions: str) -> None:
-        """Sets the entry of a user in the ACL, such as `r-x`."""
+    def grant(self, path: str, user: User, permissions: str, is_default: bool = False) -> None:
+        """Sets the entry of a user in the access ACL or the default ACL, such as `r-x`."""
         raise NotImplementedError
 
     def create_snapshot(self, name: str) -> None:

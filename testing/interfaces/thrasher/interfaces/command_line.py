@@ -10,7 +10,7 @@ from pathlib import Path
 from ..tree import name_of
 from ..users import User
 from ..world import World
-from .base import Dialect, Interface, Listing
+from .base import Dialect, Interface, Listing, acl_entry
 
 ERRORS = {
     "permission denied": errno.EACCES,
@@ -85,8 +85,8 @@ class CommandLine(Interface):
     def chmod(self, path: str, mode: int) -> None:
         self.run("fs", "chmod", f"{mode:05o}", self.absolute(path))
 
-    def grant(self, path: str, user: User, permissions: str) -> None:
-        self.run("fs", "setfacl", "-m", f"u:{user.uid}:{permissions}", self.absolute(path))
+    def grant(self, path: str, user: User, permissions: str, is_default: bool = False) -> None:
+        self.run("fs", "setfacl", "-m", acl_entry(user.uid, permissions, is_default), self.absolute(path))
 
     def create_snapshot(self, name: str) -> None:
         self.run("fs", "snapshot", "create", self.root, name)

@@ -106,5 +106,5 @@ class Hdfs(Interface):
         self._client.set_permission(self.absolute(path), mode)
 
     @translated_errors()
-    def grant(self, path: str, user: User, permissions: str) -> None:
-        self._client.modify_acl_entries(self.absolute(path), [hdfs_native.AclEntry("user", "access", permissions, user.name)])
+    def grant(self, path: str, user: User, permissions: str, is_default: bool = False) -> None:
+        self._client.modify_acl_entries(self.absolute(path), [hdfs_native.AclEntry("user", "default" if is_default else "access", permissions, user.name)])

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 from ..tree import is_within, join
 from ..users import User
-from .base import Dialect, Interface, Listing, Pieces, Reader, Visibility, Writer
+from .base import Dialect, Interface, Listing, Pieces, Reader, Visibility, Writer, acl_entry
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
 # FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE
@@ -148,8 +148,8 @@ class Posix(Interface):
         with self.user.acting():
             os.chmod(self.absolute(path), mode)
 
-    def grant(self, path: str, user: User, permissions: str) -> None:
-        command = ["setfacl", "--modify", f"user:{user.uid}:{permissions}", self.absolute(path)]
+    def grant(self, path: str, user: User, permissions: str, is_default: bool = False) -> None:
+        command = ["setfacl", "--modify", acl_entry(user.uid, permissions, is_default), self.absolute(path)]
         done = subprocess.run(command, check=False, capture_output=True, user=self.user.uid, group=self.user.gid, env={"PATH": os.defpath})
         if done.returncode != 0:
             message = os.fsdecode(done.stderr).strip()

@@ -8,7 +8,7 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from ..users import User
 from ..world import World
-from .base import Dialect, Interface, Listing, Reader
+from .base import Dialect, Interface, Listing, Reader, acl_entry
 from .hdfs import HADOOP_NAME, hadoop_error
 
 
@@ -88,8 +88,8 @@ class WebHdfs(Interface):
     def chmod(self, path: str, mode: int) -> None:
         self._call("PUT", path, "SETPERMISSION", permission=f"{mode:o}")
 
-    def grant(self, path: str, user: User, permissions: str) -> None:
-        self._call("PUT", path, "MODIFYACLENTRIES", aclspec=f"user:{user.name}:{permissions}")
+    def grant(self, path: str, user: User, permissions: str, is_default: bool = False) -> None:
+        self._call("PUT", path, "MODIFYACLENTRIES", aclspec=acl_entry(user.name, permissions, is_default))
 
     def create_snapshot(self, name: str) -> None:
         self._call("PUT", "", "CREATESNAPSHOT", snapshotname=name)
