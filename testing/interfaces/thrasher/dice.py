@@ -94,10 +94,12 @@ class Dice(random.Random):
         return self.weighted({path[:-1] + "*": 1} | {path: 12})
 
     def _paths(self, snapshots: bool) -> list[str]:
-        past = [path for path in self.trial.tree if is_within(parent(parent(path)), SNAPSHOTS)]
+        # Only the operations of that feature name symbolic links.
+        paths = [path for path, entry in self.trial.tree.items() if entry.target is None]
+        past = [path for path in paths if is_within(parent(parent(path)), SNAPSHOTS)]
         if snapshots and past and self.chance(0.6):
             return past
-        return [path for path in self.trial.tree if path and not is_within(path, SNAPSHOTS)]
+        return [path for path in paths if path and not is_within(path, SNAPSHOTS)]
 
     def _pick(self, paths: Sequence[str]) -> str:
         if not paths or self.chance(0.03):

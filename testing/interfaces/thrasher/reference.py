@@ -70,6 +70,8 @@ class ReferenceClient(Posix):
             if not self._dialect.replaces_files:
                 super().write(path, data)
                 return
+            if os.path.islink(self.absolute(path)):
+                path = join(parent(path), os.readlink(self.absolute(path)))
             temporary = join(parent(path), "temporary")
             super().write(temporary, data)
             try:
@@ -111,9 +113,9 @@ class ReferenceClient(Posix):
 
     def _expand(self, path: str) -> list[str]:
         """Returns the matches of a pattern. An existing name is not a pattern."""
-        if not self._dialect.expands_patterns or os.path.exists(self.absolute(path)):
+        if not self._dialect.expands_patterns or os.path.lexists(self.absolute(path)):
             with self.user.acting():
-                os.stat(self.absolute(path))
+                os.lstat(self.absolute(path))
             return [path]
         return sorted(glob.glob(path, root_dir=self.root)) or [path]
 

@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import ExitStack
+from pathlib import Path
 from typing import TypeVar
 
 from .checks import DENIED, Check, Result, Violation, check_cause, check_confined, check_equal_trees, check_survivors, check_verdict
@@ -63,10 +64,9 @@ class Trial(ExitStack):
         for feature in self.features:
             self.callback(feature.close)
 
-    @property
-    def inspector(self) -> Interface:
-        """The client that reads what the observer does not show."""
-        return Mount(self.world, self.root, ROOT)
+    def mounted(self, absolute_path: str) -> Path:
+        """Returns a path of the cluster on a mount, which shows what the observer does not."""
+        return Path(Mount(self.world, absolute_path, ROOT).root)
 
     def feature(self, kind: type[F]) -> F:
         return next(feature for feature in self.features if isinstance(feature, kind))
@@ -86,7 +86,7 @@ class Trial(ExitStack):
             return False
         client = self.client(step)
         operation = step.operation
-        sizes = {path: None if entry.content is None else len(entry.content) for path, entry in self.tree.items()}
+        sizes = {path: entry.size for path, entry in self.tree.items()}
         return (
             all(client.dialect.names.fullmatch(path) for path in operation.paths())
             and client.accepts(operation.method, operation.paths(), sizes)
@@ -139,7 +139,7 @@ class Trial(ExitStack):
     def observe(self, root: str = "") -> Tree:
         """Returns the tree of the trial, of which it reads the changed files; or another tree, which it reads whole."""
         cache = {} if root else self._contents
-        return dict(self.require("reading the tree", lambda: scan_cluster(self.world.observer, root or self.root, cache)).value)
+        return dict(self.require("reading the tree", lambda: scan_cluster(self.world.observer, root or self.root, cache, self.mounted)).value)
 
     def run(self, step: Step) -> None:
         """Performs a step that applies."""
@@ -159,7 +159,7 @@ class Trial(ExitStack):
         if operation.inherits_attributes(before):
             targets = [literal_part(path, before, client) for path in operation.changes()]
             for path in actual.keys() & expected.keys():
-                if any(is_within(path, target) for target in targets):
+                if expected[path].target is None and any(is_within(path, target) for target in targets):
                     for feature in self.features:
                         feature.adopt(path)
                     self.reference.set_attributes(path, actual[path])

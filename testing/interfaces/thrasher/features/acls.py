@@ -3,12 +3,13 @@
 import errno
 import os
 from dataclasses import dataclass
+from pathlib import Path
 
 from ..checks import Check, Result, Violation
 from ..dice import Dice
 from ..interfaces.base import Interface
 from ..steps import Operation, Step
-from ..tree import Tree, is_directory
+from ..tree import Tree, is_directory, is_within
 from ..users import USERS
 from .base import Feature
 
@@ -16,7 +17,7 @@ GRANTEES = ("owner", "member", "stranger")
 ATTRIBUTES = ("system.posix_acl_access", "system.posix_acl_default")
 
 
-def read_acls(path: str) -> dict[str, bytes]:
+def read_acls(path: str | Path) -> dict[str, bytes]:
     acls = {}
     for name in ATTRIBUTES:
         try:
@@ -63,7 +64,7 @@ class Acls(Feature):
     is_used = False
 
     def _actual(self, path: str) -> dict[str, bytes]:
-        return dict(self.trial.require("reading an ACL", lambda: read_acls(self.trial.inspector.absolute(path))).value)
+        return dict(self.trial.require("reading an ACL", lambda: read_acls(self.trial.mounted(f"{self.trial.root}/{path}"))).value)
 
     def adopt(self, path: str) -> None:
         if not self.is_used:
@@ -76,7 +77,10 @@ class Acls(Feature):
 
     def record(self, step: Step, result: Result, before: Tree) -> None:
         self.is_used |= isinstance(step.operation, Grant)
-        for path in self.trial.reference.scan() if self.is_used else ():
+        if not self.is_used:
+            return
+        tree = self.trial.tree
+        for path in (path for path, entry in tree.items() if entry.target is None and is_within(path, "")):
             actual = self._actual(path)
             expected = read_acls(self.trial.reference.local(path))
             if actual != expected:

@@ -13,6 +13,7 @@ from .object_lock import ObjectLock
 from .quotas import Quotas
 from .readers import Readers
 from .snapshots import Snapshots
+from .symlinks import Symlinks
 from .time_to_live import TimeToLive
 from .trash import Trash
 from .umask import Umask
@@ -35,6 +36,7 @@ FEATURES: dict[str, type[Feature]] = {
     "acls": Acls,
     "default-acls": DefaultAcls,
     "links": Links,
+    "symlinks": Symlinks,
     "holes": Holes,
     "umask": Umask,
 }

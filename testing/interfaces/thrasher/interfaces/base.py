@@ -43,6 +43,12 @@ class Dialect:
     fixed_umask: int | None = None
     # An open reader sees later changes of its file, as a descriptor does.
     reads_in_place: bool = False
+    # A path may lead through symbolic links.
+    follows_links: bool = True
+    # Writing a whole file at a symbolic link writes the file behind it.
+    writes_behind_links: bool = False
+    # Listings and copies of a directory have its symbolic links, instead of the files behind them.
+    preserves_links: bool = True
 
 
 class Visibility(Enum):
@@ -156,6 +162,9 @@ class Interface:
         raise NotImplementedError
 
     def link(self, source: str, target: str) -> None:
+        raise NotImplementedError
+
+    def symlink(self, path: str, target: str) -> None:
         raise NotImplementedError
 
     def chmod(self, path: str, mode: int) -> None:

@@ -62,7 +62,7 @@ class CommandLine(Interface):
     def listing(self, path: str) -> Listing:
         entries = json.loads(self.run("fs", "ls", "--json", self.absolute(path)))
         paths = [os.fsdecode(bytes.fromhex(entry["path_hex"])) if "path_hex" in entry else entry["path"] for entry in entries]
-        return {name_of(path): entry["length"] if entry["kind"] == "file" else None for path, entry in zip(paths, entries, strict=True)}
+        return {name_of(path): None if entry["kind"] == "directory" else entry["length"] for path, entry in zip(paths, entries, strict=True)}
 
     def usage(self, path: str) -> int:
         return int(json.loads(self.run("fs", "du", "-s", "--json", self.absolute(path)))[0]["bytes"])
@@ -81,6 +81,9 @@ class CommandLine(Interface):
 
     def link(self, source: str, target: str) -> None:
         self.run("fs", "ln", self.absolute(source), self.absolute(target))
+
+    def symlink(self, path: str, target: str) -> None:
+        self.run("fs", "ln", "-s", "--", target, self.absolute(path))
 
     def chmod(self, path: str, mode: int) -> None:
         self.run("fs", "chmod", f"{mode:05o}", self.absolute(path))

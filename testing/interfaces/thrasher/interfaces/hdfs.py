@@ -38,7 +38,7 @@ def connect(address: str, user: User) -> hdfs_native.Client:
 
 
 class Hdfs(Interface):
-    dialect = Dialect(names=HADOOP_NAME, writes_atomically=False, fixed_umask=0o022)
+    dialect = Dialect(names=HADOOP_NAME, writes_atomically=False, fixed_umask=0o022, preserves_links=False)
 
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)

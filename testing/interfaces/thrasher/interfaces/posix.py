@@ -30,7 +30,9 @@ def read_from(descriptor: int, size: int) -> bytes:
 
 
 class Posix(Interface):
-    dialect = Dialect(replaces_files=False, writes_atomically=False, keeps_data_after=(errno.EBUSY, errno.EDQUOT), reads_in_place=True)
+    dialect = Dialect(
+        replaces_files=False, writes_atomically=False, keeps_data_after=(errno.EBUSY, errno.EDQUOT), reads_in_place=True, writes_behind_links=True
+    )
 
     def open(self, path: str, flags: int) -> int:
         with self.user.acting():
@@ -94,7 +96,7 @@ class Posix(Interface):
 
     def listing(self, path: str) -> Listing:
         with self.user.acting():
-            entries = {name: os.stat(self.absolute(join(path, name))) for name in os.listdir(self.absolute(path))}
+            entries = {name: os.lstat(self.absolute(join(path, name))) for name in os.listdir(self.absolute(path))}
         return {name: None if stat.S_ISDIR(status.st_mode) else status.st_size for name, status in entries.items()}
 
     def mkdir(self, path: str) -> None:
@@ -103,7 +105,7 @@ class Posix(Interface):
 
     def remove(self, path: str) -> None:
         def remove_tree(name: str) -> None:
-            if not os.path.isdir(name):
+            if not stat.S_ISDIR(os.lstat(name).st_mode):
                 os.unlink(name)
                 return
             try:
@@ -124,6 +126,9 @@ class Posix(Interface):
             os.rename(self.absolute(source), self.absolute(target))
 
     def copy(self, source: str, target: str) -> None:
+        if os.path.islink(self.absolute(source)):
+            self.symlink(target, os.readlink(self.absolute(source)))
+            return
         if is_within(target, source) or (os.path.exists(self.absolute(target)) and os.path.samefile(self.absolute(source), self.absolute(target))):
             raise OSError(errno.EINVAL, "the target is the source, or lies in it")
         if not os.path.isdir(self.absolute(source)):
@@ -143,6 +148,10 @@ class Posix(Interface):
     def link(self, source: str, target: str) -> None:
         with self.user.acting():
             os.link(self.absolute(source), self.absolute(target))
+
+    def symlink(self, path: str, target: str) -> None:
+        with self.user.acting():
+            os.symlink(target, self.absolute(path))
 
     def chmod(self, path: str, mode: int) -> None:
         with self.user.acting():

@@ -22,7 +22,9 @@ def translated_errors() -> Iterator[None]:
 
 
 class Python(Interface):
-    dialect = Dialect(creates_parents=("write", "move", "copy"), enters_directories=True, expands_patterns=True)
+    dialect = Dialect(
+        creates_parents=("write", "move", "copy"), enters_directories=True, expands_patterns=True, writes_behind_links=True, preserves_links=False
+    )
 
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)

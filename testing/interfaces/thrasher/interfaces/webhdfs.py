@@ -20,7 +20,7 @@ def read_body(response: HTTPResponse, size: int = -1) -> bytes:
 
 
 class WebHdfs(Interface):
-    dialect = Dialect(names=HADOOP_NAME, creates_parents=("write", "mkdir"), extends_files=False, fixed_umask=0o022)
+    dialect = Dialect(names=HADOOP_NAME, creates_parents=("write", "mkdir"), extends_files=False, fixed_umask=0o022, preserves_links=False)
 
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)
