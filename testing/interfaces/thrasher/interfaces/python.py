@@ -10,6 +10,7 @@ from ..tree import name_of
 from ..users import User
 from ..world import World
 from .base import Dialect, Interface, Listing, Reader, Visibility, Writer
+from .command_line import command_error
 
 
 @contextmanager
@@ -63,8 +64,12 @@ class Python(Interface):
             holder[0].flush()
 
         def drop() -> None:
-            with warnings.catch_warnings(action="ignore"):
+            # A finalizer cannot raise an error, and warns instead.
+            with warnings.catch_warnings(record=True, action="always", category=RuntimeWarning) as caught:
                 holder.clear()
+            for warning in caught:
+                if warning.category is RuntimeWarning:
+                    raise command_error(str(warning.message))
 
         return Writer(visibility, write, lambda: holder and holder.pop().close(), drop)
 
