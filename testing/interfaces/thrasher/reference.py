@@ -45,6 +45,7 @@ class ReferenceClient(Posix):
         super().__init__(world, str(reference.root), user)
         self._reference = reference
         self._dialect = dialect
+        self.requested = dialect
 
     def absolute(self, path: str) -> str:
         return self._reference.local(path)

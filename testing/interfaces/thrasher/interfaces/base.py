@@ -41,6 +41,9 @@ class Dialect:
     keeps_data_after: tuple[int, ...] = ()
     # The umask that applies instead of that of the process.
     fixed_umask: int | None = None
+    # The modes that the client requests. They differ from a umask below a default ACL.
+    file_mode: int = 0o666
+    directory_mode: int = 0o777
     # An open reader sees later changes of its file, as a descriptor does.
     reads_in_place: bool = False
     # A path may lead through symbolic links.

@@ -38,7 +38,7 @@ def connect(address: str, user: User) -> hdfs_native.Client:
 
 
 class Hdfs(Interface):
-    dialect = Dialect(names=HADOOP_NAME, writes_atomically=False, fixed_umask=0o022, preserves_links=False)
+    dialect = Dialect(names=HADOOP_NAME, writes_atomically=False, fixed_umask=0o022, file_mode=0o644, directory_mode=0o755, preserves_links=False)
 
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)
@@ -70,7 +70,7 @@ class Hdfs(Interface):
 
     @translated_errors()
     def open_writer(self, path: str) -> Writer:
-        options = hdfs_native.WriteOptions(permission=0o644, overwrite=True, create_parent=False)
+        options = hdfs_native.WriteOptions(permission=self.dialect.file_mode, overwrite=True, create_parent=False)
         return self._writer(self._client.create(self.absolute(path), options))
 
     @translated_errors()
@@ -90,7 +90,7 @@ class Hdfs(Interface):
 
     @translated_errors()
     def mkdir(self, path: str) -> None:
-        self._client.mkdirs(self.absolute(path), 0o755, False)
+        self._client.mkdirs(self.absolute(path), self.dialect.directory_mode, False)
 
     @translated_errors()
     def remove(self, path: str) -> None:

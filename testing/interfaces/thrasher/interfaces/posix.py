@@ -33,10 +33,12 @@ class Posix(Interface):
     dialect = Dialect(
         replaces_files=False, writes_atomically=False, keeps_data_after=(errno.EBUSY, errno.EDQUOT), reads_in_place=True, writes_behind_links=True
     )
+    # The dialect whose modes new files and directories request.
+    requested = dialect
 
     def open(self, path: str, flags: int) -> int:
         with self.user.acting():
-            return os.open(self.absolute(path), flags, 0o666)
+            return os.open(self.absolute(path), flags, self.requested.file_mode)
 
     @contextmanager
     def opened(self, path: str, flags: int) -> Iterator[int]:
@@ -101,7 +103,7 @@ class Posix(Interface):
 
     def mkdir(self, path: str) -> None:
         with self.user.acting():
-            os.mkdir(self.absolute(path))
+            os.mkdir(self.absolute(path), self.requested.directory_mode)
 
     def remove(self, path: str) -> None:
         def remove_tree(name: str) -> None:

@@ -2,14 +2,15 @@
 
 import errno
 import json
+from dataclasses import replace
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
 from ..users import User
 from ..world import World
-from .base import Dialect, Interface, Listing, Reader, acl_entry
-from .hdfs import HADOOP_NAME, hadoop_error
+from .base import Interface, Listing, Reader, acl_entry
+from .hdfs import Hdfs, hadoop_error
 
 
 def read_body(response: HTTPResponse, size: int = -1) -> bytes:
@@ -20,7 +21,7 @@ def read_body(response: HTTPResponse, size: int = -1) -> bytes:
 
 
 class WebHdfs(Interface):
-    dialect = Dialect(names=HADOOP_NAME, creates_parents=("write", "mkdir"), extends_files=False, fixed_umask=0o022, preserves_links=False)
+    dialect = replace(Hdfs.dialect, writes_atomically=True, creates_parents=("write", "mkdir"), extends_files=False)
 
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)
