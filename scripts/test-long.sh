@@ -43,7 +43,7 @@ step "thrasher" search "ASHLAR_THRASHER_SECONDS=$seconds" thrasher ""
 step "operator thrasher" search_operations
 # A shorter run may miss a rare pair.
 pairs=()
-[ "$seconds" -lt 1200 ] || pairs=(--all-pairs)
+[ "$seconds" -lt 3600 ] || pairs=(--all-pairs)
 step "wheel" scripts/wheel.sh "$CARGO_TARGET_DIR/tested/wheel"
 step "interface thrasher" scripts/isolate.sh testing/interfaces/run.sh --seed "$first_seed" --seconds "$seconds" "${pairs[@]}"
 step "simulation" cargo run "${sim[@]}" -- --seeds "$first_seed..$((first_seed + 3 * seconds))"

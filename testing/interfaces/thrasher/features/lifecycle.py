@@ -21,7 +21,7 @@ class ExpireByRule(Operation):
     """Sets a rule that selects one file, waits for its removal, and removes the rule."""
 
     method = "request"
-    weight = 0.5
+    weight = 1.5
     path: str
 
     @classmethod
@@ -47,5 +47,5 @@ class ExpireByRule(Operation):
 
 class Lifecycle(Feature):
     operations = (ExpireByRule,)
-    frequency = 0.15
+    frequency = 0.2
     needs_bucket = True
