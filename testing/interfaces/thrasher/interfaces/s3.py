@@ -37,7 +37,7 @@ def connect(address: str, access_key: str, secret_key: str) -> Any:
 
 
 class S3(Interface):
-    dialect = Dialect(names=UTF8_NAME, fixed_umask=0o022, file_mode=0o644, follows_links=False)
+    dialect = Dialect(names=UTF8_NAME, fixed_umask=0o022, file_mode=0o644, directory_mode=0o755, follows_links=False)
 
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)
