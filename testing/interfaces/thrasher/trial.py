@@ -134,6 +134,8 @@ class Trial(ExitStack):
     def is_excused(self, step: Step, actual: Result) -> bool:
         """Checks the cause of a failure, and returns whether a feature that the reference lacks explains it."""
         check_cause(actual)
+        if actual.error and actual.error.errno in INTERFACES[step.interface].dialect.faulty_errors:
+            raise Diverged
         return actual.error is not None and any(feature.excuses(step, actual.error) for feature in self.features)
 
     def observe(self, root: str = "") -> Tree:

@@ -39,6 +39,8 @@ class Dialect:
     expands_patterns: bool = False
     # After these errors, data that was accepted before may still be stored at any time.
     keeps_data_after: tuple[int, ...] = ()
+    # The errors of known faults in a released client, which cannot be fixed. They end a trial.
+    faulty_errors: tuple[int, ...] = ()
     # The umask that applies instead of that of the process.
     fixed_umask: int | None = None
     # The modes that the client requests. They differ from a umask below a default ACL.

@@ -32,11 +32,11 @@ class CommandLine(Interface):
         super().__init__(world, root, user)
         self.program = world.ashlar
         self.relay = world.relay("cli")
-        self._environment = {"ASHLAR_CONFIG": str(world.config(user, self.relay))}
 
     def run(self, *arguments: str, data: bytes = b"") -> bytes:
         """Runs a command of `ashlar`, and returns its output."""
-        done = subprocess.run([self.program, *arguments], input=data, env=self._environment, check=False, capture_output=True)
+        environment = {"ASHLAR_CONFIG": str(self.world.config(self.user, self.relay))}
+        done = subprocess.run([self.program, *arguments], input=data, env=environment, check=False, capture_output=True)
         if done.returncode != 0:
             raise command_error(os.fsdecode(done.stderr))
         return done.stdout

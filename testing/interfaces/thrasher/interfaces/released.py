@@ -1,6 +1,8 @@
 """`ashlar fs` and the mount of the newest release, as clients of this version's cluster."""
 
+import errno
 import os
+from dataclasses import replace
 
 from ..users import User
 from ..world import World
@@ -16,8 +18,13 @@ class ReleasedCommandLine(CommandLine):
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)
         self.program = released_program()
+        # Version 0.3.0 can mix two contents of a file that changes during a copy, so its calls are not interrupted.
+        self.relay = None
 
 
 class ReleasedMount(Mount):
+    # Version 0.3.0 fails a write that replaces more extents than one commit may change.
+    dialect = replace(Mount.dialect, faulty_errors=(errno.EFBIG,))
+
     def local_directory(self, world: World, root: str) -> str:
         return f"{world.mount_point('released', program=released_program())}{root}"
