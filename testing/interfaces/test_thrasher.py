@@ -133,6 +133,17 @@ def test_wrong_acl_violates_agreement(world, monkeypatch):
     assert "agreement: the ACLs of 'a'" in str(failure)
 
 
+def test_removal_behind_a_link_violates_conservation(world, monkeypatch):
+    steps = parse_steps("""
+        owner python Write(path='d/a', size=100, fill=1)
+        owner cli Symlink(path='l', target='d')
+        owner python RemoveSymlink(path='l')
+    """)
+    assert replay(world, steps) is None
+    monkeypatch.setattr(Python, "remove", lambda self, path: world.observer.rm_file(self.absolute(f"{path}/a")))
+    assert "conservation: 'd/a' is missing" in str(replay(world, steps))
+
+
 def test_hung_call_violates_termination(world, monkeypatch):
     released = threading.Event()
     monkeypatch.setattr(Python, "mkdir", lambda self, path: released.wait())
