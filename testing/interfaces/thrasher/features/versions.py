@@ -11,6 +11,7 @@ from ..steps import Operation, Step
 from ..tree import Tree, content_at, overlap
 from ..trial import Trial
 from .base import Feature
+from .writers import Writers
 
 
 @dataclass(frozen=True)
@@ -58,8 +59,13 @@ class Versions(Feature):
         return self.is_enabled
 
     def permits(self, step: Step) -> bool:
+        if not self.is_enabled:
+            return True
         # S3 has no rename in such a bucket, and the sums of directories include noncurrent versions.
-        return not self.is_enabled or not (step.operation.method == "usage" or (step.interface, step.operation.method) == ("s3", "move"))
+        if step.operation.method == "usage" or (step.interface, step.operation.method) == ("s3", "move"):
+            return False
+        unprotected = [file for file in self.trial.feature(Writers).files.values() if not self.trial.client(file.step).dialect.protects_writers]
+        return step.interface != "s3" or not any(file.is_touched_by(step.operation.paths(), self.trial.tree) for file in unprotected)
 
     def excuses(self, step: Step, error: OSError) -> bool:
         if not self.is_enabled:

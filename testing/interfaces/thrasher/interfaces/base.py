@@ -39,6 +39,8 @@ class Dialect:
     expands_patterns: bool = False
     # After these errors, data that was accepted before may still be stored at any time.
     keeps_data_after: tuple[int, ...] = ()
+    # S3 refuses to make a version of a file that this client has open for writing.
+    protects_writers: bool = True
     # The errors of known faults in a released client, which cannot be fixed. They end a trial.
     faulty_errors: tuple[int, ...] = ()
     # The umask that applies instead of that of the process.

@@ -24,7 +24,7 @@ class ReleasedCommandLine(CommandLine):
 
 class ReleasedMount(Mount):
     # Version 0.3.0 fails a write that replaces more extents than one commit may change.
-    dialect = replace(Mount.dialect, faulty_errors=(errno.EFBIG,))
+    dialect = replace(Mount.dialect, faulty_errors=(errno.EFBIG,), protects_writers=False)
 
     def local_directory(self, world: World, root: str) -> str:
         return f"{world.mount_point('released', program=released_program())}{root}"
