@@ -98,8 +98,8 @@ fn python_package_serves_data_tools() -> Result<()> {
 
 #[test]
 fn interfaces_agree_with_a_local_file_system() -> Result<()> {
-    // The seeds from 50 on run in a cluster with keys.
-    run("interfaces/run.sh --recorded --seed 42 --seeds 15", &[])
+    // The recorded sequences run without keys, and these seeds with them. Two of the seeds use a CSI volume.
+    run("interfaces/run.sh --recorded --seed 56 --seeds 10", &[])
 }
 
 #[test]
