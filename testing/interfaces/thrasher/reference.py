@@ -61,7 +61,8 @@ class ReferenceClient(Posix):
         try:
             if method in self._dialect.creates_parents:
                 with self.user.acting():
-                    os.makedirs(self.absolute(parent(path)), exist_ok=True)
+                    # Clients follow links first, and then create the parents that are missing.
+                    os.makedirs(os.path.dirname(os.path.realpath(self.absolute(path))), exist_ok=True)
             yield
         finally:
             os.umask(process_umask)
