@@ -126,7 +126,7 @@ def test_client_reconnects_while_its_writes_are_kept(cluster, disk):
     handle = connect(server)
     with safe_mode(cluster):
         handle.pwrite(b"kept", 0)
-        handle.shutdown()
+        handle.aio_disconnect(0)
         wait_until("the write is refused", lambda: "new writes are refused" in server.log.read_text())
         handle = connect(server)
         assert handle.pread(4, 0) == b"kept"
