@@ -42,10 +42,18 @@ class MoveToTrash(TrashOperation):
         actual = self.run(trial, step, "rm", "--recursive")
         if not trial.is_excused(step, actual):
             check_verdict(actual, Result())
+            if self._has_other_names(trial):
+                os.unlink(trial.reference.local(self.path))
+                return actual
             item = Path(mkdtemp(dir=trial.reference.directory), "item")
             os.rename(trial.reference.local(self.path), item)
             trial.feature(Trash).items.setdefault(self.path, []).append(item)
         return actual
+
+    def _has_other_names(self, trial: Trial) -> bool:
+        """Returns whether the file stays in the tree under a hard link. Its name is then not kept."""
+        inode = trial.tree[self.path].inode
+        return any(path != self.path and entry.inode == inode for path, entry in trial.tree.items())
 
 
 @dataclass(frozen=True)
