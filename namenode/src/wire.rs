@@ -11,6 +11,7 @@ mod inherited;
 mod inventory;
 mod journals;
 mod keys;
+mod page_size;
 pub(crate) mod relay;
 mod reply;
 mod sessions;
@@ -51,6 +52,7 @@ pub(crate) use inherited::{inherit, intended_path, is_nameless, spread};
 pub(crate) use inventory::{Deltas, deltas, digests, page};
 pub(crate) use journals::JournalTail;
 pub(crate) use keys::{access_keys, buckets, key_page, opened_object};
+pub(crate) use page_size::fit_page;
 pub(crate) use reply::{
     done, extents, in_force, listing, opened, refusal, renewed, reply, stated, supergroup, xattr, xattr_names,
 };

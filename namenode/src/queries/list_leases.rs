@@ -5,6 +5,7 @@ use proto::{WireError, v1};
 use types::InodeId;
 
 use super::operation::{Answer, Context, Operation};
+use crate::wire::fit_page;
 
 const PAGE: usize = 500;
 
@@ -32,6 +33,8 @@ impl Operation for ListLeases {
         let files = query::leased_files(&ctx.committed, ctx.caller, self.after, PAGE)?;
         let wire =
             |file: query::LeasedFile| v1::LeasedFile { inode: file.inode.get(), path: file.path, holder: file.holder };
-        Ok(Answer::Leases(v1::Leases { files: files.into_iter().map(wire).collect() }))
+        // Clients continue until a page is empty.
+        let (files, _) = fit_page(files.into_iter().map(wire));
+        Ok(Answer::Leases(v1::Leases { files }))
     }
 }

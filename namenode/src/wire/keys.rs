@@ -19,7 +19,7 @@ use super::fields::{condition, key, label};
 use super::{
     FEW, MAX_XATTR, Refused, block_done, inline_content, inode, layout, ownership, place, principal, wrong, xattr_name,
 };
-use super::{trash, versions};
+use super::{fit_page, trash, versions};
 use crate::datanodes::Datanodes;
 use crate::settings::Settings;
 use crate::wire::attributes::{attributes, opened_parts};
@@ -196,7 +196,12 @@ pub(crate) fn key_page(page: KeyPage, classes: &ClassTable) -> Answer {
         };
         v1::KeyItem { kind: Some(kind) }
     };
-    Answer::KeyPage(v1::KeyPage { items: page.items.into_iter().map(item).collect(), resume: page.resume })
+    let (items, is_cut) = fit_page(page.items.into_iter().map(item));
+    let resume = match items.last().and_then(|last| last.kind.as_ref()) {
+        Some(Kind::Key(v1::Key { key, .. }) | Kind::Prefix(key)) if is_cut => Some(key.clone()),
+        _ => page.resume,
+    };
+    Answer::KeyPage(v1::KeyPage { items, resume })
 }
 
 pub(crate) fn buckets(found: Vec<Bucket>, classes: &ClassTable) -> Answer {
@@ -232,7 +237,9 @@ pub(crate) fn access_keys(found: Vec<(String, FoundKey)>) -> Answer {
         let created = row.created.nanos();
         v1::AccessKey { id, principal, sealed: row.sealed, created, user, disabled, public_key, acts_for }
     };
-    Answer::AccessKeys(v1::AccessKeys { keys: found.into_iter().map(key).collect() })
+    // Clients continue until a page is empty.
+    let (keys, _) = fit_page(found.into_iter().map(key));
+    Answer::AccessKeys(v1::AccessKeys { keys })
 }
 
 pub(crate) fn source(wire: Option<v1::Source>) -> Result<Source, WireError> {

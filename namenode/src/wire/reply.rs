@@ -144,7 +144,8 @@ pub(crate) const fn supergroup(gid: Option<u32>) -> Answer {
 pub(crate) fn listing(listing: Listing, classes: &ClassTable) -> Answer {
     let entry =
         |(name, row): (Vec<u8>, row::Attributes)| v1::Entry { name, attributes: Some(attributes(&row, classes)) };
-    Answer::Listing(v1::Listing { entries: listing.entries.into_iter().map(entry).collect(), more: listing.more })
+    let (entries, is_cut) = super::fit_page(listing.entries.into_iter().map(entry));
+    Answer::Listing(v1::Listing { entries, more: listing.more || is_cut })
 }
 
 pub(crate) fn opened(opened: OpenedFile, reader: &v1::Reader, datanodes: &Datanodes) -> Answer {

@@ -9,7 +9,7 @@ use proto::{WireError, v1};
 use types::TrashId;
 
 use super::fields::trash_item;
-use super::{Answer, place};
+use super::{Answer, fit_page, place};
 use crate::settings::Settings;
 use crate::wire::attributes::attributes;
 
@@ -59,5 +59,6 @@ pub(crate) fn trash_page((items, more): (Vec<TrashItem>, bool), classes: &ClassT
         due: trashed.row.due.nanos(),
         attributes: Some(attributes(&trashed.attributes, classes)),
     };
-    Answer::TrashPage(v1::TrashPage { items: items.into_iter().map(trashed).collect(), more })
+    let (items, is_cut) = fit_page(items.into_iter().map(trashed));
+    Answer::TrashPage(v1::TrashPage { items, more: more || is_cut })
 }

@@ -5,7 +5,7 @@ use namespace::user::{UserOrder, UserRow};
 use proto::{WireError, v1};
 
 use super::fields::label;
-use super::{MAX_GROUPS, principal, wrong};
+use super::{MAX_GROUPS, fit_page, principal, wrong};
 
 type Answer = v1::reply::Result;
 
@@ -31,7 +31,9 @@ pub(crate) fn users(found: Vec<(String, UserRow)>) -> Answer {
         let principal = Some(v1::Principal { uid, gid, groups });
         v1::User { name, principal, disabled: row.disabled, created: row.created.nanos() }
     };
-    Answer::Users(v1::Users { users: found.into_iter().map(user).collect() })
+    // Clients continue until a page is empty.
+    let (users, _) = fit_page(found.into_iter().map(user));
+    Answer::Users(v1::Users { users })
 }
 
 #[cfg(test)]
