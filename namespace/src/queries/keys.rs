@@ -148,12 +148,18 @@ pub fn bucket(view: &impl View, caller: Caller<'_>, name: &str) -> Result<Bucket
 
 /// At most `limit` buckets, in the order of their names, that follow `after`.
 pub fn buckets(view: &impl View, after: &str, limit: usize) -> Result<Vec<Bucket>, ViewError> {
-    let range = key::buckets().after(key::bucket(after));
+    let mut range = key::buckets().after(key::bucket(after));
     let mut buckets = Vec::new();
-    for (key, value) in view.page(&range, limit.min(MAX_PAGE))? {
-        let row: BucketRow = codec::decode(&key, &value)?;
-        if resolve::is_attached(view, row.inode)? {
-            buckets.push(described(view, key::text_of(&key)?, row)?);
+    // An empty result ends a listing, so a page that has only buckets of removed trees is skipped.
+    while buckets.is_empty() {
+        let page = view.page(&range, limit.min(MAX_PAGE))?;
+        let Some((last, _)) = page.last() else { break };
+        range = range.after(last.clone());
+        for (key, value) in page {
+            let row: BucketRow = codec::decode(&key, &value)?;
+            if resolve::is_attached(view, row.inode)? {
+                buckets.push(described(view, key::text_of(&key)?, row)?);
+            }
         }
     }
     Ok(buckets)
