@@ -25,6 +25,9 @@ const SEQUENCES: u64 = 1024;
 /// A batch is cut at about this size, well below what the protocol allows.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_OPS: usize = 512;
+/// The most bytes of one operation. A larger one at the end of a batch could exceed a message, which ends the stream of all operations.
+const MAX_OPERATION: usize = 3_000_000;
+const _: () = assert!(BATCH_BYTES + MAX_OPERATION + (64 << 10) <= proto::MAX_MESSAGE);
 /// How long an operation waits that was answered "not now", doubled each time.
 const NOT_NOW: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
 
@@ -163,6 +166,11 @@ impl Operations {
             retries: 0,
             not_before: now,
         };
+        let size = pending.op.encoded_len();
+        if size > MAX_OPERATION {
+            let message = format!("the request has {size} bytes, and the limit is {MAX_OPERATION}");
+            return pending.finish(Err(Fault::refused(Code::TooLarge, message)));
+        }
         match scope {
             Scope::Read | Scope::Wait => self.reads.push_back(pending),
             Scope::Update => self.updates.push_back(pending),
