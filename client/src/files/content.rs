@@ -23,6 +23,8 @@ use crate::model::wire;
 
 /// How often a file is looked at again that changes its form under our hands.
 const ATTEMPTS: usize = 8;
+/// The limit of the namenode on the blocks of one commit.
+const MAX_COMMIT_BLOCKS: usize = 1024;
 
 /// A range of new content for [`Client::commit`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -144,6 +146,7 @@ impl Client {
     /// - [`Code::Denied`] if the user lacks write permission.
     /// - [`Code::LeaseHeld`] if another client has the file open for writing.
     /// - [`Code::QuotaExceeded`] or [`Code::NoDatanodes`] if there is no space for the data.
+    /// - [`Code::TooLarge`] if the data needs more than 1,024 blocks, or replaces more than 10,000 extents.
     pub async fn write_at(
         &self,
         at: impl Into<Place>,
@@ -318,6 +321,13 @@ impl Client {
                 done => return done,
             }
         }
+        let count = data.len().div_ceil(longest_block(&file));
+        if count > MAX_COMMIT_BLOCKS {
+            let message =
+                format!("an atomic write has at most {MAX_COMMIT_BLOCKS} blocks, and this one needs {count}; split it");
+            return Err(Fault::refused(Code::TooLarge, message));
+        }
+        let _reserved = self.0.spares.reserve(count).await;
         let (blocks, edits) = self.store_pieces(&file, offset, data, options).await?;
         self.commit_blocks(at, blocks, &edits, append, options).await
     }
@@ -360,7 +370,7 @@ impl Client {
         mut data: Bytes,
         options: ContentOptions,
     ) -> Result<(Vec<StoredBlock>, Vec<Edit>), Fault> {
-        let longest = usize::try_from(file.block_size.min(MAX_BLOCK).get().max(1)).unwrap_or(usize::MAX);
+        let longest = longest_block(file);
         let (mut blocks, mut edits) = (Vec::new(), Vec::new());
         let (client, mut offset) = (self.for_blocks_of(file.inode), offset);
         while !data.is_empty() {
@@ -507,6 +517,10 @@ fn extent_map(wire: v1::ExtentMap) -> Result<ExtentMap, Fault> {
     // A page that is empty and promises more would be asked for again and again.
     let more = wire.more && !data.is_empty();
     Ok(ExtentMap { attributes, data, count: wire.count, more })
+}
+
+fn longest_block(file: &Attributes) -> usize {
+    usize::try_from(file.block_size.min(MAX_BLOCK).get().max(1)).unwrap_or(usize::MAX)
 }
 
 fn broken(problem: &str) -> Fault {

@@ -403,6 +403,7 @@ pub(crate) async fn put_block(
     let expected = client.0.remembered.at(place).unwrap_or(default);
     let copies = Copies { replication: options.replication.unwrap_or(expected.replication), ..expected };
     let class = client.0.storage_class.clone().or_else(|| client.0.remembered.class_at(place));
+    let _reserved = client.0.spares.reserve(1).await;
     let block = store(&client.storing_in(class), vec![content], copies, level(client, options.durability)).await?;
     let put = v1::PutBlocks {
         destination: Some(wire::destination(place, options)),

@@ -78,7 +78,7 @@ impl Drop for AllocatedBlock {
 
 impl Spares {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
+        self.state.lock()
     }
 
     /// A block for a file that wants these copies, on none of the nodes in `exclude`.
@@ -197,7 +197,7 @@ pub(super) async fn allocate_one(client: &Client, exclude: &[NodeId]) -> Result<
 }
 
 /// Asks for blocks. A leader that has just begun may not have heard of the datanodes yet.
-async fn allocate(client: &Client, count: usize, copies: Copies, exclude: &[NodeId]) -> Result<Vec<Spare>, Fault> {
+async fn allocate(client: &Client, mut count: usize, copies: Copies, exclude: &[NodeId]) -> Result<Vec<Spare>, Fault> {
     let deadline = Instant::now() + TARGETS_WITHIN;
     let mut exclude = wire::excluded(exclude.iter().copied());
     loop {
@@ -207,6 +207,8 @@ async fn allocate(client: &Client, count: usize, copies: Copies, exclude: &[Node
                 exclude.clear();
                 tokio::time::sleep(NO_TARGETS).await;
             }
+            // The session has no room for a batch, but may have room for the block that is needed.
+            Err(fault) if fault.code() == Code::TooLarge && count > 1 => count = 1,
             answer => return answer,
         }
     }
