@@ -127,7 +127,7 @@ impl Call {
                 Err(error)
                     if matches!(
                         error.code(),
-                        Code::NotFound | Code::NotDirectory | Code::Denied | Code::SymbolicLink
+                        Code::NotFound | Code::NotDirectory | Code::Denied | Code::SymbolicLink | Code::NameTooLong
                     ) => {}
                 Err(error) => return Err(error.into()),
             }
