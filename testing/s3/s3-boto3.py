@@ -824,6 +824,33 @@ def pages_of_other_origins_are_let_in_by_rules():
     s3.delete_object(Bucket=BUCKET, Key=key)
 
 
+def documents_have_limits() -> None:
+    s3.put_object(Bucket=BUCKET, Key="limits", Metadata={"k": "v" * 2047})
+    refused(400, "MetadataTooLarge", s3.put_object, Bucket=BUCKET, Key="limits", Metadata={"k": "v" * 2048})
+
+    rule = {"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}
+    s3.put_bucket_cors(Bucket=BUCKET, CORSConfiguration={"CORSRules": [rule] * 100})
+    refused(400, "MalformedXML", s3.put_bucket_cors, Bucket=BUCKET, CORSConfiguration={"CORSRules": [rule] * 101})
+    long_rule = {**rule, "AllowedOrigins": ["x" * 700]}
+    refused(400, "InvalidRequest", s3.put_bucket_cors, Bucket=BUCKET, CORSConfiguration={"CORSRules": [long_rule] * 100})
+    assert len(s3.get_bucket_cors(Bucket=BUCKET)["CORSRules"]) == 100
+    s3.delete_bucket_cors(Bucket=BUCKET)
+
+    statement = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{BUCKET}/none"}
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+    s3.put_bucket_policy(Bucket=BUCKET, Policy=policy.ljust(20 << 10))
+    refused(400, "MalformedPolicy", s3.put_bucket_policy, Bucket=BUCKET, Policy=policy.ljust((20 << 10) + 1))
+    s3.delete_bucket_policy(Bucket=BUCKET)
+
+    # The longest request that the other limits allow.
+    longest = [{"Key": "/".join([f"{at:0204}"] * 5)} for at in range(1000)]
+    assert len(s3.delete_objects(Bucket=BUCKET, Delete={"Objects": longest})["Deleted"]) == 1000
+    refused(400, "MaxMessageLengthExceeded", s3.delete_objects, Bucket=BUCKET, Delete={"Objects": [{"Key": "k" * (2 << 20)}]})
+    upload = begin("limits")
+    refused(400, "MaxMessageLengthExceeded", finish, "limits", upload, [{"PartNumber": 1, "ETag": "e" * (2 << 20)}])
+    s3.abort_multipart_upload(Bucket=BUCKET, Key="limits", UploadId=upload)
+
+
 def what_is_not_there_says_so():
     refused(501, "NotImplemented", s3.put_object, Bucket=BUCKET, Key="k", Body=b"1", ServerSideEncryption="AES256")
     refused(501, "NotImplemented", s3.put_bucket_website, Bucket=BUCKET, WebsiteConfiguration={"IndexDocument": {"Suffix": "index.html"}})
@@ -848,7 +875,7 @@ CLAIMS = [buckets_are_made_and_found, objects_come_back_as_they_were_put, ranges
           a_wrong_secret_opens_nothing, urls_and_forms_are_signed_in_both_ways, an_empty_object_disturbs_no_other,
           presigned_query_carries_headers, policy_can_require_conditional_writes, forms_have_a_signature_age,
           policies_decide_before_mode_bits,
-          pages_of_other_origins_are_let_in_by_rules, what_is_not_there_says_so, a_bucket_goes_when_it_is_empty]
+          pages_of_other_origins_are_let_in_by_rules, documents_have_limits, what_is_not_there_says_so, a_bucket_goes_when_it_is_empty]
 
 if __name__ == "__main__":
     claims.run(CLAIMS)

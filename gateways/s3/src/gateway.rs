@@ -27,14 +27,13 @@ use crate::http::lenient::Lenient;
 use crate::http::metrics::Metrics;
 use crate::http::preflight::Preflight;
 use crate::http::server::Server;
+use crate::protocol::document;
 use crate::self_check;
 use crate::service::OperationContext;
 use crate::settings::Settings;
 
 /// Everybody may make a bucket, and remove only one's own.
 const ROOT_MODE: u32 = 0o1777;
-/// Of a request's XML.
-const MAX_XML: usize = 2 << 20;
 /// A signed chunk is held until its signature is verified.
 const MAX_CHUNK: usize = 16 << 20;
 
@@ -151,7 +150,7 @@ async fn make_root(client: &Client, root: &str) -> Result<Path, Error> {
 
 fn service(context: OperationContext, access: Access, settings: &Settings) -> Result<S3ServiceBuilder, Error> {
     let mut config = S3Config::default();
-    config.xml_max_body_size = MAX_XML;
+    config.xml_max_body_size = document::MAX_LENGTH;
     config.aws_chunked_stream_max_chunk_size = MAX_CHUNK;
     // `Lenient` passes bodies on without reading them, and the limits of their operations apply then.
     config.custom_route_max_body_size = None;

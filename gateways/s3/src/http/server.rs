@@ -176,6 +176,7 @@ impl Server {
             Ok(expected) => expected,
             Err(error) => return Ok(respond(error)),
         };
+        let is_too_long = document::is_too_long(&head.method, query, &head.headers);
         let looks = head.method == Method::HEAD;
         let boundary = form::boundary(&head.method, &head.headers);
         let is_form = boundary.is_some();
@@ -193,6 +194,11 @@ impl Server {
         };
         let body = event_hold::scan_document(&mut head, body);
         let mut response = self.service.call(Request::from_parts(head, body)).await?;
+        // The library reports its own limit as an internal error, which clients retry.
+        if is_too_long && response.status() == StatusCode::INTERNAL_SERVER_ERROR {
+            let message = format!("The document in the request is longer than {} bytes.", document::MAX_LENGTH);
+            return Ok(respond(S3Error::with_message(S3ErrorCode::MaxMessageLengthExceeded, message)));
+        }
         xml::replace(&mut response);
         if is_form {
             form::correct_refusal(&mut response);

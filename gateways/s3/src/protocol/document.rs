@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Method};
 use hyper::body::{Body, Frame, SizeHint};
 use nonpoison::Mutex;
@@ -36,6 +37,8 @@ const DOCUMENTS: [&str; 18] = [
     "versioning",
 ];
 const MD5: &str = "content-md5";
+/// The most bytes of a document.
+pub(crate) const MAX_LENGTH: usize = 2 << 20;
 
 /// Whether anything came with a document that it can be held against.
 pub(crate) fn has_digest(headers: &HeaderMap) -> bool {
@@ -44,11 +47,20 @@ pub(crate) fn has_digest(headers: &HeaderMap) -> bool {
 
 /// What the body of a request is held against, if it is a document with a digest.
 pub(crate) fn expected(method: &Method, query: Option<&str>, headers: &HeaderMap) -> S3Result<Option<Expected>> {
-    let pairs = query.unwrap_or_default().split('&').map(|pair| pair.split('=').next().unwrap_or_default());
-    let is_document =
-        matches!(*method, Method::PUT | Method::POST) && pairs.into_iter().any(|name| DOCUMENTS.contains(&name));
+    let is_document = matches!(*method, Method::PUT | Method::POST) && has_parameter(query, &DOCUMENTS);
     let framed = headers.get("x-amz-content-sha256").is_some_and(|value| value.as_bytes().starts_with(b"STREAMING-"));
     if is_document && !framed && has_digest(headers) { Expected::of_headers(headers).map(Some) } else { Ok(None) }
+}
+
+/// Returns whether a request declares a document that is longer than [`MAX_LENGTH`].
+pub(crate) fn is_too_long(method: &Method, query: Option<&str>, headers: &HeaderMap) -> bool {
+    let length = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
+    length.is_some_and(|length| length > MAX_LENGTH)
+        && (has_parameter(query, &DOCUMENTS) || *method == Method::POST && has_parameter(query, &["uploadId"]))
+}
+
+fn has_parameter(query: Option<&str>, names: &[&str]) -> bool {
+    query.unwrap_or_default().split('&').any(|pair| names.contains(&pair.split('=').next().unwrap_or_default()))
 }
 
 /// Where it is said that a document is not what was meant.
