@@ -49,6 +49,7 @@ step "interface thrasher" scripts/isolate.sh testing/interfaces/run.sh --seed "$
 step "simulation" cargo run "${sim[@]}" -- --seeds "$first_seed..$((first_seed + 3 * seconds))"
 step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" cluster what_clients_see
 step "deferred changes" search "ASHLAR_DEFERRED_HISTORIES=$seconds" cluster deferred_changes_have_the_results
+step "large limits" cargo test "${workspace[@]}" --test limits -- --ignored
 step "mount against a local disk" search "ASHLAR_DIFFERENTIAL_SECONDS=$((seconds / 6))" mount differential::
 for mode in close fsync; do
     step "fsx, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode "ASHLAR_FSX_SECONDS=$((seconds / 6))" testing/mount/fsx.sh

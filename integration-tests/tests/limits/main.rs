@@ -1,0 +1,11 @@
+//! Operations that cross an internal limit with its real value. `docs/robustness/limits.md` lists the limits and their tests.
+
+mod blocks;
+mod extents;
+mod large_directory;
+mod listings;
+mod mount;
+mod refusals;
+mod split_commits;
+mod support;
+mod webhdfs;
