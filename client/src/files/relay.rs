@@ -19,6 +19,9 @@ use crate::model::options::{AppendOptions, ContentOptions, CreateOptions};
 use crate::model::place::Place;
 use crate::model::wire;
 
+/// The number that stands for any grant under which nothing has been written.
+const UNWRITTEN: u64 = 0;
+
 /// The identity of a call that a gateway has received, which is the same in each attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CallId {
@@ -174,6 +177,13 @@ impl Relay {
     /// Under any other grant its changes fail with [`Code::LeaseLost`], even if the lease belongs to a writer of the same name.
     pub fn granted_writer(&self, name: &str, inode: InodeId, number: u64) -> NamedWriter {
         self.writer_with(name, Some(v1::GrantRef { inode: inode.get(), number }))
+    }
+
+    /// Returns a writer for a stream that does not know its grant, because it has written nothing.
+    ///
+    /// Its changes fail with [`Code::LeaseLost`] once any stream has written under the present grant.
+    pub fn unwritten_writer(&self, name: &str, inode: InodeId) -> NamedWriter {
+        NamedWriter { grant: None, ..self.granted_writer(name, inode, UNWRITTEN) }
     }
 
     fn writer_with(&self, name: &str, grant: Option<v1::GrantRef>) -> NamedWriter {

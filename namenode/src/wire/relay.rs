@@ -5,14 +5,14 @@ use namespace::command::{Command, RecordCall};
 use namespace::query::WrittenFile;
 use namespace::relay::{CallId, LeaseGrant, Relay};
 use proto::{WireError, v1};
-use types::{InodeId, Timestamp};
+use types::{ClusterLevel, InodeId, Timestamp};
 
 use super::attributes::attributes;
 use super::fields::wrong;
 use crate::MAX_LABEL;
 
 /// Reads the relay of a command.
-pub(crate) fn relay(wire: v1::Relay, command: &Command) -> Result<Relay, WireError> {
+pub(crate) fn relay(wire: v1::Relay, command: &Command, level: ClusterLevel) -> Result<Relay, WireError> {
     let takes_writer = matches!(
         command,
         Command::Create(_)
@@ -25,7 +25,9 @@ pub(crate) fn relay(wire: v1::Relay, command: &Command) -> Result<Relay, WireErr
         return Err(wrong("Relay.writer", "is not allowed for this operation"));
     }
     let call = wire.call.map(|call| call_id(Some(call))).transpose()?;
-    let grant = wire.grant.map(|grant| (InodeId::new(grant.inode), grant.number));
+    // Below that level no lease has a grant, so each one counts as unwritten.
+    let grant = wire.grant.filter(|grant| grant.number != LeaseGrant::UNWRITTEN || level >= LeaseGrant::SINCE);
+    let grant = grant.map(|grant| (InodeId::new(grant.inode), grant.number));
     Ok(Relay { writer: wire.writer.map(writer_name).transpose()?, call, grant })
 }
 

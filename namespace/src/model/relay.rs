@@ -43,6 +43,8 @@ pub struct LeaseGrant {
 }
 
 impl LeaseGrant {
+    /// The number that stands for any grant under which nothing has been written. No grant has it.
+    pub const UNWRITTEN: u64 = 0;
     pub const SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 

@@ -8,7 +8,8 @@
 
 use types::{InodeId, SessionId};
 
-use crate::model::{Error, LeaseRow, Outcome, Rows, View, ViewError, codec, key};
+use crate::model::{Error, LeaseGrant, LeaseRow, Outcome, Rows, View, ViewError, codec, key};
+use crate::rules::home::InodeLocation;
 use crate::rules::sessions;
 use crate::rules::transaction::Transaction;
 
@@ -26,10 +27,16 @@ pub(crate) fn act_as<V: View>(txn: &mut Transaction<'_, V>, name: &str) -> Resul
 
 /// Refuses unless a file is under the grant of this number (invariant 4).
 pub(crate) fn check_grant(view: &impl View, (inode, number): (InodeId, u64)) -> Outcome<()> {
-    match view.lease(inode)?.and_then(|lease| lease.grant) {
-        Some(grant) if grant.number == number => Ok(()),
-        _ => Err(Error::LeaseLost { inode }.into()),
-    }
+    let Some(lease) = view.lease(inode)? else { return Err(Error::LeaseLost { inode }.into()) };
+    let matches = match lease.grant {
+        Some(grant) if number == LeaseGrant::UNWRITTEN => {
+            let (_, row) = InodeLocation::need(view, inode)?;
+            lease.is_relayed.is_none() && row.need_file()?.length == grant.start
+        }
+        Some(grant) => grant.number == number,
+        None => number == LeaseGrant::UNWRITTEN,
+    };
+    if matches { Ok(()) } else { Err(Error::LeaseLost { inode }.into()) }
 }
 
 /// Opens and removes the sessions of writers according to the leases that a command has written (invariant 1).

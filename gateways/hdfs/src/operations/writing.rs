@@ -204,16 +204,14 @@ impl Call {
 
     pub(crate) async fn complete(&self, request: CompleteRequest) -> Result<BoolResponse> {
         let inode = self.inode(&request.path, request.id).await?;
-        let writer = self.writer_in(&request.writer, pool_of(inode, request.last.as_ref()));
+        let writer = match &request.last {
+            Some(last) => self.writer_in(&request.writer, pool_of(inode, Some(last))),
+            None => self.relay.unwritten_writer(&request.writer, inode),
+        };
         let about_path = |error: client::Error| error.about(&request.path);
-        if request.last.is_none()
-            && let Ok(granted) = writer.file_and_grant(inode, false).await
-        {
-            check_unwritten(&request.path, &granted)?;
-            // The cluster learns of a stream with its first packet. A client that has failed calls this without its block.
-            if granted.1.is_some_and(|grant| self.state.streams.has_grant(inode, grant.number)) {
-                return Err(written_by_another_stream(&request.path));
-            }
+        // The cluster learns of a stream only with its first packet.
+        if request.last.is_none() && self.state.streams.has(inode) {
+            self.check_no_stream(&request.path, &writer, inode).await?;
         }
         let lost = match writer.close(inode).await {
             Ok(file) => {
@@ -222,6 +220,9 @@ impl Call {
             Err(error) if error.code() == Code::LeaseLost => about_path(error),
             Err(error) => return Err(about_path(error).into()),
         };
+        if request.last.is_none() {
+            self.check_no_stream(&request.path, &writer, inode).await?;
+        }
         if writer.file(inode, false).await.is_ok() {
             // A stream has not returned the lease. The client repeats the call.
             let _turn = self.state.streams.take_over(inode, None).await;
@@ -232,6 +233,15 @@ impl Call {
         let file = self.client().stat(inode).await.map_err(about_path)?;
         let is_done = !file.writing && check_end(&request.path, &file, request.last.as_ref()).is_ok();
         if is_done { Ok(BoolResponse { result: true }) } else { Err(lost.into()) }
+    }
+
+    /// Refuses to close a file without a block while another stream writes it. A client does that after its own stream has failed.
+    async fn check_no_stream(&self, path: &str, writer: &NamedWriter, inode: InodeId) -> Result<()> {
+        let Ok(granted) = writer.file_and_grant(inode, false).await else { return Ok(()) };
+        if granted.1.is_some_and(|grant| self.state.streams.has_grant(inode, grant.number)) {
+            return Err(written_by_another_stream(path));
+        }
+        check_unwritten(path, &granted)
     }
 
     pub(crate) async fn renew_lease(&self, writer: TextMessage) -> Result<Empty> {

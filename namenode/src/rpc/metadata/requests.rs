@@ -245,8 +245,9 @@ impl Client {
                 self.identity.requester.check_command(&command)?;
                 let session = self.needed_session()?;
                 let principal = Principal::clone(self.needed(principal.as_ref())?);
-                let relay = relay.map(|relay| wire::relay::relay(relay, &command)).transpose()?;
-                if relay.as_ref().is_some_and(|relay| relay.since() > self.service.state.progress.level.get()) {
+                let level = self.service.state.progress.level.get();
+                let relay = relay.map(|relay| wire::relay::relay(relay, &command, level)).transpose()?;
+                if relay.as_ref().is_some_and(|relay| relay.since() > level) {
                     return Err(refused(Code::NotSupported, NOT_FINALIZED));
                 }
                 if let Some(writer) = relay.as_ref().and_then(|relay| relay.writer.as_ref()) {
@@ -256,7 +257,6 @@ impl Client {
                     return Err(refused(Code::InvalidArgument, "an update needs a sequence number"));
                 }
                 // Here and not with the proposal, which the other operations of the batch are in, too.
-                let level = self.service.state.progress.level.get();
                 if command.since() > level {
                     drop_hints(&mut command);
                     if command.since() > level {

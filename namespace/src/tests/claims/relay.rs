@@ -226,6 +226,27 @@ fn earlier_grant_of_the_same_writer_is_fenced() {
 }
 
 #[test]
+fn stream_without_a_block_closes_only_an_unwritten_file() {
+    let mut gateways = Gateways::new();
+    gateways.cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
+    for (path, has_stream) in [("/unwritten", false), ("/streamed", true)] {
+        gateways.as_writer(0, "w", create(Some(to(path)), &[])).expect("created");
+        let inode = gateways.cluster.stat(path).inode;
+        if has_stream {
+            gateways.as_writer(1, "w", TakeLease { inode }).expect("taken");
+            gateways.send(1, None, complete(inode, None, None)).expect("returned");
+        }
+        let relay = Relay {
+            writer: Some("w".to_owned()),
+            call: None,
+            grant: Some((inode, crate::model::LeaseGrant::UNWRITTEN)),
+        };
+        assert_eq!(gateways.send(0, Some(relay), complete(inode, None, None)).is_err(), has_stream);
+        assert_eq!(gateways.cluster.stat(path).writing, has_stream);
+    }
+}
+
+#[test]
 fn lease_has_no_grant_below_level_4() {
     let mut gateways = Gateways::new();
     gateways.cluster.run(SetLevel { level: ClusterLevel::new(3) }).expect("raised");
