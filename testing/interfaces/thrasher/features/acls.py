@@ -37,8 +37,6 @@ def describe(acls: dict[str, bytes]) -> str:
 class Grant(Operation):
     method = "grant"
     weight = 3
-    # setfacl(1) makes no call if the entry is already there.
-    may_do_nothing = True
     path: str
     grantee: str
     permissions: str

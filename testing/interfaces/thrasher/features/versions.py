@@ -46,7 +46,7 @@ class Versions(Feature):
         # The files that may be immutable: those of S3, and all from before versioning.
         self.inodes: set[int] = set()
         self.older_inodes: set[int] = set()
-        # A mount keeps its handle for some seconds after `close`, and S3 refuses a file that is open for writing.
+        # A mount keeps its handle after `close` until the data is stored, and S3 refuses a file that is open for writing.
         self.written_in_place: set[int] = set()
         # The keys and contents that S3 has replaced or deleted.
         self.noncurrent: list[tuple[str, bytes]] = []
@@ -81,8 +81,10 @@ class Versions(Feature):
     def record(self, step: Step, result: Result, before: Tree) -> None:
         tree = self.trial.tree
         if step.interface == "s3":
+            # A file of another interface stays one when S3 renames it.
+            foreign = {entry.inode for path, entry in before.items() if path not in self.objects}
             for path in step.operation.changes():
-                self._record_request(path, before)
+                self._record_request(path, before, foreign if step.operation.method == "move" else set())
             return
         if not self.trial.client(step).dialect.replaces_files:
             self.written_in_place |= {entry.inode for path, entry in tree.items() if any(overlap(path, other) for other in step.operation.changes())}
@@ -93,14 +95,14 @@ class Versions(Feature):
             if not self.is_enabled and any(overlap(path, other) for other in step.operation.paths()):
                 del self.objects[path]
 
-    def _record_request(self, path: str, before: Tree) -> None:
+    def _record_request(self, path: str, before: Tree, foreign: set[int]) -> None:
         tree = self.trial.tree
         if path in tree and path in before and tree[path].inode == before[path].inode:
             return
         self.objects.pop(path, None)
         if self.is_enabled and (old := content_at(before, path)) is not None:
             self.noncurrent.append((path, old))
-        if content_at(tree, path) is not None:
+        if content_at(tree, path) is not None and tree[path].inode not in foreign:
             self.protect(path)
 
     def protect(self, path: str) -> None:

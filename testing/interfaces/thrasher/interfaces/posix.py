@@ -165,3 +165,5 @@ class Posix(Interface):
         if done.returncode != 0:
             message = os.fsdecode(done.stderr).strip()
             raise OSError(next((code for code in errno.errorcode if message.endswith(os.strerror(code))), errno.EINVAL), message)
+        # setfacl(1) makes no call if the entry is already there, and then accepts any user. chmod(2) needs the same right.
+        self.chmod(path, os.stat(self.absolute(path)).st_mode)
