@@ -83,9 +83,9 @@ def check_confined(before: Tree, after: Tree, paths: Iterable[str], scope: tuple
             raise Violation(Check.CONSERVATION, f"{path!r} was {before.get(path, 'missing')}, and is {after.get(path, 'missing')}")
 
 
-def check_survivors(after: Tree, survivors: dict[str, bytes]) -> None:
-    """Checks that the content of these files exists under some name."""
-    contents = {entry.content for entry in after.values()}
+def check_survivors(after: Tree, survivors: dict[str, bytes], growing: set[str]) -> None:
+    """Checks that the content of these files exists under some name. That of a growing file may have more bytes at its end."""
+    contents = {entry.content for entry in after.values() if entry.content is not None}
     for path, content in survivors.items():
-        if content not in contents:
+        if content not in contents and not (path in growing and any(other.startswith(content) for other in contents)):
             raise Violation(Check.CONSERVATION, f"the content of {path!r} exists nowhere")

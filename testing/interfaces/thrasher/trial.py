@@ -171,7 +171,8 @@ class Trial(ExitStack):
             is_one_file = not operation.is_ambiguous(before, client) and not any(is_directory(before, path) for path in operation.paths())
             scope = () if is_one_file and result.error.errno in DENIED else operation.scope(before, client)
             check_confined(before, actual, differing_paths(actual, expected), scope)
-            check_survivors(actual, operation.survivors(before, client))
+            growing = {path for feature in self.features for path in feature.growing_paths(before)}
+            check_survivors(actual, operation.survivors(before, client), growing)
             raise Diverged
         check_equal_trees(actual, expected)
         if result.error and result.error.errno in client.dialect.keeps_data_after:

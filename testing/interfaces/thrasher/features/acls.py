@@ -37,6 +37,8 @@ def describe(acls: dict[str, bytes]) -> str:
 class Grant(Operation):
     method = "grant"
     weight = 3
+    # `fs setfacl` makes no change if the entry is already there, and then accepts any user.
+    may_do_nothing = True
     path: str
     grantee: str
     permissions: str

@@ -41,6 +41,10 @@ class Feature:
         """Returns whether the feature is a documented reason for the failure of a writer that this step has opened."""
         return False
 
+    def growing_paths(self, tree: Tree) -> list[str]:
+        """Returns the files of a tree to which an open writer may add bytes at any time."""
+        return []
+
     def open_paths(self) -> list[str]:
         """Returns the paths of open files, which later steps prefer."""
         return []

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from ..checks import Check, Result, Violation, check_verdict
 from ..dice import Dice, content
 from ..interfaces.base import Interface, Visibility, Writer
+from ..operations.content import can_append
 from ..steps import Operation, Step, has_wildcards
 from ..tree import Tree, content_at, is_directory, is_within, overlap, parent
 from ..trial import Diverged, Trial, attempt
@@ -103,6 +104,9 @@ class OpenAppender(OpenWriter):
     """Opens a file for appending, and writes the first bytes."""
 
     method = "open_appender"
+
+    def applies(self, trial: Trial, client: Interface) -> bool:
+        return super().applies(trial, client) and can_append(trial, client, self, self.path)
 
     def call(self, client: Interface) -> Writer:
         return client.open_appender(self.path)
@@ -220,6 +224,9 @@ class Writers(Feature):
 
     def open_paths(self) -> list[str]:
         return [file.path for file in self.files.values()]
+
+    def growing_paths(self, tree: Tree) -> list[str]:
+        return [name for file in self.files.values() if file.writer.visibility == Visibility.EVENTUALLY for name in file.names(tree)]
 
     def follows_inodes(self) -> bool:
         return bool(self.files)

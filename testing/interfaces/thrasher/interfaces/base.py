@@ -32,6 +32,8 @@ class Dialect:
     creates_parents: tuple[str, ...] = ()
     # No write goes beyond the end of a file.
     has_fixed_sizes: bool = False
+    # An append to a short file needs read permission too.
+    reads_before_appending: bool = False
     # `truncate` can also extend a file.
     extends_files: bool = True
     # A directory as the target of a move or a copy receives the source, as with mv(1).

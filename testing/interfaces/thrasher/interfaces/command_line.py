@@ -26,7 +26,7 @@ def command_error(output: str) -> OSError:
 
 
 class CommandLine(Interface):
-    dialect = Dialect(enters_directories=True, expands_patterns=True)
+    dialect = Dialect(enters_directories=True, expands_patterns=True, reads_before_appending=True)
 
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)

@@ -24,7 +24,12 @@ def translated_errors() -> Iterator[None]:
 
 class Python(Interface):
     dialect = Dialect(
-        creates_parents=("write", "move", "copy"), enters_directories=True, expands_patterns=True, writes_behind_links=True, preserves_links=False
+        creates_parents=("write", "move", "copy"),
+        enters_directories=True,
+        expands_patterns=True,
+        writes_behind_links=True,
+        preserves_links=False,
+        reads_before_appending=True,
     )
 
     def __init__(self, world: World, root: str, user: User) -> None:

@@ -21,7 +21,7 @@ def read_body(response: HTTPResponse, size: int = -1) -> bytes:
 
 
 class WebHdfs(Interface):
-    dialect = replace(Hdfs.dialect, writes_atomically=True, creates_parents=("write", "mkdir"), extends_files=False)
+    dialect = replace(Hdfs.dialect, writes_atomically=True, creates_parents=("write", "mkdir"), extends_files=False, reads_before_appending=True)
 
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)

@@ -8,7 +8,18 @@ from ..dice import Dice, content
 from ..interfaces.base import Interface
 from ..steps import Operation, Step
 from ..tree import Tree, content_at
-from ..trial import Trial
+from ..trial import Trial, attempt
+
+# The longest file that an append may have to read.
+SHORT_FILE = 64 << 10
+
+
+def can_append(trial: Trial, client: Interface, operation: Operation, path: str) -> bool:
+    """Returns False if the interface refuses an append that Linux allows, because the user cannot read the file."""
+    if not client.dialect.reads_before_appending or not 0 < len(content_at(trial.tree, path) or b"") <= SHORT_FILE:
+        return True
+    model = trial.model(Step(client.user.name, "mount", operation))
+    return attempt(lambda: model.read(path)).error is None or attempt(lambda: model.open_appender(path).close()).error is not None
 
 
 @dataclass(frozen=True)
@@ -89,6 +100,9 @@ class Append(Edit):
     @classmethod
     def draw(cls, dice: Dice) -> Step | None:
         return dice.step(cls(dice.file(), dice.size(), dice.fill()))
+
+    def applies(self, trial: Trial, client: Interface) -> bool:
+        return super().applies(trial, client) and can_append(trial, client, self, self.path)
 
     def call(self, client: Interface) -> None:
         client.append(self.path, content(self.fill, self.size))
