@@ -15,6 +15,9 @@ def released_program() -> str:
 
 
 class ReleasedCommandLine(CommandLine):
+    # Version 0.3.0 leaves a file to the recovery if its append exceeds a quota, and other writers are refused until that ends.
+    dialect = replace(CommandLine.dialect, faulty_errors=(errno.EDQUOT,))
+
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)
         self.program = released_program()
