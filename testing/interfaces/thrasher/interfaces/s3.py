@@ -81,10 +81,15 @@ class S3(Interface):
         # Only the last part may be small, so each write replaces the one part.
         def write(data: bytes) -> None:
             content.extend(data)
+            part.pop("ETag", None)
             part["ETag"] = self.request("upload_part", **upload, PartNumber=1, Body=bytes(content))["ETag"]
 
         def close() -> None:
-            self.request("complete_multipart_upload", **upload, MultipartUpload={"Parts": [part]})
+            if "ETag" in part:
+                self.request("complete_multipart_upload", **upload, MultipartUpload={"Parts": [part]})
+            else:
+                # The last write has failed.
+                self.request("abort_multipart_upload", **upload)
 
         return Writer(Visibility.AT_CLOSE, write, close)
 
