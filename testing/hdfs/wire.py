@@ -2,6 +2,7 @@
 
 import io
 import os
+import signal
 import socket
 import struct
 import zlib
@@ -50,6 +51,27 @@ def read_message(stream: BinaryIO) -> Fields:
     return decode(stream.read(read_varint(stream)))
 
 
+def frame(content: bytes) -> bytes:
+    return struct.pack(">I", len(content)) + content
+
+
+def greeting(client: bytes, user: str) -> bytes:
+    # The number of this call is -3, in zigzag encoding.
+    return b"hrpc\x09\x00\x00" + frame(delimited({3: 5, 4: client}) + delimited({2: {1: user}}))
+
+
+def call_frame(client: bytes, method: str, parameter: Fields | bytes) -> bytes:
+    return frame(delimited({3: 0, 4: client}) + delimited({1: method, 2: "org.apache.hadoop.hdfs.protocol.ClientProtocol"}) + delimited(parameter))
+
+
+def read_reply(stream: BinaryIO) -> Fields:
+    stream.read(4)
+    header = read_message(stream)
+    if header[2] != SUCCESS:
+        raise RuntimeError(header[4].decode())
+    return read_message(stream)
+
+
 class WireClient:
     """Sends single messages. Subclasses add methods whose names begin with `claim_`."""
 
@@ -62,19 +84,12 @@ class WireClient:
     def connect(self, gateway: str) -> socket.socket:
         return socket.create_connection(("127.0.0.1", self.cluster.ports[gateway]), timeout=60)
 
-    def call(self, method: str, parameter: Fields, gateway: str = "hd1", client: bytes | None = None, user: str = "root") -> Fields:
+    def call(self, method: str, parameter: Fields | bytes, gateway: str = "hd1", client: bytes | None = None, user: str = "root") -> Fields:
         """Makes the first call of a client, and raises an exception with the name of its class."""
         identity = client or os.urandom(16)
-        # The numbers of calls are in zigzag encoding: -3 for the context, and 0.
-        context = delimited({3: 5, 4: identity}) + delimited({2: {1: user}})
-        request = delimited({3: 0, 4: identity}) + delimited({1: method, 2: "org.apache.hadoop.hdfs.protocol.ClientProtocol"}) + delimited(parameter)
         with self.connect(gateway) as connection, connection.makefile("rb") as stream:
-            connection.sendall(b"hrpc\x09\x00\x00" + b"".join(struct.pack(">I", len(frame)) + frame for frame in (context, request)))
-            stream.read(4)
-            header = read_message(stream)
-            if header[2] != SUCCESS:
-                raise RuntimeError(header[4].decode())
-            return read_message(stream)
+            connection.sendall(greeting(identity, user) + call_frame(identity, method, parameter))
+            return read_reply(stream)
 
     def create(self, path: str, writer: str, gateway: str = "hd1", client: bytes | None = None) -> int:
         return int(decode(self.call("create", {1: path, 2: {1: 0o644}, 3: writer, 4: 1, 5: 1, 6: 1, 7: 1 << 20}, gateway, client)[1])[13])
@@ -103,6 +118,33 @@ class WireClaims(WireClient):
         assert [self.call("rename", {1: "/once", 2: "/moved"}, gateway, mover)[1] for gateway in ("hd1", "hd2")] == [1, 1]
         assert self.call("rename", {1: "/once", 2: "/moved"})[1] == 0
         assert [self.call("complete", {1: "/moved/a", 2: "writer"}, gateway)[1] for gateway in ("hd2", "hd1")] == [1, 1]
+
+    def claim_call_ends_with_its_connection(self) -> None:
+        namenode = self.cluster.processes["nn1"]
+        client = os.urandom(16)
+        with self.connect("hd1") as connection, connection.makefile("rb") as stream:
+            connection.sendall(greeting(client, "root") + call_frame(client, "getFileInfo", {1: "/"}))
+            read_reply(stream)
+            namenode.send_signal(signal.SIGSTOP)
+            try:
+                os.waitpid(namenode.pid, os.WUNTRACED)
+                connection.sendall(call_frame(client, "delete", {1: "/missing", 2: 0}))
+                connection.shutdown(socket.SHUT_WR)
+                assert not stream.read(), "the call waited for the namenode until its timeout"
+            finally:
+                namenode.send_signal(signal.SIGCONT)
+
+    def claim_batched_listing_has_at_most_100_paths(self) -> None:
+        def request(count: int) -> bytes:
+            return encode({1: "/missing"}) * count + encode({2: b"", 3: 0})
+
+        assert self.call("getBatchedListing", request(100))
+        try:
+            self.call("getBatchedListing", request(101))
+        except RuntimeError as error:
+            assert str(error).endswith("IllegalArgumentException"), error
+        else:
+            raise AssertionError("101 paths were listed")
 
     def claim_only_intact_packets_within_their_block_are_stored(self) -> None:
         def packet(offset: int, checksum: int) -> bytes:

@@ -68,7 +68,8 @@ async fn serve_calls(
             frame = reader.next(frames::rpc_call), if is_open && calls.len() < CONCURRENT_CALLS => match frame? {
                 Some((header, _)) if header.call == PING => {}
                 Some((header, rest)) => drop(calls.spawn(answer(state.clone(), endpoints, login.clone(), header, rest))),
-                None => is_open = false,
+                // Cancels the calls of a client that is gone. One that waits out an outage could otherwise undo the work of its successor.
+                None => return Ok(()),
             },
             () = state.stop.cancelled(), if is_open => is_open = false,
             () = tokio::time::sleep(state.settings().idle_timeout), if calls.is_empty() => is_open = false,
