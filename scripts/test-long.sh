@@ -56,7 +56,7 @@ for mode in close fsync; do
     step "programs, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode ASHLAR_LONG=1 testing/mount/mount-programs.sh
     step "PostgreSQL, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode scripts/isolate.sh testing/mount/postgres-faults.py --seconds $((seconds / 6))
 done
-for suite in reference comparison mapreduce spark hbase; do
+for suite in reference comparison corrupt_files mapreduce spark hbase; do
     step "hdfs, $suite" scripts/isolate.sh testing/hdfs/run.sh $suite
 done
 for suite in mount/fsx.sh mount/mount-programs.sh s3/s3-clients.sh s3/s3-matrix.sh "hdfs/run.sh contract"; do

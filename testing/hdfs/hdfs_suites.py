@@ -15,7 +15,8 @@ from block_tokens import TokenClaims
 from clients import Claims
 from hadoop import TOOLS, Hadoop, HdfsCluster, real_hdfs
 from ports import reserve_ports
-from wire import WireClaims
+from stores import wait_until
+from wire import WireClaims, WireClient
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 
@@ -50,6 +51,28 @@ def faults(ashlar: str, scratch: Path) -> None:
         hadoop = Hadoop(scratch / "hadoop", cluster.properties())
         hadoop.compile("FaultTests")
         cluster.serve_controls(hadoop.command("-XX:TieredStopAtLevel=1", "org.junit.runner.JUnitCore", "FaultTests"))
+
+
+def corrupt_files(ashlar: str, scratch: Path) -> None:
+    """The listing of lost files ends after about 10,000, and `admin fsck` has all."""
+    count = 13_000
+    (scratch / "lost").mkdir()
+    for number in range(count):
+        (scratch / "lost" / str(number)).write_text("content")
+    os.environ |= {"ASHLAR_NAMENODE__INLINE_MAX": "0", "ASHLAR_NAMENODE__SUSPECT_AFTER": "5s", "ASHLAR_NAMENODE__DEAD_AFTER": "10s"}
+    with HdfsCluster(ashlar, scratch / "cluster", nodes=1, gateways=1) as cluster:
+        cluster.start()
+        cluster.run("fs", "put", "-r", scratch / "lost", "/lost")
+        cluster.kill("dn1")
+
+        def listed() -> int:
+            files: bytes = WireClient(cluster).call("listCorruptFileBlocks", {1: "/"})[1]
+            return files.count(b"/lost/")
+
+        wait_until("the datanode counts as dead", lambda: listed() >= 10_000, timeout=120)
+        assert listed() < count
+        fsck = subprocess.run([ashlar, "admin", "fsck", f"--config={cluster.root}/client.toml"], check=False, stdout=subprocess.PIPE, text=True)
+        assert len(set(re.findall(r"/lost/\d+", fsck.stdout))) == count
 
 
 def kerberos(ashlar: str, scratch: Path) -> None:
@@ -134,5 +157,5 @@ def migrate(hadoop: Hadoop, cluster: HdfsCluster, source: str, target: str) -> N
 
 
 if __name__ == "__main__":
-    SUITES = {suite.__name__: suite for suite in (benchmark, clients, comparison, contract, faults, hbase, kerberos, mapreduce, reference, spark)}
+    SUITES = {suite.__name__: suite for suite in (benchmark, clients, comparison, contract, corrupt_files, faults, hbase, kerberos, mapreduce, reference, spark)}
     SUITES[sys.argv[3]](sys.argv[1], Path(sys.argv[2]), *sys.argv[4:])

@@ -3,6 +3,7 @@
 mod blocks;
 mod extents;
 mod large_directory;
+mod large_states;
 mod listings;
 mod mount;
 mod refusals;

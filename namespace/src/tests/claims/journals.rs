@@ -13,6 +13,7 @@ use crate::command::{
 };
 use crate::delegation::{Delegation, DelegationGuard};
 use crate::journal::{self, JournalRecord};
+use crate::model::limits::MAX_JOURNALS;
 use crate::model::{ContentTerms, Edit, MemoryView, Ownership, Principal, Quota};
 use crate::restore;
 
@@ -197,6 +198,20 @@ fn journal_is_refused_where_a_replay_would_be_wrong() {
     for number in 1..=MAX_PER_SESSION {
         cluster.write(session, &format!("/e/{number}"));
         assert_eq!(cluster.open_journal(session, 0, &format!("/e/{number}")).is_ok(), number < MAX_PER_SESSION);
+    }
+}
+
+#[test]
+fn cluster_has_a_limit_on_journals() {
+    let JournalWriter { mut cluster, mut session, .. } = JournalWriter::new();
+    for number in 1..=MAX_JOURNALS {
+        if number % MAX_PER_SESSION as u64 == 0 {
+            session = cluster.open_session();
+        }
+        let path = format!("/e/{number}");
+        cluster.write(session, &path);
+        let expected = if number < MAX_JOURNALS { Ok(()) } else { Err(Code::NotSupported) };
+        assert_eq!(cluster.open_journal(session, 0, &path).map(drop), expected);
     }
 }
 
