@@ -27,7 +27,7 @@ pub(crate) struct Registration {
 #[derive(Debug, Default)]
 pub(super) struct HeldFile {
     pub(super) count: u32,
-    /// How many of these holds are for writing.
+    /// The number of these holds that are for writing.
     pub(super) writers: u32,
     pub(super) actor: Actor,
     pub(super) registration: Option<Registration>,

@@ -110,7 +110,7 @@ pub struct ClosedHandles {
     pub inode: InodeId,
     #[n(1)]
     pub count: u32,
-    /// How many handles stop counting as writers, whether or not they are closed. From level 4 on.
+    /// The number of handles that stop counting as writers, whether or not they are closed. From level 4 on.
     #[n(2)]
     pub writers: Option<u32>,
 }

@@ -37,7 +37,7 @@ pub(crate) struct SessionRow {
 pub(crate) struct HandlesRow {
     #[n(0)]
     pub(crate) count: u32,
-    /// How many of these handles belong to writers; absent rather than zero.
+    /// The number of these handles that belong to writers; absent rather than zero.
     #[n(1)]
     pub(crate) writers: Option<u32>,
 }
