@@ -25,9 +25,8 @@ const SEQUENCES: u64 = 1024;
 /// A batch is cut at about this size, well below what the protocol allows.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_OPS: usize = 512;
-/// The most bytes of one operation. A larger one at the end of a batch could exceed a message, which ends the stream of all operations.
-const MAX_OPERATION: usize = 3_000_000;
-const _: () = assert!(BATCH_BYTES + MAX_OPERATION + (64 << 10) <= proto::MAX_MESSAGE);
+/// The most bytes of one operation. The rest of a message is left for the fields that are set when it is sent.
+const MAX_OPERATION: usize = proto::MAX_MESSAGE - 64;
 /// How long an operation waits that was answered "not now", doubled each time.
 const NOT_NOW: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
 
@@ -35,6 +34,8 @@ const NOT_NOW: (Duration, Duration) = (Duration::from_millis(5), Duration::from_
 #[derive(Debug)]
 struct Pending {
     op: Op,
+    /// The encoded length of `op`, `principal` and `relay`.
+    size: usize,
     scope: Scope,
     principal: Option<Arc<v1::Principal>>,
     relay: Option<v1::Relay>,
@@ -152,8 +153,12 @@ impl Operations {
     /// Takes in an operation.
     pub(super) fn queue(&mut self, request: Request, now: Instant) {
         let Request { op, scope, principal, relay, deadline, answer } = request;
+        let size = op.encoded_len()
+            + principal.as_ref().map_or(0, |principal| principal.encoded_len())
+            + relay.as_ref().map_or(0, v1::Relay::encoded_len);
         let pending = Pending {
             op,
+            size,
             scope,
             principal,
             relay,
@@ -166,7 +171,6 @@ impl Operations {
             retries: 0,
             not_before: now,
         };
-        let size = pending.op.encoded_len();
         if size > MAX_OPERATION {
             let message = format!("the request has {size} bytes, and the limit is {MAX_OPERATION}");
             return pending.finish(Err(Fault::refused(Code::TooLarge, message)));
@@ -208,7 +212,9 @@ impl Operations {
             ops.push(v1::Op { tag, sequence: 0, principal: None, kind: Some(Op::OpenSession(open)), relay: None });
         }
         while ops.len() < BATCH_OPS && bytes < BATCH_BYTES {
-            let Some(pending) = self.next_sendable() else { break };
+            // A large operation travels alone: a batch that exceeds a message would end the stream of all operations.
+            let max_size = if ops.is_empty() { MAX_OPERATION } else { BATCH_BYTES };
+            let Some(pending) = self.next_sendable(max_size) else { break };
             let Some(op) = self.record(pending) else { continue };
             bytes += op.encoded_len();
             ops.push(op);
@@ -216,11 +222,10 @@ impl Operations {
         ops
     }
 
-    fn next_sendable(&mut self) -> Option<Pending> {
-        if self.session().is_some() && self.updates.front().is_some_and(|next| self.may_send(next)) {
-            return self.updates.pop_front();
-        }
-        self.reads.pop_front()
+    fn next_sendable(&mut self, max_size: usize) -> Option<Pending> {
+        let has_update = self.session().is_some() && self.updates.front().is_some_and(|next| self.may_send(next));
+        let queue = if has_update { &mut self.updates } else { &mut self.reads };
+        queue.pop_front_if(|next| next.size <= max_size)
     }
 
     /// Notes that `pending` is sent now; nothing if it cannot or need not be.

@@ -65,13 +65,17 @@ async fn size_of_a_request() -> Result<()> {
     let file = create_empty(&client, "/file").await?;
     let value = vec![1; 5 << 20];
     let (set, other) = tokio::join!(client.set_xattr(file, b"user.a", &value, XattrMode::Any), client.stat(file));
-    refused(set, Code::TooLarge, "the limit is 3000000")?;
+    refused(set, Code::TooLarge, "the limit is 4194240")?;
     other?;
 
     let concat = async |source: &str, count: usize| {
         client.concat(file, &vec![Place::from(path(source)); count], ContentOptions::default()).await
     };
-    refused(concat(&"/name".repeat(100), 10_000).await, Code::TooLarge, "the limit is 3000000")?;
+    refused(concat(&"/name".repeat(100), 10_000).await, Code::TooLarge, "the limit is 4194240")?;
+    // Nearly a whole message, behind other operations that nearly fill a batch.
+    let (long, longer) = ("/name".repeat(18), "/name".repeat(81));
+    let (first, second, third) = tokio::join!(concat(&long, 10_000), concat(&longer, 10_000), concat(&long, 10_000));
+    [first, second, third].into_iter().try_for_each(|result| refused(result, Code::NotFound, "name"))?;
     refused(concat("/missing", 10_000).await, Code::NotFound, "missing")?;
     refused(concat("/missing", 10_001).await, Code::InvalidArgument, "too many")?;
     cluster.finish(&[]).await
