@@ -13,6 +13,7 @@ pub(crate) mod jobs;
 pub(crate) mod namenodes;
 pub(crate) mod network;
 pub(crate) mod policies;
+pub(crate) mod protection;
 pub(crate) mod report;
 pub(crate) mod sessions;
 pub(crate) mod space;

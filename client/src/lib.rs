@@ -69,6 +69,7 @@ pub use admin::jobs::{
 pub use admin::namenodes::{NamenodeDetails, StopNotice};
 pub use admin::network::{NetworkReport, OldKeyPeer};
 pub use admin::policies::PolicyState;
+pub use admin::protection::Margin;
 pub use admin::sessions::ClientSession;
 pub use admin::space::{Reclaimed, RemovedSpace};
 pub use admin::status::{

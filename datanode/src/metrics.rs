@@ -159,6 +159,7 @@ impl Metrics {
             Some(v1::task::Kind::Scrub(_)) => "scrub",
             Some(v1::task::Kind::EncodeStripe(_)) => "encode_stripe",
             Some(v1::task::Kind::CheckStripe(_)) => "check_stripe",
+            Some(v1::task::Kind::DescribeStripe(_) | v1::task::Kind::ListDescriptions(_)) => "describe",
             None => return,
         };
         let Outcome { result } = outcome(result.error.as_ref().map(v1::Error::typed_code));
@@ -194,7 +195,18 @@ mod tests {
         let (capacity, used, replicas, scrub) = (1000, 10, 1, Default::default());
         (
             "/d".to_owned(),
-            Report { storage, capacity, used, free, replicas, failed, obstacle: None, stalled: false, scrub },
+            Report {
+                storage,
+                capacity,
+                used,
+                free,
+                replicas,
+                failed,
+                work_reserve: 0,
+                obstacle: None,
+                stalled: false,
+                scrub,
+            },
         )
     }
 

@@ -49,6 +49,8 @@ pub(crate) struct Node {
     pub(crate) tokens: Tokens,
     pub(crate) stripes: StripeLocator,
     pub(crate) decode_slots: DecodeSlots,
+    /// The decoded reads that stream their columns.
+    pub(crate) stream_slots: DecodeSlots,
     /// Replicas that decoded reads found missing or damaged, until a leader has received them.
     pub(crate) suspects: Arc<Suspects>,
     /// Changes when the namenodes should hear from this node before the next heartbeat is due.
@@ -173,6 +175,7 @@ impl Node {
             cluster,
             stripes: StripeLocator::new(cluster, namenodes),
             decode_slots: DecodeSlots::new(settings.max_decodes),
+            stream_slots: DecodeSlots::new(settings.max_decodes.div_ceil(2)),
             suspects: Arc::default(),
             settings,
             instance,
@@ -259,6 +262,7 @@ impl Node {
                 disk: volume.disk_id,
                 obstacle: report.and_then(|report| report.obstacle.clone()).unwrap_or_default(),
                 stalled: report.is_some_and(|report| report.stalled),
+                work_reserve: report.map_or(0, |report| report.work_reserve),
                 drain: None,
                 medium: self.medium(&volume.root).into(),
             }

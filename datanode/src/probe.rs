@@ -107,7 +107,18 @@ mod tests {
         let (capacity, used, replicas, scrub) = (1000, 10, 1, Default::default());
         (
             "/d".to_owned(),
-            Report { storage, capacity, used, free, replicas, failed, obstacle: None, stalled: false, scrub },
+            Report {
+                storage,
+                capacity,
+                used,
+                free,
+                replicas,
+                failed,
+                work_reserve: 0,
+                obstacle: None,
+                stalled: false,
+                scrub,
+            },
         )
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use transfer::{Control, Failed, Frame, Read, ReadError, Reader};
+use transfer::{Control, DamagedChunks, Failed, Frame, Read, ReadError, Reader};
 use types::token::Token;
 use types::{BlockId, BlockOffset, ByteSize, Code, ErrorKind, GenStamp, StorageId};
 
@@ -43,6 +43,8 @@ pub(crate) enum PullError {
         is_bad: bool,
         code: Code,
         reason: String,
+        /// Absent if the connection has failed.
+        error: Option<ReadError>,
     },
     /// Another source would not help.
     Own(Code, String),
@@ -50,7 +52,7 @@ pub(crate) enum PullError {
 
 impl From<ConnectionError> for PullError {
     fn from(error: ConnectionError) -> Self {
-        Self::Source { is_bad: false, code: Code::Io, reason: error.to_string() }
+        Self::Source { is_bad: false, code: Code::Io, reason: error.to_string(), error: None }
     }
 }
 
@@ -64,29 +66,34 @@ impl From<ReadError> for PullError {
             }
             ReadError::Protocol { .. } => (false, Code::Incompatible),
         };
-        Self::Source { is_bad, code, reason: error.to_string() }
+        Self::Source { is_bad, code, reason: error.to_string(), error: Some(error) }
     }
 }
 
-/// Puts a part behind what was made already, from the first source that has it; the next one goes on where one failed. All
-/// that pull at a `rate` together take in no more in a second; 0: as fast as it goes.
+/// Appends a part from the first source that has it; the next one continues where one has failed. If all have damaged chunks, each supplies
+/// those that it has intact. All pulls with a `rate` together receive no more in a second; 0 is unlimited.
 pub(crate) async fn pull(node: &Node, part: &Part, rate: u64, making: &mut Making) -> Pulled {
     let mut bad_sources = Vec::new();
+    let mut damaged = DamagedChunks::default();
     let mut pulled = 0;
     let mut last = (Code::NoSuchBlock, format!("no source is specified for {}", part.block));
     let mut sources: Vec<_> = part.sources.iter().collect();
     sources.sort_by_key(|source| local_volume(node, part, source).is_none());
-    for source in sources {
-        match pull_from(node, part, *source, rate, &mut pulled, making).await {
-            Ok(()) => return Pulled { result: Ok(()), bad_sources },
+    let mut untried = sources.iter().map(|source| (source.storage, u64::MAX));
+    while let Some((storage, end)) = untried.next().or_else(|| damaged.longest_intact(part.offset + pulled)) {
+        let source = sources.iter().find(|source| source.storage == storage).expect("only sources are recorded");
+        let length = part.length.get().min(end - part.offset);
+        match pull_from(node, part, (**source, length), rate, &mut pulled, making).await {
+            Ok(()) if pulled == part.length.get() => return Pulled { result: Ok(()), bad_sources },
+            Ok(()) => {}
             Err(PullError::Own(code, reason)) => {
                 last = (code, reason);
                 break;
             }
-            Err(PullError::Source { is_bad, code, reason }) => {
-                let storage = source.storage;
+            Err(PullError::Source { is_bad, code, reason, error }) => {
                 tracing::info!(block = %part.block, source = %storage, reason, "copy source failed");
-                if is_bad {
+                damaged.record(storage, error.as_ref());
+                if is_bad && !bad_sources.contains(&storage) {
                     bad_sources.push(storage);
                 }
                 last = (code, format!("storage {storage}: {reason}"));
@@ -96,15 +103,16 @@ pub(crate) async fn pull(node: &Node, part: &Part, rate: u64, making: &mut Makin
     Pulled { result: Err(last), bad_sources }
 }
 
+/// Appends the rest of the first `length` bytes of a part.
 async fn pull_from(
     node: &Node,
     part: &Part,
-    source: Source,
+    (source, length): (Source, u64),
     rate: u64,
     pulled: &mut u64,
     making: &mut Making,
 ) -> Result<(), PullError> {
-    if *pulled == part.length.get() {
+    if *pulled == length {
         return Ok(());
     }
     let request = Read {
@@ -112,7 +120,7 @@ async fn pull_from(
         generation: part.generation,
         storage: source.storage,
         offset: BlockOffset::new(part.offset + *pulled),
-        length: ByteSize::new(part.length.get() - *pulled),
+        length: ByteSize::new(length - *pulled),
         token: part.token.clone(),
     };
     let mut reader = Reader::new(request.clone());

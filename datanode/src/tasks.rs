@@ -23,8 +23,8 @@ use crate::store::{Offered, StoreError, Volume};
 /// Tasks that wait. What finds no room is sent again by the leader, which has no result for it.
 const QUEUE: usize = 4096;
 
-/// Replicas without a writer that are read and ended at a time.
-const TAKEOVERS: usize = 4;
+/// Steps of recoveries and tasks on descriptions that run at a time. They do not wait behind copies.
+const SHORT_TASKS: usize = 4;
 
 /// Where tasks are handed in. Clones share the queues.
 #[derive(Debug, Clone)]
@@ -32,7 +32,7 @@ pub(crate) struct Tasks {
     deletes: mpsc::Sender<Queued>,
     /// Copies and checks: they read whole replicas.
     copies: mpsc::Sender<Queued>,
-    takeovers: mpsc::Sender<Queued>,
+    short_tasks: mpsc::Sender<Queued>,
     known: RunningTasks,
 }
 
@@ -47,6 +47,9 @@ enum Key {
     Check(StorageId, BlockId, GenStamp),
     EncodeStripe(StorageId, BlockId, GenStamp),
     CheckStripe(StorageId, BlockId, GenStamp),
+    Describe(StorageId, BlockId, GenStamp),
+    /// With the block after which the page begins.
+    ListDescriptions(StorageId, BlockId),
     Offer(StorageId, BlockId, GenStamp),
     End(StorageId, BlockId, GenStamp, ByteSize),
 }
@@ -63,18 +66,18 @@ struct Queued {
 pub(crate) struct Work {
     deletes: mpsc::Receiver<Queued>,
     copies: mpsc::Receiver<Queued>,
-    takeovers: mpsc::Receiver<Queued>,
+    short_tasks: mpsc::Receiver<Queued>,
     known: RunningTasks,
 }
 
 pub(crate) fn queues() -> (Tasks, Work) {
     let (deletes, take_deletes) = mpsc::channel(QUEUE);
     let (copies, take_copies) = mpsc::channel(QUEUE);
-    let (takeovers, take_takeovers) = mpsc::channel(QUEUE);
+    let (short_tasks, take_short_tasks) = mpsc::channel(QUEUE);
     let known = RunningTasks::default();
     let work =
-        Work { deletes: take_deletes, copies: take_copies, takeovers: take_takeovers, known: Arc::clone(&known) };
-    (Tasks { deletes, copies, takeovers, known }, work)
+        Work { deletes: take_deletes, copies: take_copies, short_tasks: take_short_tasks, known: Arc::clone(&known) };
+    (Tasks { deletes, copies, short_tasks, known }, work)
 }
 
 impl Tasks {
@@ -98,7 +101,7 @@ impl Tasks {
             Key::Copy(..) | Key::Gather(..) | Key::Check(..) | Key::EncodeStripe(..) | Key::CheckStripe(..) => {
                 &self.copies
             }
-            Key::Offer(..) | Key::End(..) => &self.takeovers,
+            Key::Offer(..) | Key::End(..) | Key::Describe(..) | Key::ListDescriptions(..) => &self.short_tasks,
         };
         if !self.known.lock().insert(key.clone()) {
             return true;
@@ -125,6 +128,8 @@ fn key(task: &v1::Task) -> Result<Key, String> {
         Some(v1::task::Kind::End(task)) => (&task.storage, task.block, task.generation),
         Some(v1::task::Kind::EncodeStripe(task)) => (&task.storage, task.block, task.generation),
         Some(v1::task::Kind::CheckStripe(task)) => (&task.storage, task.block, task.generation),
+        Some(v1::task::Kind::DescribeStripe(task)) => (&task.storage, task.block, task.generation),
+        Some(v1::task::Kind::ListDescriptions(task)) => (&task.storage, task.after, 0),
         Some(v1::task::Kind::Scrub(_)) => return Err("a scrub does not refer to a single replica".to_owned()),
         None => return Err("unknown task kind".to_owned()),
     };
@@ -138,6 +143,8 @@ fn key(task: &v1::Task) -> Result<Key, String> {
         Some(v1::task::Kind::Check(_)) => Ok(Key::Check(storage, block, generation)),
         Some(v1::task::Kind::EncodeStripe(_)) => Ok(Key::EncodeStripe(storage, block, generation)),
         Some(v1::task::Kind::CheckStripe(_)) => Ok(Key::CheckStripe(storage, block, generation)),
+        Some(v1::task::Kind::DescribeStripe(_)) => Ok(Key::Describe(storage, block, generation)),
+        Some(v1::task::Kind::ListDescriptions(_)) => Ok(Key::ListDescriptions(storage, block)),
         Some(v1::task::Kind::Offer(_)) => Ok(Key::Offer(storage, block, generation)),
         Some(v1::task::Kind::End(task)) => Ok(Key::End(storage, block, generation, ByteSize::new(task.length))),
         Some(v1::task::Kind::Scrub(_)) | None => Err("unknown task kind".to_owned()),
@@ -146,9 +153,9 @@ fn key(task: &v1::Task) -> Result<Key, String> {
 
 /// Does the tasks until `stop`: deletions one after the other, copies and replicas without a writer a few at a time.
 pub(crate) async fn run(node: Arc<Node>, work: Work, stop: CancellationToken) {
-    let Work { mut deletes, mut copies, mut takeovers, known } = work;
+    let Work { mut deletes, mut copies, mut short_tasks, known } = work;
     let room = Arc::new(Semaphore::new(node.settings.max_copies));
-    let takeover_room = Arc::new(Semaphore::new(TAKEOVERS));
+    let short_room = Arc::new(Semaphore::new(SHORT_TASKS));
     let mut copying = JoinSet::new();
     loop {
         tokio::select! {
@@ -179,6 +186,8 @@ pub(crate) async fn run(node: Arc<Node>, work: Work, stop: CancellationToken) {
                         Some(
                             v1::task::Kind::Copy(_)
                             | v1::task::Kind::Delete(_)
+                            | v1::task::Kind::DescribeStripe(_)
+                            | v1::task::Kind::ListDescriptions(_)
                             | v1::task::Kind::Offer(_)
                             | v1::task::Kind::End(_)
                             | v1::task::Kind::Scrub(_),
@@ -190,12 +199,12 @@ pub(crate) async fn run(node: Arc<Node>, work: Work, stop: CancellationToken) {
                 });
             }
             Some((queued, permit)) = async {
-                let permit = Arc::clone(&takeover_room).acquire_owned().await.expect("never closed");
-                Some((takeovers.recv().await?, permit))
+                let permit = Arc::clone(&short_room).acquire_owned().await.expect("never closed");
+                Some((short_tasks.recv().await?, permit))
             } => {
                 let (node, known) = (Arc::clone(&node), Arc::clone(&known));
                 copying.spawn(async move {
-                    takeover_task(&node, queued, &known).await;
+                    short_task(&node, queued, &known).await;
                     drop(permit);
                 });
             }
@@ -315,14 +324,14 @@ async fn stripe_task(node: &Node, term: Term, work: impl Future<Output = v1::Tas
     }
 }
 
-/// One step of ending a replica whose writer is lost.
-async fn takeover_task(node: &Node, queued: Queued, known: &RunningTasks) {
-    let Queued { term, key, task } = queued;
+/// Runs a step of the recovery of a replica whose writer is lost, or a task on descriptions.
+async fn short_task(node: &Node, queued: Queued, known: &RunningTasks) {
+    let Queued { term, key, mut task } = queued;
     if !node.is_current(term) {
         return forget(known, &key);
     }
     let mut result = v1::TaskResult::default();
-    let outcome = match (&key, &task.kind) {
+    let outcome = match (&key, &mut task.kind) {
         (&Key::Offer(storage, block, generation), _) => {
             let offered = on_volume(node, storage, move |volume| volume.offer(block, generation)).await;
             offered.map(|Offered { length, intact, reaches_sync_mark }| {
@@ -337,12 +346,24 @@ async fn takeover_task(node: &Node, queued: Queued, known: &RunningTasks) {
             });
             ended.await.map(|records| result.records = records.as_deref().map(journal_records))
         }
+        (&Key::Describe(storage, block, generation), Some(v1::task::Kind::DescribeStripe(describe))) => {
+            match describe.description.take() {
+                Some(description) => {
+                    on_volume(node, storage, move |volume| volume.describe((block, generation), &description)).await
+                }
+                None => Err((Code::InvalidArgument, "the task has no description".to_owned())),
+            }
+        }
+        (&Key::ListDescriptions(storage, after), _) => {
+            let page = on_volume(node, storage, move |volume| volume.descriptions(after)).await;
+            page.map(|page| result.descriptions = Some(page))
+        }
         _ => unreachable!("other tasks have queues of their own"),
     };
     match outcome {
-        Ok(()) => info!(?key, offered = ?result.offered, "replica recovery step finished"),
+        Ok(()) => info!(?key, offered = ?result.offered, "task finished"),
         Err((code, reason)) => {
-            warn!(?key, %code, reason, "replica recovery step failed");
+            warn!(?key, %code, reason, "task failed");
             result.error = Some(proto::error(code, reason));
         }
     }

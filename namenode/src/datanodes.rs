@@ -2,6 +2,7 @@
 //!
 //! Every member hears every datanode, so that a new leader can choose targets at once.
 
+mod facts;
 mod load;
 mod locations;
 mod media;
@@ -17,9 +18,9 @@ use namespace::balance::foreground::{self, Foreground};
 use namespace::class::ClassTable;
 use namespace::placement::{Candidate, Policy};
 use namespace::query::KeyedNode;
+use namespace::repair::Liveness;
 use namespace::repair::drain::Tally;
 use namespace::repair::stability::{Held, Stability};
-use namespace::repair::{Availability, Facts, Liveness, Member};
 use namespace::row::{BlockLocation, NodeRow, Service};
 use nonpoison::{Mutex, MutexGuard, RwLock};
 use proto::v1;
@@ -106,6 +107,8 @@ struct DatanodeEntry {
     writers: u32,
     local: Option<v1::LocalSocket>,
     volumes: Vec<v1::VolumeDetails>,
+    /// The last volumes that it had reported and has stopped reporting.
+    former_volumes: Vec<v1::VolumeDetails>,
     /// This process has announced its stop.
     stopped: bool,
 }
@@ -113,6 +116,11 @@ struct DatanodeEntry {
 impl DatanodeEntry {
     fn volume(&self, storage: StorageId) -> Option<&v1::VolumeDetails> {
         self.volumes.iter().find(|volume| volume.storage == storage.as_bytes())
+    }
+
+    fn former_volumes(&self, present: &[v1::VolumeDetails]) -> Vec<v1::VolumeDetails> {
+        let is_gone = |volume: &&v1::VolumeDetails| present.iter().all(|other| other.storage != volume.storage);
+        self.volumes.iter().chain(&self.former_volumes).filter(is_gone).take(MAX_FORMER_VOLUMES).cloned().collect()
     }
 }
 
@@ -173,6 +181,7 @@ const RECONNECT: Duration = Duration::from_secs(5);
 const DUPLICATE: Duration = Duration::from_secs(10);
 /// Duplicates that are remembered of a datanode.
 const MAX_DUPLICATES: usize = 8;
+const MAX_FORMER_VOLUMES: usize = 16;
 
 impl Datanodes {
     /// Fails with the reason if there is a rack map that cannot be read.
@@ -306,6 +315,7 @@ impl Datanodes {
         let was_restarted = before.is_some() && !same;
         // An earlier heartbeat may arrive after the notice.
         let stopped = stopping || same && before.as_ref().is_some_and(|before| before.stopped);
+        let former_volumes = before.as_ref().map(|before| before.former_volumes(&volumes)).unwrap_or_default();
         let (mut stability, load) = before.map(|before| (before.stability, before.load)).unwrap_or_default();
         // Another process counts anew.
         let mut load = if same { load } else { Load::default() };
@@ -318,7 +328,19 @@ impl Datanodes {
         }
         heard.insert(
             node,
-            DatanodeEntry { at, key, instance, stability, load, storages, writers, local, volumes, stopped },
+            DatanodeEntry {
+                at,
+                key,
+                instance,
+                stability,
+                load,
+                storages,
+                writers,
+                local,
+                volumes,
+                former_volumes,
+                stopped,
+            },
         );
         !was_restarted && self.racks.agree(&row.host, racks::ip_of(&row.transfer), &row.rack)
     }
@@ -411,61 +433,6 @@ impl Datanodes {
                 Some((row, heard, candidate))
             })
         })
-    }
-
-    /// What the repair planner works from: a node is lost when it has been silent for `repair_after`.
-    pub(crate) fn repair_facts(&self) -> Facts {
-        self.facts(self.repair_after)
-    }
-
-    /// What redundancy is counted from: a node does not count when it has been silent for `dead_after`.
-    pub(crate) fn health_facts(&self) -> Facts {
-        self.facts(self.dead_after)
-    }
-
-    /// Returns the facts for a plan of moves, given the bytes that blocks list on each volume. The last report of a volume may be older than
-    /// the last moves to it, so bytes that it does not include yet are subtracted from the free space.
-    pub(crate) fn balance_facts(&self, listed: &BTreeMap<StorageId, u64>) -> Facts {
-        let (mut facts, known) = (self.repair_facts(), self.known());
-        let reports = || known.heard.values().flat_map(|heard| &heard.storages);
-        let unreported = reports()
-            .filter_map(|report| Some((report.storage, listed.get(&report.storage)?.saturating_sub(report.used))));
-        let unreported: BTreeMap<StorageId, u64> = unreported.collect();
-        for report in reports() {
-            let taken: u64 =
-                facts.volumes_on_disk_of(report.storage).filter_map(|storage| unreported.get(&storage)).sum();
-            if let Some(member) = facts.members.get_mut(&report.storage) {
-                member.candidate.free = ByteSize::new(report.free.saturating_sub(taken));
-            }
-        }
-        facts
-    }
-
-    /// Returns the facts in which a node is dead when it has been silent for this long.
-    pub(crate) fn facts(&self, dead_after: Duration) -> Facts {
-        let known = self.known();
-        let members = Self::members(&known).map(|(_, heard, candidate)| {
-            let liveness = self.volume_liveness(heard, candidate.location.storage, dead_after);
-            (candidate.location.storage, Member { candidate, liveness })
-        });
-        let now = wall_clock();
-        let standings = known.rows.values().map(|row| (row.id, row.service().standing(now)));
-        let standings = standings.filter(|(_, standing)| *standing != Availability::InService).collect();
-        let volumes = known.heard.values().flat_map(|heard| {
-            heard
-                .storages
-                .iter()
-                .filter_map(|report| heard.volume(report.storage).map(|volume| (report.storage, volume.disk)))
-        });
-        Facts {
-            disks: volumes.filter(|(_, disk)| *disk != 0).collect(),
-            members: members.collect(),
-            standings,
-            draining_volumes: known.draining_volumes.clone(),
-            policy: self.policy,
-            classes: ClassTable::clone(&self.classes()),
-            now,
-        }
     }
 
     /// The nodes that are to leave, and those whose maintenance has ended, with what they were set to.

@@ -214,6 +214,7 @@ impl Metrics {
                 Some(v1::task::Kind::End(_)) => "end",
                 Some(v1::task::Kind::Scrub(_)) => "scrub",
                 Some(v1::task::Kind::EncodeStripe(_) | v1::task::Kind::CheckStripe(_)) => "encode",
+                Some(v1::task::Kind::DescribeStripe(_) | v1::task::Kind::ListDescriptions(_)) => "describe",
                 None => continue,
             };
             self.tasks.handed.get_or_create(&Kind { kind }).inc();
@@ -252,7 +253,8 @@ mod tests {
         metrics.hand_out(&[v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub::default())) }]);
         metrics.task_failed("copy");
         metrics.observed.snapshots.add_example();
-        metrics.observed.set(&v1::StatusReply::default(), 0, false, &[("copy", 0)]);
+        let redundancy = Some(v1::Redundancy { margin: Some(v1::Margin::default()), ..Default::default() });
+        metrics.observed.set(&v1::StatusReply { redundancy, ..Default::default() }, 0, false, &[("copy", 0)]);
         assert_eq!(unknown(&telemetry::text(&registry), "ashlar_namenode_"), Vec::<&str>::new());
     }
 

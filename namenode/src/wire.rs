@@ -6,6 +6,7 @@ pub(crate) mod classes;
 mod content;
 mod datanodes;
 mod delegations;
+mod descriptions;
 pub(crate) mod fields;
 mod inherited;
 mod inventory;
@@ -44,6 +45,7 @@ pub(crate) use datanodes::{
     Offered, Replica, StripeFailure, TaskOutcome, bad_replica, heartbeat, node_row, service, suspect, task_outcome,
 };
 pub(crate) use delegations::{AuditedChange, commit_deferred};
+pub(crate) use descriptions::{DescriptionPage, describe_order};
 use fields::{
     FEW, MAX_STORAGES, block_done, destination, few, generation, inline_content, inode, layout, ownership, place,
     replication, spread_rule, storages, wrong, xattr_name,
@@ -57,7 +59,7 @@ pub(crate) use reply::{
     done, extents, in_force, listing, opened, refusal, renewed, reply, stated, supergroup, xattr, xattr_names,
 };
 pub(crate) use sessions::{changes, lock_holder, lock_request};
-pub(crate) use stripes::{check_order, encode_order, sign_encoding, sign_layout, stripe_layout};
+pub(crate) use stripes::{check_order, encode_order, margin, sign_encoding, sign_layout, stripe_layout};
 pub(crate) use trash::trash_page;
 pub(crate) use uploads::{parts, uploads};
 pub(crate) use users::users;

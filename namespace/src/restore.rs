@@ -4,7 +4,9 @@
 //! and ids that it has not handed out yet. None of these is used a second time: all counters skip what may have been used.
 //! The cluster starts in safe mode, because replicas that no file needs are deleted as soon as it is repaired.
 
-use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Timestamp};
+use std::collections::BTreeSet;
+
+use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, StorageId, Timestamp};
 
 use crate::model::incident::{Incident, IncidentKind, IncidentsRow};
 use crate::model::{BlockRow, JournalRow, Policy, PolicyRow, PolicyValue, Rows, View, ViewError, Write, codec, key};
@@ -27,7 +29,7 @@ pub enum RestoreError {
     OtherCluster { found: ClusterId, expected: ClusterId },
     #[error("it contains no cluster")]
     Empty,
-    #[error("a restore skips {SKIPPED} inode numbers, and fewer are left; restore an earlier backup")]
+    #[error("a restore skips at least {SKIPPED} inode numbers, and fewer are left; restore an earlier backup")]
     InodeNumbersExhausted,
 }
 
@@ -40,14 +42,15 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
         None => return Err(RestoreError::Empty),
     }
     system.level = ClusterLevel::HIGHEST;
-    if inode_numbers::available(&system, SKIPPED) < SKIPPED {
+    let skipped_inodes = skip(system.next_inode.get(), now) - system.next_inode.get();
+    if inode_numbers::available(&system, skipped_inodes) < skipped_inodes {
         return Err(RestoreError::InodeNumbersExhausted);
     }
-    system.next_inode = InodeId::new(system.next_inode.get() + SKIPPED);
-    system.next_session = SessionId::new(system.next_session.get() + SKIPPED);
+    system.next_inode = InodeId::new(system.next_inode.get() + skipped_inodes);
+    system.next_session = SessionId::new(skip(system.next_session.get(), now));
     system.next_node = NodeId::new(system.next_node.get() + SKIPPED_NODES);
     let first = system.first_generation.unwrap_or(GenStamp::FIRST);
-    system.first_generation = Some(GenStamp::new(first.get() + SKIPPED));
+    system.first_generation = Some(GenStamp::new(skip(first.get(), now)));
 
     let (first, last) = (system.time, now.max(system.time));
     let mut incidents = IncidentsRow::load(view)?;
@@ -65,13 +68,20 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     system.delegations = None;
     // The replicas of a journal are deleted soon after it was closed, so its recovery would not end.
     system.blocks -= system.journals.take().unwrap_or(0);
+    // Their sessions may have committed them since, and a stripe may have them as members or as parity.
+    let pending = view.page(&key::all_pending(), usize::MAX)?;
+    system.blocks -= pending.len() as u64;
     let mut writes = vec![
         write(key::SYSTEM, codec::encode(&system)),
         write(key::POLICY, codec::encode(&policies)),
         write(key::INCIDENTS, codec::encode(&incidents)),
     ];
     writes.extend(cancel_removals(view)?);
-    for range in key::of_delegations() {
+    for (key, _) in pending {
+        let block = key::block(key::pending_block(&key)?);
+        writes.extend([key, block].map(|key| Write { key, value: None }));
+    }
+    for range in key::of_delegations().into_iter().chain([key::reconciled_volumes()]) {
         writes.extend(view.page(&range, usize::MAX)?.into_iter().map(|(key, _)| Write { key, value: None }));
     }
     for (key, value) in view.page(&key::all_journals(), usize::MAX)? {
@@ -80,6 +90,13 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
         writes.extend(rows.map(|key| Write { key, value: None }));
     }
     Ok(writes)
+}
+
+/// Returns the value from which a counter continues: the time in microseconds. Counters advance more slowly than that, so two restores of
+/// one backup, or of two, use different ranges. A clock that is far behind is ignored.
+fn skip(counter: u64, now: Timestamp) -> u64 {
+    let microseconds = now.nanos() / 1000;
+    if microseconds > counter.max(SKIPPED) { microseconds } else { counter + SKIPPED }
 }
 
 /// Cancels the removals of replicas whose blocks exist. After the backup, the same volume may have received the block again, and may now
@@ -104,4 +121,13 @@ fn cancel_removals(view: &impl View) -> Result<Vec<Write>, ViewError> {
 /// Returns whether a block was written before the last restore. The replicas that its row lists may then no longer exist.
 pub fn is_restored(view: &impl View, row: &BlockRow) -> Result<bool, ViewError> {
     Ok(view.system()?.and_then(|system| system.first_generation).is_some_and(|first| row.generation < first))
+}
+
+/// Returns the volumes that were reconciled with the state since the last restore, or `None` if there was no restore.
+pub fn reconciled_volumes(view: &impl View) -> Result<Option<BTreeSet<StorageId>>, ViewError> {
+    if view.system()?.is_none_or(|system| system.first_generation.is_none()) {
+        return Ok(None);
+    }
+    let rows = view.page(&key::reconciled_volumes(), usize::MAX)?;
+    rows.iter().map(|(key, _)| key::storage_of(key)).collect::<Result<_, _>>().map(Some)
 }

@@ -4,7 +4,7 @@ use std::io::IsTerminal as _;
 
 use client::{
     Admin, BlockCondition, CheckedBlock, CheckedStripe, Config, DetailedFinding, Finding, Found, IncidentKind, Looked,
-    ReplicaPlace,
+    Margin, ReplicaPlace,
 };
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
@@ -33,6 +33,23 @@ pub(crate) struct FsckArgs {
     json: bool,
 }
 
+/// The parts of a [`DetailedFinding`] that concern the protection of a block.
+#[derive(Debug, Clone, Copy, Default)]
+struct Protection {
+    stripe: Option<CheckedStripe>,
+    margin: Option<Margin>,
+    is_exposed: bool,
+}
+
+impl Protection {
+    fn condition(self, block: &CheckedBlock) -> BlockCondition {
+        match block.condition(self.stripe.as_ref()) {
+            BlockCondition::Healthy if self.is_exposed => BlockCondition::Degraded,
+            condition => condition,
+        }
+    }
+}
+
 /// How often each was found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 struct Tally {
@@ -45,12 +62,12 @@ struct Tally {
 }
 
 impl Tally {
-    fn add(&mut self, what: &Found, stripe: Option<&CheckedStripe>) {
+    fn add(&mut self, what: &Found, protection: Protection) {
         match what {
             Found::Broken(_) => self.broken += 1,
             Found::Block(block) if block.writing => {}
             Found::Block(block) => {
-                let condition = block.condition(stripe);
+                let condition = protection.condition(block);
                 self.missing += u64::from(condition == BlockCondition::Missing);
                 self.under_replicated += u64::from(condition == BlockCondition::UnderReplicated);
                 self.degraded += u64::from(condition == BlockCondition::Degraded);
@@ -91,13 +108,13 @@ pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), Failure> {
     let mut fsck = Admin::unconnected(&config).fsck(&args.path.path, args.blocks, args.verify).await?;
     while let Some((findings, so_far)) = fsck.next_detailed().await? {
         looked = so_far;
-        for DetailedFinding { finding, stripe, .. } in &findings {
-            let stripe = stripe.as_ref();
-            tally.add(&finding.what, stripe);
+        for DetailedFinding { finding, stripe, margin, is_exposed, .. } in &findings {
+            let protection = Protection { stripe: *stripe, margin: *margin, is_exposed: *is_exposed };
+            tally.add(&finding.what, protection);
             let terminal = out.is_terminal();
             bar.suspend(|| match &mut array {
-                Some(array) => array.push(&mut out, &Json::of(finding, stripe)),
-                None => out.line(shown(&line(finding, stripe, sizes), terminal)),
+                Some(array) => array.push(&mut out, &Json::of(finding, protection)),
+                None => out.line(shown(&line(finding, protection, sizes), terminal)),
             })?;
         }
         bar.set_message(checked(looked, sizes));
@@ -152,30 +169,34 @@ fn checked(looked: Looked, sizes: Sizes) -> String {
     )
 }
 
-fn line(finding: &Finding, stripe: Option<&CheckedStripe>, sizes: Sizes) -> Vec<u8> {
+fn line(finding: &Finding, protection: Protection, sizes: Sizes) -> Vec<u8> {
     let mut line = finding.path.clone();
     line.extend_from_slice(b": ");
     let what = match &finding.what {
         Found::Broken(what) => format!("BROKEN {what}"),
-        Found::Block(block) => describe(block, stripe, sizes),
+        Found::Block(block) => describe(block, protection, sizes),
     };
     line.extend_from_slice(what.as_bytes());
     line
 }
 
-fn describe(checked: &CheckedBlock, stripe: Option<&CheckedStripe>, sizes: Sizes) -> String {
+fn describe(checked: &CheckedBlock, protection: Protection, sizes: Sizes) -> String {
     let CheckedBlock { block, offset, length, wanted, live, unreachable, replicas, bad, found_bad, unverified, .. } =
         checked;
-    let state = match (checked.condition(stripe), stripe) {
+    let state = match (protection.condition(checked), &protection.stripe) {
         (BlockCondition::Writing, _) => "being written".to_owned(),
         (BlockCondition::Missing, None) => "MISSING no good copy can be read".to_owned(),
         (BlockCondition::UnderReplicated, _) => format!("SHORT {live} of {wanted} copies"),
+        (BlockCondition::Degraded, None) => format!("DEGRADED {live} copies, on a hung volume or in too few racks"),
         (_, None) => format!("{live} copies"),
         (condition, Some(CheckedStripe { id, data, parity, margin, decodable, .. })) => {
             let stripe = format!("{id} ({data}+{parity}, margin {margin})");
             match condition {
                 BlockCondition::Missing => format!("MISSING no good copy, and {stripe} cannot decode it"),
                 BlockCondition::Degraded if *decodable => format!("DEGRADED readable by decoding {stripe}"),
+                BlockCondition::Degraded if protection.is_exposed => {
+                    format!("DEGRADED {stripe} has too many columns in one rack")
+                }
                 BlockCondition::Degraded => format!("DEGRADED readable, in {stripe}"),
                 _ => format!("coded in {stripe}"),
             }
@@ -232,6 +253,7 @@ struct JsonBlock {
     unverified: Vec<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     stripe: Option<CheckedStripe>,
+    margin: Option<Margin>,
 }
 
 #[derive(Debug, Serialize)]
@@ -251,7 +273,7 @@ struct Summary {
 }
 
 impl Json {
-    fn of(finding: &Finding, stripe: Option<&CheckedStripe>) -> Self {
+    fn of(finding: &Finding, protection: Protection) -> Self {
         let (path, inode) =
             (String::from_utf8_lossy(&finding.path).into_owned(), finding.inode.map(types::InodeId::get));
         let nodes = |places: &[ReplicaPlace]| places.iter().map(|place| place.node.get()).collect();
@@ -271,7 +293,8 @@ impl Json {
                     bad: nodes(&block.bad),
                     found_bad: nodes(&block.found_bad),
                     unverified: nodes(&block.unverified),
-                    stripe: stripe.copied(),
+                    stripe: protection.stripe,
+                    margin: protection.margin,
                 };
                 Self { path, inode, broken: None, block: Some(json) }
             }
@@ -307,7 +330,7 @@ mod tests {
     #[test]
     fn each_finding_is_a_line_that_says_what_is_wrong() {
         let of = |what| Finding { path: b"/a".to_vec(), inode: None, what };
-        let text = |what| String::from_utf8(line(&of(what), None, Sizes::Human)).expect("text");
+        let text = |what| String::from_utf8(line(&of(what), Protection::default(), Sizes::Human)).expect("text");
         assert_eq!(text(Found::Broken("so".to_owned())), "/a: BROKEN so");
         let id = block(0, 0).block;
         assert_eq!(
@@ -332,9 +355,9 @@ mod tests {
             (0, -1, false, "MISSING no good copy, and stripe_42 (6+3, margin -1) cannot decode it"),
         ] {
             let block = CheckedBlock { wanted: 1, unreachable: 0, ..block(live, 0) };
-            let stripe = checked_stripe(margin, decodable);
-            assert_eq!(describe(&block, Some(&stripe), Sizes::Human), format!("{} at 0 (10B): {state}", block.block));
-            tally.add(&Found::Block(block), Some(&stripe));
+            let protection = Protection { stripe: Some(checked_stripe(margin, decodable)), ..Protection::default() };
+            assert_eq!(describe(&block, protection, Sizes::Human), format!("{} at 0 (10B): {state}", block.block));
+            tally.add(&Found::Block(block), protection);
         }
         assert_eq!(tally.line(), "1 missing block, 2 degraded blocks");
     }
@@ -342,12 +365,12 @@ mod tests {
     #[test]
     fn what_is_being_written_is_not_counted_as_wrong() {
         let mut tally = Tally::default();
-        tally.add(&Found::Block(CheckedBlock { writing: true, ..block(0, 0) }), None);
-        tally.add(&Found::Block(block(3, 0)), None);
+        tally.add(&Found::Block(CheckedBlock { writing: true, ..block(0, 0) }), Protection::default());
+        tally.add(&Found::Block(block(3, 0)), Protection::default());
         assert!(tally.healthy());
-        tally.add(&Found::Block(block(0, 1)), None);
-        tally.add(&Found::Block(block(1, 0)), None);
-        tally.add(&Found::Broken(String::new()), None);
+        tally.add(&Found::Block(block(0, 1)), Protection::default());
+        tally.add(&Found::Block(block(1, 0)), Protection::default());
+        tally.add(&Found::Broken(String::new()), Protection::default());
         assert_eq!(tally.line(), "1 broken invariant, 1 missing block, 1 under-replicated block, 1 damaged copy");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use client::health::Occupancy;
+use client::health::{Assessment, Occupancy};
 use client::{Admin, Client, Config, Reclaimed, RemovedSpace, TrashItem};
 use types::{ByteSize, TrashId};
 
@@ -16,12 +16,15 @@ use crate::cluster::session;
 const LOOK: Duration = Duration::from_millis(300);
 /// Datanodes that delete nothing for so long do not answer, or their disks do not.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Compaction turns blocks into dead members of stripes, and their retirement turns these into replicas that wait for deletion.
+const ROUNDS: usize = 3;
 
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Removed files go to the trash first. After permanent deletion they can be restored with `ashlar admin undelete` for a \
                   grace period, and programs that have them open can read them for some time longer. This command ends all three stages: it \
-                  empties the trash of all users and deletes the replicas from the datanodes."
+                  empties the trash of all users and deletes the replicas from the datanodes. It also starts the compaction of largely \
+                  overwritten blocks and the retirement of stripes with deleted blocks, and prints what the datanodes have freed."
 )]
 pub(crate) struct ReclaimArgs {
     /// Do not empty the trash
@@ -30,6 +33,9 @@ pub(crate) struct ReclaimArgs {
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
+    /// Longest wait for compaction and for the retirement of stripes, which continue afterwards
+    #[arg(long, value_name = "TIME", default_value = "45s", value_parser = types::duration::parse)]
+    wait: Duration,
 }
 
 pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), Failure> {
@@ -48,18 +54,49 @@ pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), Failure
             );
             confirm(&what, "nothing was changed")?;
         }
-        // Nothing is removed if nothing can be freed. What was removed just now was not counted before.
-        let deleted = admin.reclaim(None).await?.space;
+        let used_before = used_space(&admin).await?;
+        // The trash stays if the leader refuses to free anything.
+        admin.reclaim(None).await?;
         empty_trash(client, args.keep_trash).await?;
-        wait(&admin, admin.reclaim(None).await?).await?;
-        let after = admin.removed_space().await?;
-        let trash = before.trash.get().saturating_sub(after.trash.get());
-        let freed = deleted.get().saturating_add(trash);
+        let deadline = Instant::now() + args.wait;
+        for _ in 0..ROUNDS {
+            wait(&admin, admin.reclaim(None).await?, deadline).await?;
+            let left = admin.removed_space().await?;
+            if left.deleted == ByteSize::ZERO && left.in_stripes == ByteSize::ZERO {
+                break;
+            }
+        }
+        let freed = used_before.saturating_sub(used_space(&admin).await?);
         let mut out = Output::stdout();
         out.line(format!("{} are free again", ByteSize::new(freed).human()))?;
+        let occupancy = Assessment::ask(&config).await.detailed_overview().occupancy;
+        occupancy.iter().flat_map(holders).try_for_each(|line| out.line(line))?;
         out.flush()
     })
     .await
+}
+
+/// Returns the space of the replicas on all datanodes, as these have measured it.
+async fn used_space(admin: &Admin) -> Result<u64, Failure> {
+    let datanodes = admin.report().await?;
+    Ok(datanodes.iter().flat_map(|datanode| &datanode.storages).map(|volume| volume.used.get()).sum())
+}
+
+/// Returns a line for each holder of space that no visible file needs.
+fn holders(occupancy: &Occupancy) -> impl Iterator<Item = String> {
+    let holders = [
+        (occupancy.trash, "remain in the trash"),
+        (occupancy.snapshots, "are held by snapshots; see ashlar fs snapshot ls"),
+        (occupancy.uploads, "are in incomplete uploads; see ashlar object multipart ls"),
+        (occupancy.retained, "are retained for the last backup"),
+        (occupancy.deleted.saturating_sub(occupancy.retained), "were removed meanwhile, and are in their grace period"),
+        (occupancy.in_stripes, "are deleted blocks in stripes that are not retired yet; see ashlar admin status"),
+        (occupancy.overwritten, "were overwritten in blocks that are still in use"),
+    ];
+    holders
+        .into_iter()
+        .filter(|(bytes, _)| *bytes > 0)
+        .map(|(bytes, holder)| format!("{} {holder}", ByteSize::new(bytes).human()))
 }
 
 fn total(space: &RemovedSpace) -> ByteSize {
@@ -81,14 +118,14 @@ async fn empty_trash(client: &Client, keep_trash: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Waits until the datanodes have deleted everything.
-async fn wait(admin: &Admin, mut now: Reclaimed) -> Result<(), Failure> {
+/// Waits until the datanodes have deleted everything, and up to `deadline` for the rewriting that frees more.
+async fn wait(admin: &Admin, mut now: Reclaimed, deadline: Instant) -> Result<(), Failure> {
     if !now.pause.is_zero() {
         complain(&format!("the leader is new, and starts deleting in {} s", now.pause.as_secs() + 1));
     }
     let mut moved = Instant::now();
-    while now.left > 0 {
-        if moved.elapsed() > PATIENCE + now.pause {
+    while now.left > 0 || (now.is_rewriting && Instant::now() < deadline) {
+        if now.left > 0 && moved.elapsed() > PATIENCE + now.pause {
             let left = count(now.left, "replica", "replicas");
             return Err(Failure::Failed(format!("{left} are not deleted yet; see ashlar admin doctor")));
         }
@@ -114,6 +151,12 @@ pub(super) fn held(occupancy: &Occupancy) -> Option<String> {
             bytes => ByteSize::new(bytes).human(),
         };
         parts.push(format!("{deleted} deleted and free by {}", local_minutes(until)));
+    }
+    if occupancy.retained > 0 {
+        parts.push(format!("of which {} for the last backup", ByteSize::new(occupancy.retained).human()));
+    }
+    if occupancy.in_stripes > 0 {
+        parts.push(format!("{} in stripes", ByteSize::new(occupancy.in_stripes).human()));
     }
     (!parts.is_empty()).then(|| parts.join(", "))
 }

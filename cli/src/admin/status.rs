@@ -41,7 +41,7 @@ pub(crate) async fn run(config: Config, args: StatusArgs) -> Result<(), Failure>
 }
 
 fn lines(
-    DetailedOverview { overview, occupancy, writable, writable_coded, erasure_coding, media, findings, .. }: &DetailedOverview,
+    DetailedOverview { overview, occupancy, writable, writable_coded, margin, erasure_coding, media, findings, .. }: &DetailedOverview,
     sizes: Sizes,
 ) -> Vec<String> {
     let mut lines = vec![overview.health.word().to_owned()];
@@ -88,6 +88,9 @@ fn lines(
         if let Some(held) = reclaim::held(occupancy) {
             row("removed", format!("{held}; to free the space now: ashlar admin reclaim"));
         }
+        if occupancy.overwritten > 0 {
+            row("overwritten", format!("{} in blocks that are still in use", sizes.show(occupancy.overwritten)));
+        }
     }
     if let Some(writable) = writable {
         let coded = writable_coded.map(|bytes| format!(" at once, and about {} as they are coded", sizes.show(bytes)));
@@ -119,6 +122,9 @@ fn lines(
             },
         ),
     );
+    if let Some(margin) = margin {
+        row("margin", margin.to_string());
+    }
     let mut sections = vec![("media", coding::media(media, erasure_coding.as_ref(), sizes))];
     if let Some(summary) = erasure_coding {
         sections.push(("stripes", coding::stripes(summary)));

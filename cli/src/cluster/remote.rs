@@ -224,6 +224,28 @@ pub(crate) async fn expand_all(
     expand_following(client, arguments, Follow::Always, failures).await
 }
 
+/// Returns the paths that the arguments name, for a command that may create them. An argument that names nothing is a new path, unless it
+/// contains `*`.
+pub(crate) async fn expand_or_new(
+    client: &Client,
+    arguments: &[RemotePath],
+    failures: &mut crate::base::failures::Failures,
+) -> Result<Vec<Path>, Failure> {
+    let mut paths = Vec::new();
+    for argument in arguments {
+        if !argument.is_pattern() {
+            paths.push(argument.path.clone());
+            continue;
+        }
+        match expand(client, argument).await {
+            Ok(found) => paths.extend(found.into_iter().map(|found| found.path)),
+            Err(failure) if argument.path.to_bytes().contains(&b'*') => failures.add(failure)?,
+            Err(_) => paths.push(argument.path.clone()),
+        }
+    }
+    Ok(paths)
+}
+
 /// As [`expand_as_named`], with symbolic links followed or not.
 pub(crate) async fn expand_following(
     client: &Client,

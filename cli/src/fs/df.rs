@@ -3,13 +3,15 @@
 use client::Config;
 use client::health::Assessment;
 use serde::Serialize;
+use types::ByteSize;
 
 use crate::base::exit::Failure;
 use crate::base::output::{Align, Output, Sizes, Table};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "All sizes include replicas, except WRITABLE: the total length of the new files that still fit."
+    after_help = "All sizes include replicas, except WRITABLE: the total length of the new files that still fit. REMOVED is the part of USED that \
+                  was deleted or overwritten."
 )]
 pub(crate) struct DfArgs {
     /// Show sizes in bytes instead of KiB, MiB, GiB
@@ -35,11 +37,12 @@ impl ClusterSpace {
     /// Returns `None` if a figure is unknown, because a zero in its place would mislead.
     fn of(cluster: &Assessment) -> Option<Self> {
         let (space, removed) = (cluster.overview().space?, cluster.removed.unwrap_or_default());
+        let unused = [removed.trash, removed.deleted, removed.in_stripes, removed.overwritten];
         Some(Self {
             capacity: space.capacity,
             used: space.used,
             snapshots: cluster.snapshots.as_ref()?.space.get(),
-            removed: removed.trash.get().saturating_add(removed.deleted.get()),
+            removed: unused.into_iter().map(ByteSize::get).fold(0, u64::saturating_add),
             free: space.free,
             writable: cluster.writable.as_ref()?.free.get(),
         })

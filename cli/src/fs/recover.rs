@@ -22,7 +22,7 @@ pub(crate) struct RecoverArgs {
 
 pub(crate) async fn run(client: &Client, args: RecoverArgs) -> Result<(), Failure> {
     let mut failures = Failures::default();
-    for RemotePath { path, .. } in &args.paths {
+    for path in &remote::expand_or_new(client, &args.paths, &mut failures).await? {
         let recovered = match args.accept_loss {
             true => client.accept_journal_loss(path).await,
             false => client.recover_lease(path, args.force).await,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{Admin, AttrChange, Client, Found, Kind};
+use client::{Admin, AttrChange, Client, DetailedFinding, Found, Kind};
 use types::Path;
 
 use super::walk;
@@ -26,7 +26,7 @@ pub(crate) struct SetrepArgs {
     /// Change every file below directories
     #[arg(short = 'R', long)]
     recursive: bool,
-    /// Wait until each block has exactly this number of replicas
+    /// Wait until each block has exactly this number of replicas, or a code that survives as many losses
     #[arg(short, long)]
     wait: bool,
 }
@@ -51,26 +51,27 @@ pub(crate) async fn run(client: &Client, cluster: &ClusterArgs, args: SetrepArgs
     };
     walk::each(client, found, args.recursive, &mut failures, change).await?;
     if args.wait {
-        wait(&Admin::unconnected(&cluster.client_config()?), &named).await?;
+        wait(&Admin::unconnected(&cluster.client_config()?), &named, args.replicas).await?;
     }
     failures.result()
 }
 
-/// Waits until every block has as many replicas as its files want, and no more.
-async fn wait(admin: &Admin, paths: &[Path]) -> Result<(), Failure> {
+/// Returns whether a block has another number of replicas than its files want, or a stripe that survives fewer losses than `replicas`.
+fn is_pending(found: &DetailedFinding, replicas: u8) -> bool {
+    let Found::Block(block) = &found.finding.what else { return false };
+    let is_weaker = found.stripe.is_some_and(|stripe| stripe.margin + 1 < replicas.into());
+    !block.writing && (is_weaker || block.live < block.wanted || block.replicas.len() > block.wanted as usize)
+}
+
+/// Waits until no block is pending.
+async fn wait(admin: &Admin, paths: &[Path], replicas: u8) -> Result<(), Failure> {
     let mut told = 0;
     loop {
         let mut left = 0;
         for path in paths {
             let mut fsck = admin.fsck(path, true, false).await?;
-            while let Some((findings, _)) = fsck.next().await? {
-                let is_open = |what: &Found| match what {
-                    Found::Block(block) => {
-                        !block.writing && (block.live < block.wanted || block.replicas.len() > block.wanted as usize)
-                    }
-                    Found::Broken(_) => false,
-                };
-                left += findings.iter().filter(|finding| is_open(&finding.what)).count() as u64;
+            while let Some((findings, _)) = fsck.next_detailed().await? {
+                left += findings.iter().filter(|found| is_pending(found, replicas)).count() as u64;
             }
         }
         if left == 0 {

@@ -22,7 +22,7 @@ pub(crate) struct TouchArgs {
 
 pub(crate) async fn run(client: &Client, args: TouchArgs) -> Result<(), Failure> {
     let mut failures = Failures::default();
-    for RemotePath { path, .. } in &args.paths {
+    for path in &remote::expand_or_new(client, &args.paths, &mut failures).await? {
         if let Err(failure) = touch(client, path, args.no_create).await {
             failures.add(failure)?;
         }

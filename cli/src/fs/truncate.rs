@@ -25,8 +25,8 @@ pub(crate) struct TruncateArgs {
 
 pub(crate) async fn run(client: &Client, args: TruncateArgs) -> Result<(), Failure> {
     let mut failures = Failures::default();
-    for RemotePath { path, .. } in &args.paths {
-        if let Err(failure) = truncate(client, path, &args).await {
+    for path in remote::expand_or_new(client, &args.paths, &mut failures).await? {
+        if let Err(failure) = truncate(client, &path, &args).await {
             failures.add(failure)?;
         }
     }

@@ -8,6 +8,7 @@ use tonic::Streaming;
 use types::{BlockId, ByteSize, GenStamp, InodeId, NodeId, Path, StripeId};
 
 use crate::admin::Admin;
+use crate::admin::protection::{self, Margin};
 use crate::model::error::broken;
 use crate::model::error::{Error, Fault};
 
@@ -79,7 +80,7 @@ pub struct CheckedStripe {
     pub decodable: bool,
 }
 
-/// A [`Finding`] with the stripe of its block.
+/// A [`Finding`] with the protection of its block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DetailedFinding {
@@ -87,6 +88,10 @@ pub struct DetailedFinding {
     pub finding: Finding,
     /// The stripe, if the finding is an erasure-coded block.
     pub stripe: Option<CheckedStripe>,
+    /// The margin, if the finding is a committed block of a file. Leaders up to version 0.3.0 do not report it.
+    pub margin: Option<Margin>,
+    /// Whether the block has all its replicas or columns, but on a hung volume or in too few racks.
+    pub is_exposed: bool,
 }
 
 /// The readability and redundancy of a block.
@@ -198,9 +203,11 @@ impl Fsck {
 }
 
 fn finding(wire: v1::FsckTold) -> Result<DetailedFinding, Fault> {
-    let stripe = match &wire.what {
-        Some(v1::fsck_told::What::Block(block)) => block.stripe.map(stripe),
-        Some(v1::fsck_told::What::Broken(_)) | None => None,
+    let (stripe, margin, is_exposed) = match &wire.what {
+        Some(v1::fsck_told::What::Block(block)) => {
+            (block.stripe.map(stripe), block.margin.map(protection::margin), block.exposed)
+        }
+        Some(v1::fsck_told::What::Broken(_)) | None => (None, None, false),
     };
     let what = match wire.what {
         Some(v1::fsck_told::What::Broken(what)) => Found::Broken(what),
@@ -221,7 +228,7 @@ fn finding(wire: v1::FsckTold) -> Result<DetailedFinding, Fault> {
         None => return Err(broken("fsck reply without a finding")),
     };
     let inode = (wire.inode != 0).then(|| InodeId::new(wire.inode));
-    Ok(DetailedFinding { finding: Finding { path: wire.path, inode, what }, stripe })
+    Ok(DetailedFinding { finding: Finding { path: wire.path, inode, what }, stripe, margin, is_exposed })
 }
 
 const fn stripe(v1::FsckStripe { id, data, parity, margin, decodable }: v1::FsckStripe) -> CheckedStripe {

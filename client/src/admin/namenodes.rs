@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use proto::v1;
-use types::{ByteSize, NodeId};
+use types::{ByteSize, ClusterLevel, NodeId};
 
 use crate::admin::Admin;
 use crate::model::error::Error;
@@ -31,6 +31,8 @@ pub struct NamenodeDetails {
     pub exposed_blocks: u64,
     /// The members that do not respond to Raft messages (leader only).
     pub silent_members: Vec<NodeId>,
+    /// The level of the cluster; `None` up to version 0.3.0.
+    pub level: Option<ClusterLevel>,
 }
 
 /// The notice that a stopping namenode sent to the other members.
@@ -71,6 +73,7 @@ impl Admin {
                     crowded_blocks,
                     exposed_blocks,
                     silent_members,
+                    level,
                 } = reply.into_inner();
                 let stopped = stopped.into_iter().map(|v1::StopNotice { node, reason, age_ms }| StopNotice {
                     node: NodeId::new(node),
@@ -87,6 +90,7 @@ impl Admin {
                     crowded_blocks,
                     exposed_blocks,
                     silent_members: silent_members.into_iter().map(NodeId::new).collect(),
+                    level: (level > 0).then(|| ClusterLevel::reported(level)),
                 }
             });
             (address.clone(), answer.map_err(|fault| Error::new("get the details of", address, fault)))

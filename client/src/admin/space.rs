@@ -20,6 +20,12 @@ pub struct RemovedSpace {
     pub until: Option<Timestamp>,
     /// The space of the parts of incomplete uploads, which also appear in no directory.
     pub uploads: ByteSize,
+    /// The part of `deleted` that compaction has replaced and a backup still needs.
+    pub retained: ByteSize,
+    /// The space of deleted blocks that their stripes need until they are retired.
+    pub in_stripes: ByteSize,
+    /// The space of overwritten and truncated bytes in blocks that are still in use.
+    pub overwritten: ByteSize,
 }
 
 /// The progress of [`Admin::reclaim`].
@@ -34,6 +40,8 @@ pub struct Reclaimed {
     pub deleted: u64,
     /// The space of the replicas that the first request releases.
     pub space: ByteSize,
+    /// Whether compaction or the retirement of stripes has work left that frees more space.
+    pub is_rewriting: bool,
     until: u64,
 }
 
@@ -56,18 +64,28 @@ impl Admin {
             async move { leader.reclaim(request).await }
         });
         let answer = answer.await.map_err(|fault| Error::new("reclaim", "the space of removed files", fault))?;
-        let v1::ReclaimReply { until, left, wait_ms, deleted, bytes } = answer.into_inner();
-        Ok(Reclaimed { left, pause: Duration::from_millis(wait_ms), deleted, space: ByteSize::new(bytes), until })
+        let v1::ReclaimReply { until, left, wait_ms, deleted, bytes, rewriting } = answer.into_inner();
+        Ok(Reclaimed {
+            left,
+            pause: Duration::from_millis(wait_ms),
+            deleted,
+            space: ByteSize::new(bytes),
+            is_rewriting: rewriting,
+            until,
+        })
     }
 }
 
 pub(crate) fn removed(wire: v1::RemovedSpace) -> RemovedSpace {
-    let v1::RemovedSpace { trash, deleted, until, uploads } = wire;
+    let v1::RemovedSpace { trash, deleted, until, uploads, retained, in_stripes, overwritten } = wire;
     let until = (until != 0).then(|| Timestamp::from_nanos(until));
     RemovedSpace {
         trash: ByteSize::new(trash),
         deleted: ByteSize::new(deleted),
         until,
         uploads: ByteSize::new(uploads),
+        retained: ByteSize::new(retained),
+        in_stripes: ByteSize::new(in_stripes),
+        overwritten: ByteSize::new(overwritten),
     }
 }

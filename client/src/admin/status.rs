@@ -6,6 +6,7 @@ use proto::v1;
 use serde::Serialize;
 use types::{ByteSize, ClusterId, DiskId, NodeId, StorageId, Timestamp};
 
+use crate::admin::protection::{self, Protection};
 use crate::admin::stripes::{self, StripeSummary};
 use crate::model::error::Fault;
 use crate::model::error::broken;
@@ -66,6 +67,7 @@ pub struct MemberStatus {
 pub(crate) struct DetailedStatus {
     pub(crate) member: MemberStatus,
     pub(crate) stripes: Option<StripeSummary>,
+    pub(crate) protection: Protection,
 }
 
 /// The details of safe mode, in which an operator has made the cluster read-only.
@@ -252,7 +254,8 @@ pub(crate) fn disk_id(bytes: &[u8]) -> Result<DiskId, Fault> {
 
 pub(crate) fn detailed(mut wire: v1::StatusReply) -> Result<DetailedStatus, Fault> {
     let stripes = wire.redundancy.as_mut().and_then(|redundancy| redundancy.stripes.take()).map(stripes::summary);
-    Ok(DetailedStatus { member: status(wire)?, stripes })
+    let protection = wire.redundancy.as_ref().map(protection::read).unwrap_or_default();
+    Ok(DetailedStatus { member: status(wire)?, stripes, protection })
 }
 
 pub(crate) fn status(wire: v1::StatusReply) -> Result<MemberStatus, Fault> {

@@ -17,6 +17,8 @@ pub struct StripeSummary {
     pub stripes: Vec<StripeCount>,
     /// The bytes of coded blocks that files or snapshots hold.
     pub live_bytes: u64,
+    /// The bytes of coded blocks in use that were overwritten or truncated.
+    pub unused_bytes: u64,
     /// The bytes of deleted blocks that remain because their stripes need them.
     pub dead_bytes: u64,
     /// The bytes of parity blocks.
@@ -27,8 +29,18 @@ pub struct StripeSummary {
     pub misplaced_bytes: u64,
     /// The number of stripes that are being retired.
     pub retiring: u64,
-    /// The number of stripes that need a rebuild, a move or replicas, and have no volume for it.
+    /// The number of stripes that should be retired, and cannot be. Those that the next two fields do not count lack free space.
     pub stuck: u64,
+    /// The number of stuck stripes with a block that can be neither read nor decoded.
+    pub stuck_lost: u64,
+    /// The number of stuck stripes for whose blocks too few hosts or racks are in service.
+    pub stuck_hosts: u64,
+    /// The number of complete stripes that survive the loss of fewer racks than they should.
+    pub crowded: u64,
+    /// The number of stripes with a margin of at least 1 that lack only columns on datanodes in maintenance.
+    pub in_maintenance: u64,
+    /// The number of stripes of which a parity block has no description, so that a restore might not find it.
+    pub undescribed: u64,
     /// The blocks that are due to be coded, by class and reason.
     pub waiting: Vec<CodingBacklog>,
     /// The number of checks that have found wrong parity since the leader was elected.
@@ -116,7 +128,8 @@ impl StripeSummary {
 
     /// Returns the bytes on disks for each live byte of coded data, or `None` if there is none.
     pub fn raw_per_live_byte(&self) -> Option<f64> {
-        let raw = [self.live_bytes, self.dead_bytes, self.parity_bytes, self.surplus_bytes].map(|bytes| bytes as f64);
+        let raw = [self.live_bytes, self.unused_bytes, self.dead_bytes, self.parity_bytes, self.surplus_bytes]
+            .map(|bytes| bytes as f64);
         (self.live_bytes > 0).then(|| raw.iter().sum::<f64>() / self.live_bytes as f64)
     }
 
@@ -156,12 +169,18 @@ pub(crate) fn summary(wire: v1::StripeSummary) -> StripeSummary {
     StripeSummary {
         stripes,
         live_bytes: wire.live_bytes,
+        unused_bytes: wire.unused_bytes,
         dead_bytes: wire.dead_bytes,
         parity_bytes: wire.parity_bytes,
         surplus_bytes: wire.surplus_bytes,
         misplaced_bytes: wire.misplaced_bytes,
         retiring: wire.retiring,
         stuck: wire.stuck,
+        stuck_lost: wire.stuck_lost,
+        stuck_hosts: wire.stuck_hosts,
+        crowded: wire.crowded,
+        in_maintenance: wire.in_maintenance,
+        undescribed: wire.undescribed,
         waiting: wire.waiting.into_iter().map(backlog).filter(|backlog| backlog.blocks > 0).collect(),
         mismatches: wire.mismatches,
     }

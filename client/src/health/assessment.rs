@@ -16,6 +16,7 @@ use crate::admin::incidents::Incident;
 use crate::admin::jobs::BackgroundTask;
 use crate::admin::namenodes::{NamenodeDetails, StopNotice};
 use crate::admin::network::NetworkReport;
+use crate::admin::protection::Protection;
 use crate::admin::report::DetailedReport;
 use crate::admin::report::{Absence, Duplicate};
 use crate::admin::space::RemovedSpace;
@@ -80,6 +81,7 @@ pub struct Assessment {
     pub stripes: Option<StripeSummary>,
     /// The source of the namenode addresses.
     pub origin: AddressOrigin,
+    pub(super) protection: Protection,
     pub(super) absences: BTreeMap<NodeId, Absence>,
     pub(super) tasks: Vec<BackgroundTask>,
     /// The storage classes, which are queried only if some blocks do not follow theirs.
@@ -111,6 +113,7 @@ impl From<Facts> for Assessment {
             snapshots: None,
             stripes: None,
             origin: AddressOrigin::default(),
+            protection: Protection::default(),
             absences: BTreeMap::new(),
             tasks: Vec::new(),
             classes: Vec::new(),

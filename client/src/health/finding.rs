@@ -27,7 +27,7 @@ pub enum Cause {
     IsolatedNamenode,
     /// The clock of a node deviates from the others.
     ClockSkew,
-    /// A volume has failed and is out of service.
+    /// A volume has failed and is out of service, or its datanode runs without it.
     DeadDisk,
     /// A volume accepts no new replicas, for example because writes to it stall.
     StuckDisk,
@@ -79,7 +79,7 @@ pub enum Cause {
     DifferentSettings,
     /// The rack map is invalid, or the racks of datanodes are missing or inconsistent.
     WrongRackMap,
-    /// Some blocks span fewer racks than their policy requires.
+    /// Some blocks or stripes span fewer racks than their policy requires.
     TooFewRacks,
     /// A configured address does not belong to a namenode of this cluster.
     WrongAddress,
@@ -97,7 +97,7 @@ pub enum Cause {
     // Erasure coding and storage classes, again with causes before symptoms.
     /// A check has found wrong parity, which has paused the coding of blocks.
     WrongParity,
-    /// Some stripes need a rebuild, a move or replicas, and no volume can take their blocks.
+    /// Some stripes should be retired, and too few hosts or too little space are left for their blocks.
     StuckStripes,
     /// Some stripes survive fewer losses than their code provides for, or cannot be decoded.
     DegradedStripes,

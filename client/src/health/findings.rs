@@ -45,16 +45,23 @@ impl Assessment {
 
     /// Returns all findings, with causes before their consequences and notices last.
     ///
-    /// A symptom is listed under the finding that explains it, if there is one.
+    /// A symptom is listed under the finding that explains it, if there is one, or under each lost datanode and disk.
     pub fn findings(&self) -> Vec<HealthFinding> {
         let mut found: Vec<HealthFinding> = Vec::new();
         for finding in self.causes_and_symptoms() {
-            match finding.caused_by.iter().find_map(|cause| found.iter().position(|other| other.cause == *cause)) {
-                Some(at) => {
-                    found[at].severity = found[at].severity.max(finding.severity);
-                    found[at].explains.push(finding.what);
-                }
-                None => found.push(finding),
+            let is_found = |cause: &Cause| found.iter().any(|other| other.cause == *cause);
+            let Some(cause) = finding.caused_by.iter().copied().find(is_found) else {
+                found.push(finding);
+                continue;
+            };
+            // Any of several losses may be the one that a block needs.
+            let is_loss = |cause: &Cause| symptoms::LOSSES.contains(cause);
+            let count = if is_loss(&cause) || cause == Cause::DamagedReplicas { usize::MAX } else { 1 };
+            let explains =
+                |other: &&mut HealthFinding| other.cause == cause || (is_loss(&cause) && is_loss(&other.cause));
+            for other in found.iter_mut().filter(explains).take(count) {
+                other.severity = other.severity.max(finding.severity);
+                other.explains.push(finding.what.clone());
             }
         }
         found.sort_by_key(|finding| finding.severity == Severity::Notice);
@@ -84,6 +91,7 @@ impl Assessment {
         self.check_kept_writes(&mut found);
         self.check_snapshots(&mut found);
         self.check_incidents(&mut found);
+        self.check_reconciliation(&mut found);
         self.check_writes(&mut found);
         self.check_blocks(&mut found);
         self.check_stripes(&mut found);

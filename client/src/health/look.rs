@@ -26,8 +26,8 @@ impl Assessment {
         let mut summaries = BTreeMap::new();
         let namenodes = answers.into_iter().map(|(address, status)| {
             let status = status.map_err(|error| error.without_subject());
-            let status = status.map(|DetailedStatus { member, stripes }| {
-                summaries.extend(stripes.map(|stripes| (member.node, stripes)));
+            let status = status.map(|DetailedStatus { member, stripes, protection }| {
+                summaries.insert(member.node, (stripes, protection));
                 member
             });
             Answer { address, status }
@@ -36,12 +36,12 @@ impl Assessment {
             Facts { namenodes: namenodes.collect(), datanodes: Err("not asked".to_owned()), replication: None };
         // What is configured and silent may have been removed, or was never there: the leader knows.
         let Some(leader) = facts.leader() else { return facts.into() };
-        let stripes = summaries.remove(&leader.node);
+        let (stripes, protection) = summaries.remove(&leader.node).unwrap_or_default();
         let members: Vec<String> = leader.members.iter().map(|member| member.address.clone()).collect();
         let is_member = |answer: &Answer| answer.status.is_ok() || members.contains(&answer.address);
         let (namenodes, strangers) = std::mem::take(&mut facts.namenodes).into_iter().partition(is_member);
         facts.namenodes = namenodes;
-        Self { strangers, stripes, ..facts.into() }
+        Self { strangers, stripes, protection, ..facts.into() }
     }
 }
 

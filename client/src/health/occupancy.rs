@@ -6,6 +6,7 @@ use serde::{Serialize, Serializer};
 use types::Timestamp;
 
 use super::{Assessment, Facts, HealthFinding, MediumSpace, Overview, Space};
+use crate::admin::protection::Margin;
 use crate::admin::space::RemovedSpace;
 use crate::admin::stripes::StripeSummary;
 
@@ -22,11 +23,17 @@ pub struct Occupancy {
     /// The time at which the last grace period ends.
     #[serde(serialize_with = "rfc3339")]
     pub deleted_until: Option<Timestamp>,
+    /// The part of `deleted` that compaction has replaced and a backup still needs.
+    pub retained: u64,
+    /// The space of deleted blocks that their stripes need until they are retired.
+    pub in_stripes: u64,
+    /// The space of overwritten and truncated bytes in blocks that are still in use.
+    pub overwritten: u64,
     /// The space of the parts of incomplete uploads.
     pub uploads: u64,
     /// The space of changed and removed files that only snapshots hold.
     pub snapshots: u64,
-    /// The space of data other than replicas, plus the reserve of the datanodes.
+    /// The space of data other than replicas, plus the reserves of the datanodes.
     pub others: u64,
 }
 
@@ -43,6 +50,8 @@ pub struct DetailedOverview {
     pub writable: Option<u64>,
     /// The same for files that have reached the last stage of the default class, if that has an erasure code.
     pub writable_coded: Option<u64>,
+    /// The least margin of all blocks. It is unknown without blocks, before the leader's first scan, and for a while after a restore.
+    pub margin: Option<Margin>,
     /// The state of erasure coding, if the leader has reported it.
     pub erasure_coding: Option<StripeSummary>,
     /// The space of each medium that a working volume has.
@@ -69,6 +78,7 @@ impl Assessment {
             occupancy,
             writable,
             writable_coded,
+            margin: self.protection.margin,
             erasure_coding,
             media,
             findings: self.findings(),
@@ -88,6 +98,9 @@ impl Occupancy {
         Self {
             uploads: removed.uploads.get(),
             snapshots: 0,
+            retained: removed.retained.get(),
+            in_stripes: removed.in_stripes.get(),
+            overwritten: removed.overwritten.get(),
             trash: removed.trash.get(),
             deleted: removed.deleted.get(),
             deleted_until: removed.until,
@@ -115,11 +128,19 @@ mod tests {
         let json = keys(&cluster);
         assert!(json["occupancy"].is_null() && json["health"] == "healthy", "{json}");
         let until = Some(Timestamp::from_nanos(1_500_000_000_000_000_000));
-        cluster.removed =
-            Some(RemovedSpace { trash: ByteSize::mib(1), deleted: ByteSize::mib(2), until, uploads: ByteSize::new(7) });
+        cluster.removed = Some(RemovedSpace {
+            trash: ByteSize::mib(1),
+            deleted: ByteSize::mib(2),
+            until,
+            uploads: ByteSize::new(7),
+            retained: ByteSize::new(8),
+            in_stripes: ByteSize::new(9),
+            overwritten: ByteSize::new(10),
+        });
         let json = keys(&cluster);
         let wanted = serde_json::json!({
             "uploads": 7, "snapshots": 0, "trash": 1 << 20, "deleted": 2 << 20, "deleted_until": "2017-07-14T02:40:00Z", "others": 147_u64 << 30,
+            "retained": 8, "in_stripes": 9, "overwritten": 10,
         });
         assert_eq!(json["occupancy"], wanted);
     }

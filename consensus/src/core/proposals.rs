@@ -1,8 +1,8 @@
 //! From requests to entries of the log, and back to who waits for them.
 
 use namespace::command::{
-    Command, Delete, DropUnlisted, Exchange, Mkdir, PutInline, RemoveXattr, Rename, ReplicasDeleted, Request, SetAttr,
-    SetQuota, SetXattr,
+    AdoptStripe, Command, Delete, DropUnlisted, Exchange, KeepMargin, Mkdir, PutInline, RemoveXattr, Rename,
+    ReplicasDeleted, Request, SetAttr, SetQuota, SetXattr,
 };
 use namespace::log::Batch;
 use raft::eraftpb::{Entry, EntryType};
@@ -140,6 +140,10 @@ fn estimate(request: &Request) -> usize {
             Command::RemoveXattr(RemoveXattr { place, name }) => place.path.len() + name.len(),
             Command::ReplicasDeleted(ReplicasDeleted { replicas, .. }) => 32 * replicas.len(),
             Command::DropUnlisted(DropUnlisted { replicas, .. }) => 24 * replicas.len(),
+            Command::KeepMargin(KeepMargin { outages, .. }) => 9 * outages.nodes.len() + 17 * outages.volumes.len(),
+            Command::AdoptStripe(AdoptStripe { description }) => {
+                description.columns.iter().map(|column| 32 + 32 * column.blocks.len()).sum()
+            }
             _ => 0,
         }
 }

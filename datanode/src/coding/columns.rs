@@ -7,14 +7,15 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use nonpoison::{Mutex, MutexGuard};
 use tracing::debug;
-use transfer::ReadError;
 use transfer::frame::MAX_DATA;
+use transfer::{DamagedChunks, ReadError};
 use types::checksum::CHUNK;
 use types::{Code, StorageId};
 
 use super::error::{ColumnError, StripeTaskError};
-use super::replica_read::{SourceError, read_replica};
+use super::replica_read::{ReplicaStream, SourceError};
 use crate::node::Node;
+use crate::source::Source;
 use crate::stripe::{ColumnSlice, StripeBlock, StripeLayout};
 use crate::suspects::Suspects;
 
@@ -83,7 +84,8 @@ impl ColumnReader {
         try_join_all(columns.iter().map(|&column| self.read(column, &range))).await
     }
 
-    /// Puts a part of a block at offset `at` of the slice, from the first source that has it.
+    /// Puts a part of a block at offset `at` of the slice. A source continues where the previous one has failed, and if all have damaged
+    /// chunks, each supplies those that it has intact.
     async fn read_block(
         &self,
         block: &StripeBlock,
@@ -91,32 +93,63 @@ impl ColumnReader {
         at: usize,
         slice: &mut ColumnSlice,
     ) -> Result<(), ColumnError> {
+        slice.resize(at);
+        let position = |slice: &ColumnSlice| part.start + (slice.data.len() - at) as u64;
+        let sources = self.sources(block);
+        let mut untried = sources.iter().map(|source| (source.storage, u64::MAX));
+        let mut damaged = DamagedChunks::default();
+        let mut has_damaged_chunks = false;
+        let reason = "it has no readable replica".to_owned();
+        let mut failure = ColumnError { block: block.id, range: block.extent(), code: Code::NoSuchBlock, reason };
+        while let Some((storage, end)) = untried.next().or_else(|| damaged.longest_intact(position(slice))) {
+            let source = sources.iter().find(|source| source.storage == storage).expect("only sources are recorded");
+            let stream = ReplicaStream::new(&self.node, block, source, &(position(slice)..end.min(part.end)));
+            let error = match append_all(stream, slice).await {
+                Ok(()) if end >= part.end => return Ok(()),
+                Ok(()) => continue,
+                Err(error) => error,
+            };
+            self.note_failure(block, source, &error);
+            damaged.record(storage, error.read_error());
+            has_damaged_chunks |= matches!(error, SourceError::Read(ReadError::Corrupt(_)));
+            (failure.code, failure.reason) = (error.code(), format!("datanode {}: {error}", source.peer.address));
+        }
+        // With damaged chunks, the block is readable up to the one that all sources lack.
+        if has_damaged_chunks {
+            let start = block.start + position(slice);
+            failure.range = start..start + CHUNK as u64;
+        }
+        Err(failure)
+    }
+
+    /// Returns the sources of a block, the most promising first.
+    pub(super) fn sources(&self, block: &StripeBlock) -> Vec<Source> {
         let mut sources = block.sources.clone();
         sources.sort_by_key(|source| {
             (self.failed().contains(&source.storage), source.silent, !self.node.volumes.contains_key(&source.storage))
         });
-        let reason = "it has no readable replica".to_owned();
-        let mut failure = ColumnError { block: block.id, range: block.extent(), code: Code::NoSuchBlock, reason };
-        for source in &sources {
-            slice.resize(at);
-            let Err(error) = read_replica(&self.node, block, source, part, slice).await else { return Ok(()) };
-            debug!(block = %block.id, storage = %source.storage, %error, "cannot read a source of a stripe");
-            self.failed().insert(source.storage);
-            if error.is_damage() && !source.storage.is_decoder() {
-                self.suspects.add(source.storage, block.id, block.generation);
-            }
-            if let SourceError::Read(ReadError::Corrupt(mismatch)) = &error {
-                let start = block.start + mismatch.chunk * CHUNK as u64;
-                failure.range = start..start + CHUNK as u64;
-            }
-            (failure.code, failure.reason) = (error.code(), format!("datanode {}: {error}", source.peer.address));
+        sources
+    }
+
+    pub(super) fn note_failure(&self, block: &StripeBlock, source: &Source, error: &SourceError) {
+        debug!(block = %block.id, storage = %source.storage, %error, "cannot read a source of a stripe");
+        self.failed().insert(source.storage);
+        if error.is_damage() && !source.storage.is_decoder() {
+            self.suspects.add(source.storage, block.id, block.generation);
         }
-        Err(failure)
     }
 
     fn failed(&self) -> MutexGuard<'_, BTreeSet<StorageId>> {
         self.failed.lock()
     }
+}
+
+async fn append_all(mut stream: ReplicaStream, slice: &mut ColumnSlice) -> Result<(), SourceError> {
+    while let Some(piece) = stream.next().await? {
+        slice.data.extend_from_slice(&piece.data);
+        slice.words.extend_from_slice(&piece.words);
+    }
+    Ok(())
 }
 
 /// The part of a task that processes the steps of [`ColumnReader::scan`].

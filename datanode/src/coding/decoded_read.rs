@@ -11,6 +11,7 @@ use types::{BlockId, GenStamp, StorageId};
 
 use super::decoder::MemberDecoder;
 use super::error::DecodeError;
+use super::streamed_decode::StreamedDecode;
 use crate::node::Node;
 use crate::stripe::DecodeSlot;
 
@@ -23,7 +24,8 @@ const LAYOUT_MAX_AGE: Duration = Duration::from_secs(30);
 /// A read is refused only on a layout that is at most this old.
 const REFUSAL_MAX_AGE: Duration = Duration::from_secs(1);
 
-/// A read of one member. Its pieces are decoded in tasks of their own, so a slow reader holds no slot.
+/// A read of one member. It is streamed if possible. Otherwise its pieces are decoded in tasks of their own, so slow readers cannot keep
+/// others from decoding.
 #[derive(Debug)]
 pub(crate) struct DecodedRead {
     node: Arc<Node>,
@@ -31,6 +33,10 @@ pub(crate) struct DecodedRead {
     decoder: Arc<MemberDecoder>,
     /// The bytes that have not been returned yet.
     remaining: Range<u64>,
+    /// Set while the rest is streamed. No pieces are running then.
+    stream: Option<StreamedDecode>,
+    /// A stream is tried once.
+    may_stream: bool,
     /// The pieces at the beginning of `remaining`.
     running: VecDeque<AbortOnDropHandle<Result<Vec<Piece>, DecodeError>>>,
 }
@@ -42,7 +48,15 @@ impl DecodedRead {
             return Err(DecodeError::OtherNode);
         }
         let decoder = locate(node, request.block, request.generation, LAYOUT_MAX_AGE).await?;
-        Ok(Self { node: Arc::clone(node), is_client, decoder, remaining: 0..0, running: VecDeque::new() })
+        Ok(Self {
+            node: Arc::clone(node),
+            is_client,
+            decoder,
+            remaining: 0..0,
+            stream: None,
+            may_stream: true,
+            running: VecDeque::new(),
+        })
     }
 
     pub(crate) fn block_length(&self) -> u64 {
@@ -65,8 +79,10 @@ impl DecodedRead {
                 return Err(DecodeError::Busy);
             }
         }
-        // Only one piece for now: a hedged read is often dropped before its first bytes.
-        self.spawn_piece(slot);
+        // Only one piece for now if there is a replica: a hedged read is often dropped before its first bytes.
+        if self.decoder.member.has_live_source() || !self.begin_stream() {
+            self.spawn_piece(slot);
+        }
         Ok(())
     }
 
@@ -74,6 +90,14 @@ impl DecodedRead {
     pub(crate) async fn next(&mut self) -> Result<Vec<Piece>, DecodeError> {
         if self.remaining.is_empty() {
             return Ok(Vec::new());
+        }
+        if let Some(stream) = &mut self.stream {
+            if let Some(piece) = stream.next().await {
+                self.remaining.start += piece.data.len() as u64;
+                return Ok(vec![piece]);
+            }
+            self.stream = None;
+            self.spawn_piece(None);
         }
         let pieces = match self.first_running().await {
             Ok(pieces) => pieces,
@@ -86,8 +110,19 @@ impl DecodedRead {
             }
         };
         self.remaining.start += PIECE;
-        (self.running.len()..READ_AHEAD).for_each(|_| self.spawn_piece(None));
+        if !self.begin_stream() {
+            (self.running.len()..READ_AHEAD).for_each(|_| self.spawn_piece(None));
+        }
         Ok(pieces)
+    }
+
+    /// Returns whether the rest is streamed from now on. That needs a slot, healthy columns, and more than one piece.
+    fn begin_stream(&mut self) -> bool {
+        if std::mem::take(&mut self.may_stream) && self.remaining.start + PIECE < self.remaining.end {
+            let slot = self.node.stream_slots.try_acquire();
+            self.stream = slot.and_then(|slot| StreamedDecode::new(&self.decoder, &self.remaining, slot));
+        }
+        self.stream.is_some()
     }
 
     async fn first_running(&mut self) -> Result<Vec<Piece>, DecodeError> {

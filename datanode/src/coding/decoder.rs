@@ -5,13 +5,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use nonpoison::{Mutex, MutexGuard};
 use tokio::time::timeout;
 use tracing::error;
 use transfer::Piece;
-use types::BlockId;
 use types::checksum::CHUNK;
+use types::{BlockId, BlockOffset};
 
 use super::columns::ColumnReader;
 use super::error::{ColumnError, DecodeError};
@@ -26,7 +27,7 @@ const CHUNK_BYTES: u64 = CHUNK as u64;
 /// The state that the pieces of one read share.
 #[derive(Debug)]
 pub(super) struct MemberDecoder {
-    reader: ColumnReader,
+    pub(super) reader: ColumnReader,
     stripe: Arc<LocatedStripe>,
     pub(super) member: StripeBlock,
     /// The ranges that could not be read, with their columns.
@@ -67,22 +68,62 @@ impl MemberDecoder {
     pub(super) async fn decode(&self, range: Range<u64>) -> Result<Vec<Piece>, DecodeError> {
         let mut start = self.member.start + range.start;
         let end = self.member.start + range.end.next_multiple_of(CHUNK_BYTES);
-        let (mut pieces, mut is_searching) = (Vec::new(), false);
+        let mut pieces = Vec::new();
+        let mut is_searching = false;
         while start < end {
-            let piece = if is_searching {
-                self.search(start).await?
-            } else if let Some(piece) = self.gather(start..end, false).await?.decode(self.layout(), &self.member) {
-                piece
-            } else {
-                error!(stripe = %self.layout().id, block = %self.member.id, "decoded bytes do not match their checksums");
-                self.reader.node.metrics.decode_mismatches.inc();
-                is_searching = true;
-                continue;
+            let decoded = match is_searching {
+                true => self.search(start).await.map(Some),
+                false => self.gather(start..end, false).await.map(|inputs| inputs.decode(self.layout(), &self.member)),
+            };
+            let piece = match decoded {
+                Ok(Some(piece)) => piece,
+                Ok(None) => {
+                    error!(stripe = %self.layout().id, block = %self.member.id, "decoded bytes do not match their checksums");
+                    self.reader.node.metrics.decode_mismatches.inc();
+                    is_searching = true;
+                    continue;
+                }
+                Err(error) => self.read_own(start..end).await.ok_or(error)?,
             };
             start += (piece.data.len() as u64).next_multiple_of(CHUNK_BYTES);
             pieces.push(piece);
         }
         Ok(pieces)
+    }
+
+    /// Reads the beginning of a range from a replica of the member itself. A damaged one has intact chunks that the other columns may lack.
+    async fn read_own(&self, range: Range<u64>) -> Option<Piece> {
+        let read = async |range: Range<u64>| self.reader.read(self.member.column, &range).await;
+        let ColumnSlice { mut data, words, .. } = match read(range.clone()).await {
+            Ok(slice) => slice,
+            Err(error) if error.range.start > range.start => read(range.start..error.range.start).await.ok()?,
+            Err(_) => return None,
+        };
+        data.truncate((self.member.extent().end - range.start) as usize);
+        let offset = BlockOffset::new(range.start - self.member.start);
+        Some(Piece { offset, words: words.into(), data: data.into() })
+    }
+
+    /// Returns K other columns of which nothing suggests that they fail or are slow in a range, if there are as many.
+    pub(super) fn healthy_columns(&self, range: &Range<u64>) -> Option<Vec<usize>> {
+        let layout = self.layout();
+        let mut columns = self.candidates(0..layout.code.width(), range);
+        columns.retain(|&column| layout.blocks_in(column, range).all(|(block, _)| block.has_live_source()));
+        columns.get(..layout.code.data()).map(<[usize]>::to_vec)
+    }
+
+    /// Returns the rows of the checksum table for a range of the columns.
+    pub(super) async fn table_rows(&self, range: &Range<u64>) -> Option<Bytes> {
+        let layout = self.layout();
+        let chunks = layout.table_chunks(range);
+        let table = self.race(self.candidates(layout.parity_columns(), &chunks), &chunks, 1).await.pop()?;
+        let [first, end] = [range.start, range.end].map(|offset| (layout.table_offset(offset) - chunks.start) as usize);
+        Some(Bytes::from(table.data).slice(first..end))
+    }
+
+    /// Makes later reads prefer other columns.
+    pub(super) fn demote(&self, column: usize) {
+        self.stripe.set_demoted(column, true);
     }
 
     /// Decodes one chunk with every choice of columns and tables, until one verifies.

@@ -9,6 +9,7 @@ mod error;
 mod parity_sink;
 mod remote_writer;
 mod replica_read;
+mod streamed_decode;
 mod task;
 
 pub(crate) use decoded_read::DecodedRead;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use transfer::frame::MAX_DATA;
 use transfer::{Failed, Frame, Piece, Read, ReadError, Reader};
 use types::{BlockOffset, ByteSize, Code, ErrorKind};
 
@@ -12,7 +13,7 @@ use crate::connection::{Connection, ConnectionError};
 use crate::node::Node;
 use crate::source::Source;
 use crate::store::{StoreError, Volume};
-use crate::stripe::{ColumnSlice, StripeBlock};
+use crate::stripe::StripeBlock;
 
 /// The longest wait for a frame or for a local disk.
 const SOURCE_DEADLINE: Duration = Duration::from_secs(10);
@@ -38,74 +39,99 @@ impl SourceError {
         }
     }
 
+    pub(super) const fn read_error(&self) -> Option<&ReadError> {
+        if let Self::Read(error) = self { Some(error) } else { None }
+    }
+
     /// Returns whether the replica is missing or damaged, as opposed to unreachable.
     pub(super) fn is_damage(&self) -> bool {
         matches!(self.code().kind(), ErrorKind::Corrupt | ErrorKind::NotFound)
     }
 }
 
-/// Appends a range of a block to `slice`. The range begins at a chunk, and ends at one or at the end of the block.
-///
-/// After an error, `slice` may contain a part of the range.
-pub(super) async fn read_replica(
-    node: &Node,
-    block: &StripeBlock,
-    source: &Source,
-    range: &Range<u64>,
-    slice: &mut ColumnSlice,
-) -> Result<(), SourceError> {
-    let request = Read {
-        block: block.id,
-        generation: block.generation,
-        storage: source.storage,
-        offset: BlockOffset::new(range.start),
-        length: ByteSize::new(range.end - range.start),
-        token: block.token.clone(),
-    };
-    if let Some(volume) = node.volumes.get(&source.storage) {
-        append(slice, &read_local(volume, request, block.length).await?);
-        return Ok(());
-    }
-    let before = slice.data.len();
-    let mut idle = node.peers.reuse(source.peer);
-    loop {
-        let is_reused = idle.is_some();
-        let mut connection = match idle.take() {
-            Some(connection) => connection,
-            None => node.peers.open(source.peer).await?,
+/// A read of a range of one replica with a single request. The range begins at a chunk, and ends at one or at the end of the block.
+#[derive(Debug)]
+pub(super) struct ReplicaStream {
+    node: Arc<Node>,
+    source: Source,
+    /// The part of the range that has not been returned.
+    request: Read,
+    block_length: u64,
+    remote: Option<(Connection, Reader)>,
+}
+
+impl ReplicaStream {
+    pub(super) fn new(node: &Arc<Node>, block: &StripeBlock, source: &Source, range: &Range<u64>) -> Self {
+        let request = Read {
+            block: block.id,
+            generation: block.generation,
+            storage: source.storage,
+            offset: BlockOffset::new(range.start),
+            length: ByteSize::new(range.end - range.start),
+            token: block.token.clone(),
         };
-        let result = read_remote(&mut connection, request.clone(), block.length, slice).await;
-        match result {
-            Ok(()) | Err(SourceError::Read(ReadError::Failed(_))) => node.peers.keep(source.peer, connection),
-            // The peer may have closed the connection while it was idle.
-            Err(SourceError::Connection(ConnectionError::Closed | ConnectionError::Io(_))) if is_reused => {
-                slice.resize(before);
-                continue;
-            }
-            Err(_) => {}
+        Self { node: Arc::clone(node), source: *source, request, block_length: block.length, remote: None }
+    }
+
+    /// Returns the next verified piece, or `None` at the end of the range. The stream is unusable after an error or a cancellation.
+    pub(super) async fn next(&mut self) -> Result<Option<Piece>, SourceError> {
+        let Read { offset, length, .. } = self.request;
+        if length == ByteSize::ZERO {
+            return Ok(None);
         }
-        return result;
+        let piece = match self.node.volumes.get(&self.source.storage) {
+            Some(volume) => {
+                let request = Read { length: length.min(ByteSize::new(MAX_DATA as u64)), ..self.request.clone() };
+                read_local(volume, request, self.block_length).await?
+            }
+            None => self.next_remote().await?,
+        };
+        self.request.offset = BlockOffset::new(offset.get() + piece.data.len() as u64);
+        self.request.length = ByteSize::new(length.get().saturating_sub(piece.data.len() as u64));
+        Ok(Some(piece))
+    }
+
+    async fn next_remote(&mut self) -> Result<Piece, SourceError> {
+        let (peers, peer) = (&self.node.peers, self.source.peer);
+        let mut idle = if self.remote.is_none() { peers.reuse(peer) } else { None };
+        loop {
+            let is_reused = idle.is_some();
+            let is_requested = self.remote.is_some();
+            let (mut connection, mut reader) = match (self.remote.take(), idle.take()) {
+                (Some(remote), _) => remote,
+                (None, Some(connection)) => (connection, Reader::new(self.request.clone())),
+                (None, None) => (peers.open(peer).await?, Reader::new(self.request.clone())),
+            };
+            let result = receive(&mut connection, &mut reader, is_requested).await;
+            match &result {
+                Ok(_) => check_length(reader.replica_length(), self.block_length)?,
+                Err(SourceError::Read(ReadError::Failed(_))) => {}
+                // The peer may have closed the connection while it was idle.
+                Err(SourceError::Connection(ConnectionError::Closed | ConnectionError::Io(_))) if is_reused => continue,
+                Err(_) => return result,
+            }
+            match result.is_ok() && !reader.is_done() {
+                true => self.remote = Some((connection, reader)),
+                false => peers.keep(peer, connection),
+            }
+            return result;
+        }
     }
 }
 
-async fn read_remote(
-    connection: &mut Connection,
-    request: Read,
-    expected: u64,
-    slice: &mut ColumnSlice,
-) -> Result<(), SourceError> {
-    let mut reader = Reader::new(request);
-    connection.writer.send(&reader.request()).await?;
-    while !reader.is_done() {
+/// Returns the next piece of a read, after sending its request if necessary.
+async fn receive(connection: &mut Connection, reader: &mut Reader, is_requested: bool) -> Result<Piece, SourceError> {
+    if !is_requested {
+        connection.writer.send(&reader.request()).await?;
+    }
+    loop {
         let frame = in_time(connection.reader.next()).await??.ok_or(ConnectionError::Closed)?;
         let piece = if let Frame::Piece(piece) = &frame { Some(piece.clone()) } else { None };
         reader.handle(frame)?;
         if let Some(piece) = piece {
-            check_length(reader.replica_length(), expected)?;
-            append(slice, &piece);
+            return Ok(piece);
         }
     }
-    Ok(())
 }
 
 async fn read_local(volume: &Arc<Volume>, request: Read, expected: u64) -> Result<Piece, SourceError> {
@@ -128,9 +154,4 @@ async fn in_time<T>(read: impl Future<Output = T>) -> Result<T, ConnectionError>
 
 fn check_length(found: u64, expected: u64) -> Result<(), SourceError> {
     if found == expected { Ok(()) } else { Err(SourceError::Length { found, expected }) }
-}
-
-fn append(slice: &mut ColumnSlice, piece: &Piece) {
-    slice.data.extend_from_slice(&piece.data);
-    slice.words.extend_from_slice(&piece.words);
 }

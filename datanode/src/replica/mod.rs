@@ -1,6 +1,7 @@
 //! The format of a replica: a header, the checksums and the data, in a file of its own or in a container.
 
 pub(crate) mod container;
+pub(crate) mod description;
 mod header;
 mod layout;
 mod sync_marks;

@@ -45,8 +45,8 @@ pub(super) async fn serve(node: &Arc<Node>, above: &mut Connection, setup: Setup
 }
 
 async fn write(node: &Arc<Node>, above: &mut Connection, setup: Setup) -> Result<Next, ConnectionError> {
-    let volume = match check(node, &setup) {
-        Ok(volume) => volume,
+    let (volume, is_client) = match check(node, &setup) {
+        Ok(checked) => checked,
         Err(failed) => return refuse(node, above, failed).await,
     };
     let (own, below) = {
@@ -60,7 +60,8 @@ async fn write(node: &Arc<Node>, above: &mut Connection, setup: Setup) -> Result
         let progress = SetupProgress::new();
         let own = async {
             let on = Arc::clone(&volume);
-            let begun = timeout(BEGIN_DEADLINE, volume.disk.run(move || on.begin(&begin))).await;
+            let begin = move || if is_client { on.begin_for_client(&begin) } else { on.begin(&begin) };
+            let begun = timeout(BEGIN_DEADLINE, volume.disk.run(begin)).await;
             progress.own_done();
             begun
         };
@@ -99,12 +100,15 @@ async fn write(node: &Arc<Node>, above: &mut Connection, setup: Setup) -> Result
     result
 }
 
-/// The volume that is meant, if the request makes sense.
-fn check(node: &Node, setup: &Setup) -> Result<Arc<Volume>, Failed> {
+/// Validates a request. Returns its volume, and whether a client has sent it rather than an encoder.
+fn check(node: &Node, setup: &Setup) -> Result<(Arc<Volume>, bool), Failed> {
     let failed = |code, reason: String| Err(Failed::new(setup.storage, code, reason));
-    if let Err(error) = node.tokens.check(&setup.token, setup.block, setup.generation, &[Right::Write]) {
-        return failed(error.code(), error.to_string());
-    }
+    let check_token = |right| node.tokens.check(&setup.token, setup.block, setup.generation, &[right]);
+    let is_client = match check_token(Right::Write) {
+        Ok(_) => true,
+        Err(_) if check_token(Right::WriteParity).is_ok() => false,
+        Err(error) => return failed(error.code(), error.to_string()),
+    };
     if setup.downstream.len() >= MAX_CHAIN {
         return failed(Code::InvalidArgument, format!("a pipeline can have at most {MAX_CHAIN} hops"));
     }
@@ -119,7 +123,7 @@ fn check(node: &Node, setup: &Setup) -> Result<Arc<Volume>, Failed> {
         }
     }
     match node.volumes.get(&setup.storage) {
-        Some(volume) => Ok(Arc::clone(volume)),
+        Some(volume) => Ok((Arc::clone(volume), is_client)),
         None => failed(Code::NotFound, "the storage is not on this node".to_owned()),
     }
 }

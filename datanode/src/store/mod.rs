@@ -12,6 +12,7 @@
 mod append;
 mod containers;
 mod deleted;
+mod descriptions;
 mod directories;
 mod durability;
 mod error;

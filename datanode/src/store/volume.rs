@@ -80,7 +80,10 @@ pub(crate) struct Report {
     pub(crate) storage: StorageId,
     pub(crate) capacity: u64,
     pub(crate) used: u64,
+    /// Without both reserves.
     pub(crate) free: u64,
+    /// The part of the work reserve that is free.
+    pub(crate) work_reserve: u64,
     pub(crate) replicas: u64,
     pub(crate) failed: bool,
     /// Why it stores no new replicas although its disk has free space. `free` is 0 then.
@@ -196,11 +199,18 @@ impl Volume {
         StoreError::Io { action, source }
     }
 
-    /// Refuses a new replica on a volume that is nearly full.
-    pub(super) fn check_space(&self) -> Result<(), StoreError> {
+    /// Refuses a new replica on a volume that is nearly full. Clients must also leave the work reserve.
+    pub(super) fn check_space(&self, is_client: bool) -> Result<(), StoreError> {
         let found = rustix::fs::statvfs(&self.root).map_err(|errno| during("querying free space")(errno.into()))?;
         let free = ByteSize::new(found.f_bavail * found.f_frsize);
-        if free < self.reserve { Err(StoreError::NoSpace { free, reserve: self.reserve }) } else { Ok(()) }
+        let work = if is_client { self.work_reserve(free.get()) } else { 0 };
+        let reserve = ByteSize::new(self.reserve.get().saturating_add(work));
+        if free < reserve { Err(StoreError::NoSpace { free, reserve }) } else { Ok(()) }
+    }
+
+    /// Returns the size of the work reserve, given the free space of the file system.
+    fn work_reserve(&self, free: u64) -> u64 {
+        work_reserve(free.saturating_sub(self.reserve.get()).saturating_add(self.usage().bytes))
     }
 
     /// Looks whether the volume is still there and writable, and how full it is.
@@ -218,7 +228,10 @@ impl Volume {
             Ok(found) => {
                 report.capacity = found.f_blocks * found.f_frsize;
                 // The reserve is not for the taking: whoever places replicas must not count on it.
-                report.free = (found.f_bavail * found.f_frsize).saturating_sub(self.reserve.get());
+                let free = found.f_bavail * found.f_frsize;
+                let usable = free.saturating_sub(self.reserve.get());
+                report.work_reserve = self.work_reserve(free).min(usable);
+                report.free = usable - report.work_reserve;
                 // File systems that allocate inodes on demand report none at all.
                 let lacks_inodes = found.f_files > 0 && found.f_favail < MIN_INODES;
                 let no_inodes = lacks_inodes.then(|| "its file system has no free inodes".to_owned());
@@ -226,6 +239,7 @@ impl Volume {
                 report.stalled = self.write_check.is_stalled();
                 if report.obstacle.is_some() {
                     report.free = 0;
+                    report.work_reserve = 0;
                 }
             }
             Err(errno) => self.fail(&format!("querying free space: {errno}")),
@@ -242,6 +256,7 @@ impl Volume {
             capacity: 0,
             used: bytes,
             free: 0,
+            work_reserve: 0,
             replicas,
             failed: true,
             obstacle: None,
@@ -402,6 +417,12 @@ impl Volume {
 const QUEUE: usize = 256;
 /// A replica needs a file, and may need directories.
 const MIN_INODES: u64 = 8;
+
+/// Returns the space that is kept for compaction and for the retirement of stripes, which must write before they can free anything. `total`
+/// is the space that replicas take or could take.
+fn work_reserve(total: u64) -> u64 {
+    (total / 6).min(ByteSize::gib(1).get()).max(total / 1000)
+}
 
 /// Identifies a file system among those of all machines.
 fn disk_id(root: &Path) -> io::Result<u64> {

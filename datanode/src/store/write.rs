@@ -28,10 +28,21 @@ pub(crate) struct Begin {
 }
 
 impl Volume {
+    /// Does the same as [`Self::begin`] for a client. A new replica of a client must leave the work reserve free.
+    pub(crate) fn begin_for_client(&self, begin: &Begin) -> Result<(Extent, Acked), StoreError> {
+        self.check_alive()?;
+        self.check_space(begin.resume.is_none())?;
+        self.begin_unchecked(begin)
+    }
+
     /// Makes the caller the writer of a block (invariant 1). Gives what is there, and where to note what is acknowledged.
     pub(crate) fn begin(&self, begin: &Begin) -> Result<(Extent, Acked), StoreError> {
         self.check_alive()?;
-        self.check_space()?;
+        self.check_space(false)?;
+        self.begin_unchecked(begin)
+    }
+
+    fn begin_unchecked(&self, begin: &Begin) -> Result<(Extent, Acked), StoreError> {
         self.with_block(begin.block, |writing| {
             let finals = self.finals(begin.block)?;
             let newest = writing.iter().map(|writing| writing.generation).chain(finals.iter().copied()).max();
@@ -291,6 +302,7 @@ impl Volume {
                 }
                 Ok(()) | Err(_) => {}
             }
+            self.remove_description(block)?;
             self.remove_finals(block, |found| found <= generation)
         })
     }

@@ -78,7 +78,7 @@ impl Volume {
     fn extend_zeros(&self, file: &File, writing: &mut Writing) -> Result<(), StoreError> {
         let length = writing.written.length;
         let ZerosAhead::On { end: Some(end), .. } = &mut writing.zeros else { return Ok(()) };
-        if length < *end || self.check_space().is_err() {
+        if length < *end || self.check_space(true).is_err() {
             return Ok(());
         }
         *end = (length - length % CHUNK as u64 + AHEAD).min(writing.max_length.get());

@@ -82,15 +82,26 @@ pub(crate) fn decode_member(
     tables: &[&[u8]],
 ) -> Option<Piece> {
     combinations(slices.len(), layout.code.data()).find_map(|choice| {
-        let mut data = decode(layout, choice.iter().map(|&index| &slices[index]), &[member.column]).remove(0);
-        data.truncate((member.extent().end - offset) as usize);
-        let offset = offset - member.start;
-        let words = tables
-            .iter()
-            .map(|table| column_words(layout, table, member.column, data.len()))
-            .find(|words| checksum::verify(member.id, offset / CHUNK as u64, &data, words).is_ok())?;
-        Some(Piece { offset: BlockOffset::new(offset), words: words.into(), data: data.into() })
+        let data = decode(layout, choice.iter().map(|&index| &slices[index]), &[member.column]).remove(0);
+        verified_piece(layout, member, offset, data, tables)
     })
+}
+
+/// Returns decoded bytes of a member, from `offset` of its column on, if they match its writer's checksums in one of the tables.
+pub(crate) fn verified_piece(
+    layout: &StripeLayout,
+    member: &StripeBlock,
+    offset: u64,
+    mut data: Vec<u8>,
+    tables: &[&[u8]],
+) -> Option<Piece> {
+    data.truncate((member.extent().end - offset) as usize);
+    let offset = offset - member.start;
+    let words = tables
+        .iter()
+        .map(|table| column_words(layout, table, member.column, data.len()))
+        .find(|words| checksum::verify(member.id, offset / CHUNK as u64, &data, words).is_ok())?;
+    Some(Piece { offset: BlockOffset::new(offset), words: words.into(), data: data.into() })
 }
 
 fn decode<'a>(layout: &StripeLayout, slices: impl Iterator<Item = &'a ColumnSlice>, outputs: &[usize]) -> Vec<Vec<u8>> {

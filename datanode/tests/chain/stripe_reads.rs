@@ -53,7 +53,8 @@ async fn too_many_losses_blame_no_replica() {
     let mut stripe = Stripe::encoded(SMALL).await;
     stripe.nodes[1].stop().await;
     stripe.nodes[4].stop().await;
-    // The replica of the member itself is intact, but a decoder does not use it.
+    assert_eq!(stripe.decode(3, 0).await, Ok(()), "the replica of the member itself is the last resort");
+    stripe.nodes[0].stop().await;
     assert_eq!(code_of(stripe.decode(3, 0).await), Code::Io);
     stripe.nodes[4].run().await;
     assert_eq!(stripe.decode(3, 0).await, Ok(()));
@@ -76,6 +77,7 @@ async fn partly_unreadable_columns_complement_each_other() {
 async fn wrong_parity_never_reaches_a_reader() {
     let mut stripe = Stripe::encoded(SMALL).await;
     let end = stripe.layout.column_length as usize;
+    stripe.nodes[0].stop().await;
     // The decoder prefers its own parity block, whose bytes and table are both wrong.
     stripe.falsify_parity(0, |parity| [5000, end].into_iter().for_each(|at| parity[at] ^= 1)).await;
     assert_eq!(stripe.decode(3, 0).await, Ok(()));

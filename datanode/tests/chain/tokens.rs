@@ -58,7 +58,7 @@ impl Operation {
     /// The rights of which it needs one.
     const fn rights(self) -> &'static [Right] {
         match self {
-            Self::Begin | Self::Resume => &[Right::Write],
+            Self::Begin | Self::Resume => &[Right::Write, Right::WriteParity],
             Self::Read => &[Right::Read, Right::Copy],
             // Copies go over the network.
             Self::OpenLocal => &[Right::Read],

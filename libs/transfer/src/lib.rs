@@ -18,6 +18,7 @@ pub mod message;
 mod pace;
 mod reader;
 mod relay;
+mod salvage;
 mod writer;
 
 pub use buffer::{Buffer, Buffers};
@@ -26,6 +27,7 @@ pub use message::{Alive, Control, Failed, Hop, Level, OpenLocal, OpenedLocal, Re
 pub use pace::SlowHop;
 pub use reader::{ReadError, Reader};
 pub use relay::{Extent, Relay};
+pub use salvage::DamagedChunks;
 pub use writer::{Writer, WriterOptions};
 
 /// The inputs and outputs of the machines.

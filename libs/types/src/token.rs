@@ -68,16 +68,19 @@ pub enum Right {
     Write,
     /// Read it to make another replica: for datanodes.
     Copy,
+    /// Write parity, which may use the work reserve of a volume: for datanodes, from cluster level 4 on.
+    WriteParity,
 }
 
 impl Right {
-    pub const ALL: [Self; 3] = [Self::Read, Self::Write, Self::Copy];
+    pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Copy, Self::WriteParity];
 
     const fn number(self) -> u8 {
         match self {
             Self::Read => 1,
             Self::Write => 2,
             Self::Copy => 3,
+            Self::WriteParity => 4,
         }
     }
 
@@ -92,6 +95,7 @@ impl fmt::Display for Right {
             Self::Read => "read",
             Self::Write => "write",
             Self::Copy => "copy",
+            Self::WriteParity => "write parity",
         })
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use namespace::placement::{Candidate, Policy};
-use namespace::repair::{Availability, Liveness};
+use namespace::repair::{Availability, Liveness, Purpose};
 use namespace::row::BlockLocation;
 use namespace::space::{self, VolumeSpace};
 use namespace::stripes;
@@ -50,14 +50,25 @@ struct ServingVolume {
     candidate: Candidate,
     liveness: Liveness,
     disk: Option<u64>,
+    reserve: u64,
 }
 
 impl Datanodes {
     /// Returns targets for a new block, best first: as many as requested, or fewer down to the least. Unstable and suspect datanodes and stalled
     /// volumes are chosen only if there would be too few without them.
     pub(crate) fn targets(&self, request: &PlacementRequest<'_>) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
+        self.targets_for(Purpose::Protection, request)
+    }
+
+    /// Returns the same as [`Self::targets`], with the space that background work with a purpose may use.
+    pub(crate) fn targets_for(
+        &self,
+        purpose: Purpose,
+        request: &PlacementRequest<'_>,
+    ) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
         let request = &PlacementRequest { replicas: request.replicas.min(MAX_PIPELINE), ..*request };
-        self.place(request, Liveness::Held).or_else(|_| self.place(request, Liveness::Suspect))
+        self.place_for(purpose, request, Liveness::Held)
+            .or_else(|_| self.place_for(purpose, request, Liveness::Suspect))
     }
 
     /// Returns why a block cannot be placed on datanodes that respond, if so.
@@ -108,10 +119,25 @@ impl Datanodes {
 
     /// Places a block on the most reliable datanodes that are enough, and on none that is worse than `worst`.
     fn place(&self, request: &PlacementRequest<'_>, worst: Liveness) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
+        self.place_for(Purpose::Protection, request, worst)
+    }
+
+    fn place_for(
+        &self,
+        purpose: Purpose,
+        request: &PlacementRequest<'_>,
+        worst: Liveness,
+    ) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
+        let with_room = |ServingVolume { candidate, reserve, .. }| match purpose {
+            Purpose::Protection => candidate,
+            Purpose::FreeingSpace => {
+                Candidate { free: ByteSize::new(candidate.free.get().saturating_add(reserve)), ..candidate }
+            }
+        };
         let PlacementRequest { replicas, least, block_size, exclude, writer_host, spread, medium, seed } = *request;
         let mut have = 0;
         for liveness in [Liveness::Alive, worst] {
-            let volumes = self.serving_volumes(liveness, exclude).into_iter().map(|volume| volume.candidate);
+            let volumes = self.serving_volumes(liveness, exclude).into_iter().map(with_room);
             let candidates: Vec<Candidate> = volumes.filter(|candidate| candidate.free >= block_size).collect();
             let targets =
                 media::place(&candidates, (replicas.into(), medium), writer_host, spread.unwrap_or(self.policy), seed);
@@ -126,12 +152,14 @@ impl Datanodes {
     fn serving_volumes(&self, worst: Liveness, exclude: &[u64]) -> Vec<ServingVolume> {
         let (known, now) = (self.known(), wall_clock());
         let volumes = Self::members(&known).filter_map(|(row, heard, candidate)| {
-            let disk = heard?.volume(candidate.location.storage).map(|volume| volume.disk).filter(|disk| *disk != 0);
+            let details = heard?.volume(candidate.location.storage);
+            let disk = details.map(|volume| volume.disk).filter(|disk| *disk != 0);
+            let reserve = details.map_or(0, |volume| volume.work_reserve);
             let liveness = self.volume_liveness(heard, candidate.location.storage, self.dead_after);
             let serves = row.service().standing(now) == Availability::InService
                 && !exclude.contains(&row.id.get())
                 && !known.draining_volumes.contains(&candidate.location.storage);
-            serves.then_some(ServingVolume { candidate, liveness, disk })
+            serves.then_some(ServingVolume { candidate, liveness, disk, reserve })
         });
         volumes.filter(|volume| volume.liveness <= worst).collect()
     }

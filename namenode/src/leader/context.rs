@@ -1,5 +1,6 @@
 //! What the tasks of the leader work with.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,7 +10,9 @@ use namespace::background_task::{self, BackgroundTask};
 use namespace::command::{Command, Origin, Reply, Request};
 use namespace::stripes::StripeFacts;
 use namespace::view::ViewError;
-use tracing::{debug, warn};
+use namespace::{StripeError, margin, query};
+use tracing::{debug, info, warn};
+use types::ClusterLevel;
 
 use super::status::LeaderStatus;
 use crate::active_settings::ActiveSettings;
@@ -38,6 +41,7 @@ pub(crate) struct Context {
     pub(super) effective: Arc<ActiveSettings>,
     pub(super) status: Arc<LeaderStatus>,
     pub(super) safe_mode: bool,
+    pub(super) level: ClusterLevel,
     /// Tasks that operators have paused.
     paused: BTreeSet<BackgroundTask>,
 }
@@ -63,6 +67,7 @@ impl Context {
             effective,
             status,
             safe_mode: false,
+            level: ClusterLevel::FIRST,
             paused: BTreeSet::new(),
         }
     }
@@ -74,6 +79,7 @@ impl Context {
 
     pub(super) fn begin_round(&mut self) -> Result<(), ViewError> {
         self.safe_mode = self.effective.is_safe();
+        self.level = query::level(&self.store.state().snapshot())?;
         let paused = background_task::paused(&self.store.state().snapshot())?;
         self.paused = paused.into_iter().map(|paused| paused.task).collect();
         Ok(())
@@ -89,9 +95,10 @@ impl Context {
         self.paused.contains(&task)
     }
 
-    /// Whether replicas may be deleted or given up: not in safe mode, and not at the beginning of a term (invariant 3).
+    /// Whether replicas may be deleted or given up: not in safe mode, not at the beginning of a term (invariant 3), and not while a
+    /// restored state lists replicas that may not exist.
     pub(super) fn may_delete(&self) -> bool {
-        !self.safe_mode && self.status.grace.pause(Instant::now()).is_zero()
+        !self.safe_mode && !self.status.restore.is_reconciling() && self.status.grace.pause(Instant::now()).is_zero()
     }
 
     /// Whether another copy may be ordered.
@@ -100,7 +107,7 @@ impl Context {
     }
 
     pub(super) fn stripe_facts(&self) -> StripeFacts {
-        self.status.stripe_facts(&self.datanodes, &self.settings)
+        self.status.stripe_facts(&self.datanodes, &self.settings, self.level)
     }
 
     /// For how long removed data is kept, in nanoseconds.
@@ -114,6 +121,8 @@ impl Context {
     }
 
     /// The same as an operation of a session.
+    ///
+    /// All proposals of tasks pass through here, so none can give up redundancy without the check of the margins (invariant 6).
     pub(super) fn propose_as(
         &self,
         origin: Option<Origin>,
@@ -124,13 +133,27 @@ impl Context {
         }
         let (sender, receiver) = bounded(1);
         let time = wall_clock();
+        let outages = LazyCell::new(|| self.datanodes.outages());
+        let checked = |command: Command| match self.level >= margin::SINCE {
+            true => command.keeping_margin(self.datanodes.spread_rule(), || outages.clone()),
+            false => command,
+        };
         let requests = commands
             .into_iter()
+            .map(checked)
             .map(|command| Request { time, origin, command, principal: None, relay: None })
             .collect();
         self.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
         match receiver.recv_timeout(PROPOSAL_TIMEOUT) {
-            Ok(Ok(answers)) => answers.outcomes,
+            Ok(Ok(answers)) => {
+                for outcome in &answers.outcomes {
+                    if let Err(namespace::Error::Stripe(refusal @ StripeError::LowersMargin(_))) = outcome {
+                        self.metrics.task_failed("margin");
+                        info!(%refusal, "background step refused");
+                    }
+                }
+                answers.outcomes
+            }
             Ok(Err(refusal)) => {
                 self.metrics.losses.refused_duties.inc();
                 debug!(?refusal, "background task proposal refused");

@@ -14,7 +14,7 @@ use types::{BlockId, ByteSize, GenStamp, NodeId, StorageId, StripeId};
 use super::inventories::InventoryBucket;
 use crate::queue::{self, Receiver, Sender};
 use crate::state::raft::Leadership;
-use crate::wire::{JournalTail, Offered, Replica, StripeFailure, TaskOutcome};
+use crate::wire::{DescriptionPage, JournalTail, Offered, Replica, StripeFailure, TaskOutcome};
 
 /// Events that wait; more are lost, and found again by the tasks.
 const EVENTS: usize = 1 << 16;
@@ -82,6 +82,7 @@ pub(super) struct Events {
     pub(super) gathered: Vec<GatheredReplica>,
     pub(super) moved: Vec<MovedReplica>,
     pub(super) stripes: Vec<StripeResult>,
+    pub(super) descriptions: Vec<(StorageId, Result<DescriptionPage, String>)>,
     /// Blocks that have gained or lost a replica on a disk. If they are in a stripe, its next step may be due.
     pub(super) changed: BTreeSet<BlockId>,
 }

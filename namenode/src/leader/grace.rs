@@ -3,9 +3,10 @@
 //! Each was given its time when it was removed, by the grace period of that moment. It leaves earlier
 //!
 //! 1. when the grace period was shortened since, and it has waited for the new one, or
-//! 2. when an operator needs the space: then all that was removed until that moment goes.
+//! 2. when an operator needs the space: then all that was removed until that moment goes, or
+//! 3. when its volume is about to refuse writes: then the oldest go, until there is room.
 //!
-//! What is removed later keeps its whole grace period in both cases. Nothing of this is stored: after a change of the leader
+//! What is removed later keeps its whole grace period in the first two cases. Nothing of this is stored: after a change of the leader
 //! a replica may stay longer, and never shorter.
 //!
 //! Replicas that are [retained for a backup](namespace::backup) have a time in the far future. They leave when a newer backup is
@@ -18,7 +19,7 @@ use namespace::command::DeletedReplica;
 use namespace::query;
 use namespace::view::{View, ViewError};
 use nonpoison::{Mutex, MutexGuard};
-use types::{BlockId, GenStamp, InodeId, StorageId, Timestamp};
+use types::{BlockId, ByteSize, GenStamp, InodeId, StorageId, Timestamp};
 
 use crate::clock::wall_clock;
 
@@ -35,6 +36,11 @@ struct State {
     since: Option<Instant>,
     /// What was removed by then goes at once.
     reclaimed: Option<Timestamp>,
+    /// The last of those times for which compaction has made a whole pass, and for which a scan of all blocks has followed.
+    compacted: Option<Timestamp>,
+    scanned: Option<Timestamp>,
+    /// No backup needs the blocks that compaction has replaced up to this time.
+    released: Timestamp,
     /// When a new leader begins to delete.
     begins: Option<Instant>,
     /// What waits, and how long that may be told.
@@ -46,10 +52,14 @@ struct State {
 pub(crate) struct Waiting {
     /// Of those whose lengths are known.
     pub(crate) bytes: u64,
+    /// The part of them that is retained for a backup.
+    pub(crate) retained: u64,
     /// When the last of them go.
     pub(crate) until: Option<Timestamp>,
     /// The bytes of the parts of incomplete uploads, which are counted with them.
     pub(crate) uploads: u64,
+    /// The difference between the space of the coded files in the trash and that of their replicas.
+    pub(crate) trash_correction: i64,
 }
 
 /// Of replicas to delete, those that go now, by the time that each was given.
@@ -93,13 +103,35 @@ impl Grace {
     pub(crate) fn reclaim(&self, period: Duration, time: Timestamp) {
         let mut state = self.state();
         state.hold(period);
-        state.reclaimed = Some(time);
+        state.reclaimed = state.reclaimed.max(Some(time));
         state.waiting = None;
     }
 
     /// Returns the time up to which an operator has requested removed data to be freed.
     pub(super) fn reclaimed(&self) -> Option<Timestamp> {
         self.state().reclaimed
+    }
+
+    pub(super) fn compacted(&self) -> Option<Timestamp> {
+        self.state().compacted
+    }
+
+    pub(super) fn set_compacted(&self, reclaimed: Option<Timestamp>) {
+        self.state().compacted = reclaimed;
+    }
+
+    pub(super) fn set_scanned(&self, reclaimed: Option<Timestamp>) {
+        self.state().scanned = reclaimed;
+    }
+
+    /// Returns whether compaction, and then a scan of all blocks, have followed a request to reclaim space.
+    pub(crate) fn is_scanned(&self, request: Timestamp) -> bool {
+        self.state().scanned >= Some(request)
+    }
+
+    /// Returns the time up to which no backup needs the blocks that compaction has replaced.
+    pub(super) fn released(&self) -> Timestamp {
+        self.state().released
     }
 
     /// What waited lately.
@@ -121,9 +153,10 @@ impl Grace {
         // Whatever was removed before the period came into force has waited for it by now.
         let settled = now.duration_since(since) >= period || reclaimed.is_some();
         let superseded = backups.completed.max(earlier(time, MAX_RETENTION)).min(earlier(time, period));
+        state.released = superseded.max(state.reclaimed.unwrap_or_default());
         Due {
             retained_from: time.saturating_add(RETAINED / 2),
-            released: superseded.max(state.reclaimed.unwrap_or_default()),
+            released: state.released,
             until: reclaimed.map_or(time, |reclaimed| reclaimed.max(time)),
             beyond: settled.then(|| time.saturating_add(period)),
         }
@@ -164,6 +197,24 @@ impl Due {
         }
         Ok(found)
     }
+
+    /// Returns the oldest replicas of a storage that together free `bytes`, out of the first `limit`. It leaves those that a backup needs,
+    /// and orphans, whose length is unknown.
+    pub(crate) fn oldest(
+        self,
+        state: &impl View,
+        storage: StorageId,
+        (mut bytes, limit): (u64, usize),
+    ) -> Result<Vec<DeletedReplica>, ViewError> {
+        let mut found = Vec::new();
+        for (replica, length) in query::removals_with_lengths(state, storage, None, limit)? {
+            if bytes > 0 && replica.due <= self.retained_from && length > ByteSize::ZERO {
+                bytes = bytes.saturating_sub(length.get());
+                found.push(replica);
+            }
+        }
+        Ok(found)
+    }
 }
 
 impl Waiting {
@@ -174,6 +225,8 @@ impl Waiting {
             let page = query::removals_with_lengths(state, storage, last.as_ref(), PAGE)?;
             for (replica, length) in &page {
                 self.bytes += length.get();
+                let is_retained = replica.due > due.retained_from && due.deletion_time(replica.due) > due.until;
+                self.retained += if is_retained { length.get() } else { 0 };
                 self.until = self.until.max(Some(due.deletion_time(replica.due)));
             }
             last = page.last().map(|(replica, _)| *replica);

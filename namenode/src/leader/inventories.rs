@@ -4,7 +4,7 @@
 //!    the whole storage is due for a comparison.
 //! 2. Nothing here grows with the number of blocks: a storage has its digests, and a few pages are asked for at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use namespace::inventory::Page;
@@ -46,6 +46,8 @@ struct PendingPage {
 struct InventoryState {
     storages: BTreeMap<StorageId, StorageInventory>,
     pages: BTreeMap<InventoryBucket, PendingPage>,
+    /// Set while the task has storages that it has taken and not compared to the end.
+    is_comparing: bool,
 }
 
 #[derive(Debug, Default)]
@@ -115,6 +117,17 @@ impl Inventories {
         }
     }
 
+    /// Records that the task has compared all storages that it has taken, and has ordered everything that follows from that.
+    pub(super) fn end_comparison(&self) {
+        self.known().is_comparing = false;
+    }
+
+    /// Returns whether these storages have reported, and no comparison of them or of others is unfinished.
+    pub(super) fn are_compared(&self, storages: &BTreeSet<StorageId>) -> bool {
+        let known = self.known();
+        !known.is_comparing && storages.iter().all(|storage| known.storages.get(storage).is_some_and(|told| !told.due))
+    }
+
     /// Whether a storage is due and its digests are there.
     pub(super) fn any_ready(&self) -> bool {
         self.known().storages.values().any(|told| told.due && told.digests.is_some())
@@ -123,6 +136,7 @@ impl Inventories {
     /// The storages that are due and whose digests are there; they are not due any more.
     pub(super) fn take_due(&self) -> Vec<(BlockLocation, Vec<Digest>)> {
         let mut known = self.known();
+        known.is_comparing = true;
         let due = known.storages.iter_mut().filter(|(_, told)| told.due);
         due.filter_map(|(storage, told)| {
             let digests = told.digests.take()?;

@@ -8,6 +8,7 @@
 //! 3. No replica is deleted or given up at the beginning of a term (`delete_holdoff`).
 //! 4. A session is silent once it has been silent for its whole time-out *with this leader*, not counting pauses of its process.
 //! 5. A replica is damaged when its own datanode reports it: what others cannot use may have been damaged on its way to them.
+//! 6. Every step that gives up redundancy carries the outages, and `apply` refuses it if it would lower a margin.
 
 mod context;
 mod counters;
@@ -19,6 +20,7 @@ mod observer;
 mod orders;
 mod recalls;
 mod redundancy;
+mod restore_status;
 mod session;
 mod status;
 mod stripe_status;

@@ -3,17 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use namespace::availability;
+use namespace::margin::Margin;
 use namespace::repair::drain::{Counts, Tally};
 use namespace::repair::{self, Facts};
-use namespace::row::{BlockRow, BlockState};
+use namespace::row::{BlockLocation, BlockRow, BlockState};
 use namespace::stripe::Stripe;
 use namespace::stripes::{self, Erasures};
+use namespace::{availability, compaction};
 use nonpoison::Mutex;
 use proto::v1;
 use types::{BlockId, NodeId, StorageId};
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+use crate::datanodes::Datanodes;
+use crate::wire;
+
+/// Volumes that a report names.
+const MAX_ABSENT: usize = 64;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct BlockCounts {
     blocks: u64,
     under_replicated: u64,
@@ -21,30 +28,76 @@ pub(super) struct BlockCounts {
     missing: u64,
     crowded: u64,
     exposed: u64,
+    /// The least of all blocks that files or snapshots hold.
+    margin: Option<Margin>,
+    /// The bytes of replicas that no file refers to, in blocks that are in use.
+    overwritten: u64,
+    has_sparse_blocks: bool,
+    /// The replicas that blocks still miss, on each volume that is failed or unknown.
+    unavailable: BTreeMap<StorageId, (NodeId, u64)>,
+    absent: Vec<v1::AbsentVolume>,
 }
 
 impl BlockCounts {
     pub(super) fn add(&mut self, row: &BlockRow, facts: &Facts) {
         let health = repair::health(row, facts);
-        self.blocks += 1;
-        self.corrupt_replicas += health.bad as u64;
+        self.add_row(row);
         // A block being written has the replicas that its writer keeps.
-        if row.state == BlockState::Committed {
-            self.under_replicated += u64::from(health.short());
-            self.missing += u64::from(health.missing());
-            self.crowded += u64::from(repair::is_crowded(row, facts));
-            self.exposed += u64::from(availability::is_exposed(row, facts));
+        if row.state != BlockState::Committed {
+            return;
+        }
+        self.under_replicated += u64::from(health.short());
+        self.missing += u64::from(health.missing());
+        self.crowded += u64::from(repair::is_crowded(row, facts));
+        self.exposed += u64::from(availability::is_exposed(row, facts));
+        self.add_margin(availability::margin(row, facts));
+        if health.short() {
+            self.add_unavailable(row, facts);
         }
     }
 
     /// Counts the blocks of a stripe. Its margin takes the place of the count of replicas.
     pub(super) fn add_stripe(&mut self, stripe: &Stripe, facts: &Facts) {
-        self.blocks += stripe.blocks().count() as u64;
-        self.corrupt_replicas += stripe.blocks().map(|(_, row)| row.bad.len() as u64).sum::<u64>();
-        self.missing += Erasures::of(stripe, facts).lost_members(stripe).count() as u64;
+        let erasures = Erasures::of(stripe, facts);
+        for (block, row) in stripe.blocks() {
+            self.add_row(row);
+            if erasures.contains(*block) {
+                self.add_unavailable(row, facts);
+            }
+        }
+        self.missing += erasures.lost_members(stripe).count() as u64;
         if stripes::is_exposed(stripe, facts) {
             self.exposed += stripe.live_members().count() as u64;
         }
+        let coded = stripes::margin(stripe, facts);
+        stripe.live_members().for_each(|(_, row)| self.add_margin(availability::margin(row, facts).most(coded)));
+    }
+
+    fn add_row(&mut self, row: &BlockRow) {
+        self.blocks += 1;
+        self.corrupt_replicas += row.bad.len() as u64;
+        self.overwritten += row.unused_bytes() * row.replicas.len() as u64;
+        self.has_sparse_blocks |= compaction::is_sparse(row);
+    }
+
+    fn add_margin(&mut self, margin: Margin) {
+        self.margin = Some(self.margin.map_or(margin, |least| least.least(margin)));
+    }
+
+    fn add_unavailable(&mut self, row: &BlockRow, facts: &Facts) {
+        for location in row.replicas.iter().filter(|location| !facts.members.contains_key(&location.storage)) {
+            self.unavailable.entry(location.storage).or_insert((location.node, 0)).1 += 1;
+        }
+    }
+
+    /// Ends a scan. One that began with an unreconciled state has counted replicas that may not exist.
+    pub(super) fn finish(&mut self, datanodes: &Datanodes, was_reconciling: bool) {
+        self.margin = self.margin.filter(|_| !was_reconciling);
+        let absent = std::mem::take(&mut self.unavailable).into_iter().filter_map(|(storage, (node, replicas))| {
+            let path = datanodes.absent_volume(BlockLocation { node, storage })?;
+            Some(v1::AbsentVolume { node: node.get(), storage: storage.as_bytes().to_vec(), path, replicas })
+        });
+        self.absent = absent.take(MAX_ABSENT).collect();
     }
 }
 
@@ -131,6 +184,16 @@ impl Redundancy {
         found.as_ref().map_or([0; 2], |found| [found.counted.crowded, found.counted.exposed])
     }
 
+    /// Returns the bytes of replicas that no file refers to, in blocks that are in use.
+    pub(crate) fn overwritten_bytes(&self) -> u64 {
+        self.0.lock().as_ref().map_or(0, |found| found.counted.overwritten)
+    }
+
+    /// Returns whether the last scan has found blocks that compaction can free.
+    pub(super) fn has_sparse_blocks(&self) -> bool {
+        self.0.lock().as_ref().is_some_and(|found| found.counted.has_sparse_blocks)
+    }
+
     pub(crate) fn wire(&self) -> Option<v1::Redundancy> {
         let found = self.0.lock();
         let found = found.as_ref()?;
@@ -141,7 +204,9 @@ impl Redundancy {
             missing: found.counted.missing,
             pending_copies: found.copies as u64,
             scan_age_ms: u64::try_from(found.at.elapsed().as_millis()).unwrap_or(u64::MAX),
-            stripes: None,
+            margin: found.counted.margin.map(wire::margin),
+            absent_volumes: found.counted.absent.clone(),
+            ..v1::Redundancy::default()
         })
     }
 }

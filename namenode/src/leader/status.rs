@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use namespace::margin;
 use namespace::stripes::{RetirementLimits, StripeFacts};
 use nonpoison::Mutex;
 use proto::v1;
-use types::InodeId;
+use types::{ClusterLevel, InodeId};
 
 use super::counters::TaskCounters;
 use super::grace::Grace;
@@ -14,6 +15,7 @@ use super::inventories::Inventories;
 use super::orders::DatanodeOrders;
 use super::recalls::Recalls;
 use super::redundancy::Redundancy;
+use super::restore_status::RestoreStatus;
 use super::stripe_status::StripeStatus;
 use super::successions::Successions;
 use crate::clients::watches::Watches;
@@ -33,6 +35,7 @@ pub(crate) struct LeaderStatus {
     pub(crate) stalled: StalledRecoveries,
     pub(crate) grace: Grace,
     pub(crate) recalls: Recalls,
+    pub(crate) restore: RestoreStatus,
 }
 
 impl LeaderStatus {
@@ -42,11 +45,14 @@ impl LeaderStatus {
 
     /// Returns the counts of the last complete scan of this term.
     pub(crate) fn redundancy(&self) -> Option<v1::Redundancy> {
-        self.redundancy.wire().map(|counts| v1::Redundancy { stripes: Some(self.stripes.summary()), ..counts })
+        let counts = self.redundancy.wire()?;
+        let unreconciled_volumes = self.restore.pending() as u64;
+        let margin = counts.margin.filter(|_| unreconciled_volumes == 0);
+        Some(v1::Redundancy { stripes: Some(self.stripes.summary()), margin, unreconciled_volumes, ..counts })
     }
 
     /// Returns the facts from which the work for stripes is planned.
-    pub(crate) fn stripe_facts(&self, datanodes: &Datanodes, settings: &Settings) -> StripeFacts {
+    pub(crate) fn stripe_facts(&self, datanodes: &Datanodes, settings: &Settings, level: ClusterLevel) -> StripeFacts {
         let coding = &settings.coding;
         StripeFacts {
             facts: datanodes.repair_facts(),
@@ -55,8 +61,10 @@ impl LeaderStatus {
                 dead_share: coding.stripe_dead_share,
                 dead_age: coding.stripe_dead_age,
                 reclaimed: self.grace.reclaimed(),
+                released: self.grace.released(),
             },
             distrusted: self.stripes.distrusted(),
+            describes: level >= margin::SINCE,
         }
     }
 
@@ -78,6 +86,7 @@ impl LeaderStatus {
         self.counters.clear();
         self.stalled.clear();
         self.recalls.clear();
+        self.restore.clear();
     }
 }
 

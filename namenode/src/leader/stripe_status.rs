@@ -6,7 +6,7 @@ use namespace::class::ClassTable;
 use namespace::repair::Facts;
 use namespace::row::{BlockRow, BlockState};
 use namespace::stripe::{Column, Stripe};
-use namespace::stripes::{self, CodingObstacle, StripeWork};
+use namespace::stripes::{self, CodingObstacle, StripeWork, StuckReason};
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use proto::v1::coding_backlog::Reason;
@@ -46,6 +46,8 @@ pub(super) struct StripeCounts {
     margins: BTreeMap<(ErasureCode, i8), u64>,
     /// Blocks that are due to be coded.
     due: BTreeMap<ClassId, BlockTotal>,
+    /// Stripes with dead members whose retirement makes progress.
+    freeing: u64,
     summary: v1::StripeSummary,
 }
 
@@ -64,11 +66,17 @@ impl StripeCounts {
     pub(super) fn add_stripe(&mut self, stripe: &Stripe, work: &StripeWork, facts: &Facts) {
         let summary = &mut self.summary;
         let (live, dead) = stripe.live_and_dead_bytes();
-        summary.live_bytes += live;
+        let unused: u64 = stripe.live_members().map(|(_, row)| row.unused_bytes()).sum();
+        summary.live_bytes += live - unused;
+        summary.unused_bytes += unused;
         summary.dead_bytes += dead;
         summary.parity_bytes += stripe.parity().iter().map(Column::bytes).sum::<u64>();
         summary.retiring += u64::from(work.retirement.is_some());
-        summary.stuck += u64::from(work.is_stuck());
+        summary.stuck += u64::from(work.stuck.is_some());
+        summary.stuck_lost += u64::from(work.stuck == Some(StuckReason::LostData));
+        summary.stuck_hosts += u64::from(work.stuck == Some(StuckReason::TooFewHosts));
+        self.freeing += u64::from(dead > 0 && work.retirement.is_some() && work.stuck.is_none());
+        summary.undescribed += u64::from(live > 0 && stripe.undescribed().next().is_some());
         let medium = stripes::goal(stripe, facts).stage.medium;
         for (_, row) in stripe.blocks() {
             summary.surplus_bytes += row.length.get() * row.surplus() as u64;
@@ -76,8 +84,12 @@ impl StripeCounts {
         }
         // A stripe without live members protects nothing.
         if live > 0 {
-            let margin = stripes::margin(stripe, facts, |location| facts.live(location).is_some());
-            *self.margins.entry((stripe.code, margin)).or_default() += 1;
+            let margin = stripes::margin(stripe, facts);
+            let full = stripes::full_margin(stripe, facts);
+            *self.margins.entry((stripe.code, margin.hosts)).or_default() += 1;
+            summary.crowded += u64::from(margin.hosts >= full.hosts && margin.racks < full.racks);
+            summary.in_maintenance +=
+                u64::from((1..full.hosts).contains(&margin.hosts) && stripes::lacks_only_maintenance(stripe, facts));
         }
     }
 }
@@ -120,6 +132,11 @@ impl StripeStatus {
     /// Returns whether planned stripes wait for their turn to be coded.
     pub(super) fn has_queue(&self) -> bool {
         self.state().has_queue
+    }
+
+    /// Returns whether the last scan has found retirements that will free space.
+    pub(crate) fn is_freeing(&self) -> bool {
+        self.state().counts.freeing > 0
     }
 
     /// Counts wrong parity. If it belongs to a committed stripe, repair retires that.

@@ -54,6 +54,8 @@ struct LeaderGauges {
     under_replicated: Gauge,
     corrupt: Gauge,
     missing: Gauge,
+    margin: Family<Kind, Gauge>,
+    unreconciled: Gauge,
     pending_copies: Gauge,
     scan_age: Gauge<f64, std::sync::atomic::AtomicU64>,
     tasks: Family<Kind, Gauge>,
@@ -97,6 +99,10 @@ impl ObservedGauges {
         to.register("under_replicated_blocks", help, self.leader.under_replicated.clone());
         to.register("corrupt_replicas", "Replicas known to be damaged (leader)", self.leader.corrupt.clone());
         to.register("missing_blocks", "Blocks without any good replica (leader)", self.leader.missing.clone());
+        let help = "The further hosts, or racks, whose loss all data survives (leader)";
+        to.register("margin", help, self.leader.margin.clone());
+        let help = "Running volumes that are still being compared with a restored state (leader)";
+        to.register("unreconciled_volumes", help, self.leader.unreconciled.clone());
         to.register("pending_copies", "Planned or running replica copies (leader)", self.leader.pending_copies.clone());
         to.register(
             "scan_age_seconds",
@@ -135,6 +141,13 @@ impl ObservedGauges {
         self.leader.under_replicated.set(gauge(redundancy.under_replicated));
         self.leader.corrupt.set(gauge(redundancy.corrupt_replicas));
         self.leader.missing.set(gauge(redundancy.missing));
+        self.leader.margin.clear();
+        for (kind, margin) in
+            redundancy.margin.iter().flat_map(|margin| [("hosts", margin.hosts), ("racks", margin.racks)])
+        {
+            self.leader.margin.get_or_create(&Kind { kind }).set(margin.into());
+        }
+        self.leader.unreconciled.set(gauge(redundancy.unreconciled_volumes));
         self.leader.pending_copies.set(gauge(redundancy.pending_copies));
         self.leader.scan_age.set(redundancy.scan_age_ms as f64 / 1000.0);
         for (kind, number) in tasks {

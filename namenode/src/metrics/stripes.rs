@@ -35,6 +35,8 @@ struct BacklogLabel {
 pub(super) struct StripeGauges {
     stripes: Family<MarginLabel, Gauge>,
     degraded: Gauge,
+    crowded: Gauge,
+    undescribed: Gauge,
     retiring: Gauge,
     stuck: Gauge,
     bytes: Family<Kind, Gauge>,
@@ -51,8 +53,12 @@ impl StripeGauges {
             self.stripes.clone(),
         );
         to.register("stripes_degraded", "Stripes that have lost a column (leader)", self.degraded.clone());
+        let help = "Complete stripes that survive the loss of too few racks (leader)";
+        to.register("stripes_crowded", help, self.crowded.clone());
+        let help = "Stripes whose parity does not describe them for a restore (leader)";
+        to.register("stripes_undescribed", help, self.undescribed.clone());
         to.register("stripes_retiring", "Stripes that are to be dissolved (leader)", self.retiring.clone());
-        to.register("stripes_stuck", "Stripes whose repair or retirement lacks a volume (leader)", self.stuck.clone());
+        to.register("stripes_stuck", "Stripes that can be neither repaired nor retired (leader)", self.stuck.clone());
         to.register("stripe_bytes", "Bytes of the blocks of stripes (leader)", self.bytes.clone());
         to.register("coding_waiting_bytes", "Bytes that are due to be erasure-coded (leader)", self.waiting.clone());
         to.register("parity_mismatches", "Wrong parity found in this term (leader)", self.mismatches.clone());
@@ -69,10 +75,13 @@ impl StripeGauges {
             self.stripes.get_or_create(&MarginLabel { margin }).set(count(&|stripes| stripes.margin == margin));
         }
         self.degraded.set(count(&|stripes| i64::from(stripes.margin) < i64::from(stripes.parity)));
+        self.crowded.set(gauge(summary.crowded));
+        self.undescribed.set(gauge(summary.undescribed));
         self.retiring.set(gauge(summary.retiring));
         self.stuck.set(gauge(summary.stuck));
         for (kind, bytes) in [
             ("live", summary.live_bytes),
+            ("unused", summary.unused_bytes),
             ("dead", summary.dead_bytes),
             ("parity", summary.parity_bytes),
             ("surplus", summary.surplus_bytes),

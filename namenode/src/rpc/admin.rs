@@ -56,6 +56,7 @@ impl v1::admin_server::Admin for Admin {
         let stopped = stopped.collect();
         let leads = self.0.state.raft.leadership().serving;
         let mut reply = v1::DescribeReply { settings, capacity, free, rack_map_problem, stopped, ..Default::default() };
+        reply.level = self.0.state.progress.level.get().get();
         if leads {
             [reply.crowded_blocks, reply.exposed_blocks] = self.0.leader.redundancy.crowded_and_exposed();
             reply.silent_members = self.0.member.roster.silent(Instant::now());

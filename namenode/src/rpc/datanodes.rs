@@ -172,7 +172,9 @@ impl Datanodes {
                     piece.token = sign(piece.block, piece.generation, "GatherPiece.block", &piece.sources);
                 }
             }
-            Some(v1::task::Kind::EncodeStripe(task)) => wire::sign_encoding(task, &self.0.datanodes),
+            Some(v1::task::Kind::EncodeStripe(task)) => {
+                wire::sign_encoding(task, &self.0.datanodes, self.0.state.progress.level.get())
+            }
             Some(v1::task::Kind::CheckStripe(v1::CheckStripe { layout: Some(layout), .. })) => {
                 wire::sign_layout(layout, &self.0.datanodes);
             }

@@ -4,8 +4,8 @@
 //! replaced under it; and when who asked does not listen.
 
 mod outside;
+mod protection;
 mod readings;
-mod stripes;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,8 +24,8 @@ use types::InodeId;
 
 use super::Service;
 use outside::OutsideBlocks;
+use protection::{Protection, Protections, is_unreferenced};
 use readings::{Read, Readings};
-use stripes::StripeStates;
 
 /// Entries and extents looked at before the lead is looked at again.
 const ROWS: usize = 1000;
@@ -90,7 +90,7 @@ fn walk(
     let mut readings = Readings::new();
     let mut outside = request.path.iter().all(|byte| *byte == b'/').then(OutsideBlocks::default);
     let mut is_tree_done = false;
-    let mut stripes = StripeStates::new(&state, &facts);
+    let mut protections = Protections::new(&state, &facts);
     loop {
         let mut found = Vec::new();
         let done = match &mut outside {
@@ -102,6 +102,9 @@ fn walk(
                 is_tree_done && outside.is_none()
             }
         };
+        for index in 0..if request.verify { found.len() } else { 0 } {
+            found.extend(protections.unreferenced(&found[index]).map_err(damaged)?);
+        }
         for one in found {
             match one {
                 PathFinding { what: FindingKind::Block { block, ref row, .. }, .. }
@@ -110,8 +113,8 @@ fn walk(
                     readings.begin(service, &facts, block, row.clone(), one);
                 }
                 one => {
-                    let stripe = stripes.of(&one).map_err(damaged)?;
-                    told.extend(wire(service, request.blocks, (one, stripe), &Read::default()));
+                    let protection = protections.of(&one).map_err(damaged)?;
+                    told.extend(wire(service, request.blocks, (one, protection), &Read::default()));
                 }
             }
             while readings.are_many() {
@@ -122,8 +125,8 @@ fn walk(
             readings.wait(service, batches, fsck.looked(), &mut last)?;
         }
         for (one, read) in readings.ended() {
-            let stripe = stripes.of(&one).map_err(damaged)?;
-            told.extend(wire(service, request.blocks, (one, stripe), &read));
+            let protection = protections.of(&one).map_err(damaged)?;
+            told.extend(wire(service, request.blocks, (one, protection), &read));
         }
         while told.len() > TOLD {
             let rest = told.split_off(TOLD);
@@ -165,17 +168,23 @@ fn send(service: &Service, batches: &Batches, batch: v1::FsckBatch) -> Result<()
 fn wire(
     service: &Service,
     all: bool,
-    (told, stripe): (PathFinding, Option<v1::FsckStripe>),
+    (told, protection): (PathFinding, Option<Protection>),
     read: &Read,
 ) -> Option<v1::FsckTold> {
     let what = match told.what {
         FindingKind::Broken(broken) => v1::fsck_told::What::Broken(broken.to_string()),
         FindingKind::Block { offset, length, block, row, health } => {
             let writing = row.state != BlockState::Committed;
+            // The margin of its stripe already shows a parity block or a dead member that is unavailable.
+            if is_unreferenced(block, &row) && read.bad.is_empty() {
+                return None;
+            }
+            let stripe = protection.and_then(|protection| protection.stripe);
+            let exposed = protection.is_some_and(|protection| protection.is_exposed);
             // What can be read now counts, whoever is to leave or was announced to be away.
             let well = health.live >= health.wanted && health.bad == 0 && *read == Read::default();
             let has_full_margin = stripe.is_none_or(|stripe| i64::from(stripe.margin) == i64::from(stripe.parity));
-            if !all && (writing || (well && has_full_margin)) {
+            if !all && (writing || (well && has_full_margin && !exposed)) {
                 return None;
             }
             let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
@@ -185,7 +194,7 @@ fn wire(
                 offset,
                 length: length.get(),
                 writing,
-                wanted: count(row.copies()),
+                wanted: count(health.wanted),
                 live: count(health.live),
                 unreachable: count(health.unreachable),
                 replicas: service.datanodes.locations(&row.replicas),
@@ -193,6 +202,8 @@ fn wire(
                 found_bad: service.datanodes.locations(&read.bad),
                 unverified: service.datanodes.locations(&read.unknown),
                 stripe,
+                margin: protection.map(|protection| crate::wire::margin(protection.margin)),
+                exposed,
             })
         }
     };

@@ -117,7 +117,11 @@ fn blocker(service: &Service, job: &JobRow, is_repair_paused: bool) -> Option<St
 fn read(service: &Service, leads: bool) -> Result<Vec<(Numbered, Vec<v1::HeldBlock>)>, ViewError> {
     let held = service.state.store.state();
     let state = held.snapshot();
-    let facts = service.leader.stripe_facts(&service.datanodes, &service.member.config.settings);
+    let facts = service.leader.stripe_facts(
+        &service.datanodes,
+        &service.member.config.settings,
+        service.state.progress.level.get(),
+    );
     let with_held = |job: Numbered| match job.1.plan {
         JobPlan::Decommission { node } if leads && !job.1.state.has_ended() => {
             let blocks = held_back(&state, service.leader.redundancy.held(node), &facts, node)?;

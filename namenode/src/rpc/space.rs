@@ -20,6 +20,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(50);
 /// Replicas of one storage that are counted.
 const COUNTED: usize = 1000;
+/// The entries and extents of the trash that are read to find its coded files.
+const TRASH_ROWS: usize = 50_000;
 /// How long a count is told, and how much longer than it took.
 const FRESH: Duration = Duration::from_secs(1);
 const SHARE: u32 = 20;
@@ -74,7 +76,9 @@ pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<
     let (_, counters) = service.leader.counters.read().unwrap_or_default();
     let deleted =
         counters.iter().find(|(task, _)| *task == BackgroundTask::Deletion).map_or(0, |(_, count)| count.done);
-    Ok(v1::ReclaimReply { until: until.nanos(), left, wait_ms, deleted, bytes })
+    let retires = paused.iter().all(|paused| paused.task != BackgroundTask::Repair);
+    let rewriting = !service.leader.grace.is_scanned(until) || (retires && service.leader.stripes.is_freeing());
+    Ok(v1::ReclaimReply { until: until.nanos(), left, wait_ms, deleted, bytes, rewriting })
 }
 
 /// What removed files still take, if this member can tell.
@@ -82,14 +86,20 @@ pub(super) async fn removed(service: &Arc<Service>) -> Result<Option<v1::Removed
     if !service.state.raft.leadership().serving {
         return Ok(None);
     }
+    let in_stripes = service.leader.stripes.summary().dead_bytes;
+    let overwritten = service.leader.redundancy.overwritten_bytes();
     let service = Arc::clone(service);
     let counted = tokio::task::spawn_blocking(move || {
-        let trash = query::trash_usage(&service.state.store.state().snapshot())?.raw_bytes;
-        Ok::<_, ViewError>((trash, waiting(&service)?))
+        let nominal = query::trash_usage(&service.state.store.state().snapshot())?.raw_bytes;
+        Ok::<_, ViewError>((nominal, waiting(&service)?))
     });
-    let (trash, waiting) = counted.await.map_err(|error| Status::internal(error.to_string()))?.map_err(failed)?;
+    let (nominal, waiting) = counted.await.map_err(|error| Status::internal(error.to_string()))?.map_err(failed)?;
     Ok(Some(v1::RemovedSpace {
-        trash,
+        // The sum of the directories is current, and the correction for coded files may be a few seconds old.
+        trash: nominal.saturating_add_signed(waiting.trash_correction),
+        retained: waiting.retained,
+        in_stripes,
+        overwritten,
         deleted: waiting.bytes,
         until: waiting.until.map_or(0, Timestamp::nanos),
         uploads: waiting.uploads,
@@ -113,6 +123,9 @@ fn count(service: &Service) -> Result<Waiting, ViewError> {
     let state = held.snapshot();
     let due = service.leader.grace.due(period, leader::time(&state)?, BackupsRow::load(&state)?, Instant::now());
     let mut waiting = Waiting { uploads: query::upload_bytes(&state)?, ..Waiting::default() };
+    if !service.leader.stripes.summary().stripes.is_empty() {
+        waiting.trash_correction = query::coded_trash_correction(&state, TRASH_ROWS)?;
+    }
     for location in service.datanodes.live_storages() {
         waiting.add(&state, location.storage, due)?;
     }

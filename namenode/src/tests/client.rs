@@ -286,6 +286,7 @@ impl NodeClient {
             gathered: None,
             records: None,
             stripe: None,
+            descriptions: None,
         };
         let mut served = Vec::new();
         let mut results = Vec::new();

@@ -107,6 +107,8 @@ impl Disk {
             | TaskKind::End(_)
             | TaskKind::Scrub(_)
             | TaskKind::Gather(_)
+            | TaskKind::DescribeStripe(_)
+            | TaskKind::ListDescriptions(_)
             | TaskKind::EncodeStripe(_)
             | TaskKind::CheckStripe(_) => {
                 panic!("no writer was lost, and nobody asked")
@@ -121,6 +123,7 @@ impl Disk {
             gathered: None,
             records: None,
             stripe: None,
+            descriptions: None,
         }
     }
 }

@@ -79,8 +79,12 @@ pub(crate) const fn spread_of(rule: Option<placement::Policy>) -> v1::Spread {
 pub(crate) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &Datanodes) -> v1::Opened {
     let located = |block: LocatedBlock| {
         let mut replicas = datanodes.for_reader(&block.row.replicas, reader);
+        // Damaged replicas have intact chunks. They are marked as silent, so that readers of all versions try them last.
+        let damaged = if replicas.iter().all(|replica| replica.silent) { block.row.bad } else { Vec::new() };
         replicas.extend(datanodes.decoders(block.block, &block.decoders));
-        let nodes = [block.row.replicas, block.decoders].concat();
+        replicas
+            .extend(datanodes.locations(&damaged).into_iter().map(|replica| v1::Location { silent: true, ..replica }));
+        let nodes = [block.row.replicas, block.decoders, damaged].concat();
         v1::LocatedBlock {
             block: Some(block.block.into()),
             generation: block.row.generation.get(),

@@ -6,6 +6,7 @@ use namespace::row::{NodeRow, Service};
 use proto::{WireError, v1};
 use types::{BlockId, ByteSize, Code, GenStamp, NodeId, StorageId, Timestamp};
 
+use super::descriptions::{self, DescriptionPage};
 use super::journals::{self, JournalTail};
 use super::{MAX_STORAGES, generation, storages, wrong};
 use crate::MAX_LABEL;
@@ -96,7 +97,7 @@ pub(crate) fn heartbeat(wire: &v1::HeartbeatRequest) -> Result<Heartbeat, WireEr
 
 /// They are for people only: what is too long is cut, rather than the datanode refused.
 fn volume_details(wire: &v1::VolumeDetails) -> v1::VolumeDetails {
-    let v1::VolumeDetails { storage, path, failure, disk, obstacle, stalled, medium, drain: _ } = wire;
+    let v1::VolumeDetails { storage, path, failure, disk, obstacle, stalled, medium, work_reserve, drain: _ } = wire;
     v1::VolumeDetails {
         storage: storage.iter().copied().take(16).collect(),
         path: path.iter().copied().take(MAX_PATH).collect(),
@@ -105,6 +106,7 @@ fn volume_details(wire: &v1::VolumeDetails) -> v1::VolumeDetails {
         obstacle: obstacle[..obstacle.floor_char_boundary(MAX_REASON)].to_owned(),
         stalled: *stalled,
         medium: *medium,
+        work_reserve: *work_reserve,
         drain: None,
     }
 }
@@ -172,6 +174,17 @@ pub(crate) enum TaskOutcome {
         /// The checksums of the parity that was written.
         outcome: Result<Vec<u32>, StripeFailure>,
         bad: Vec<Replica>,
+    },
+    /// The description of a stripe was to be stored beside this parity.
+    Described {
+        replica: Replica,
+        error: Option<String>,
+    },
+    /// The descriptions on a volume were to be listed, from a block on.
+    Listed {
+        storage: StorageId,
+        after: BlockId,
+        page: Result<DescriptionPage, String>,
     },
     /// The node has begun a pass of its scrubber.
     Scrubs {
@@ -242,6 +255,15 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
             error,
         }),
         Kind::Scrub(scrub) => Ok(TaskOutcome::Scrubs { pass: scrub.pass }),
+        Kind::DescribeStripe(task) => Ok(TaskOutcome::Described {
+            replica: replica(&task.storage, task.block, task.generation, "DescribeStripe")?,
+            error,
+        }),
+        Kind::ListDescriptions(task) => Ok(TaskOutcome::Listed {
+            storage: proto::storage_id(&task.storage, "ListDescriptions.storage")?,
+            after: proto::block_id(task.after, "ListDescriptions.after")?,
+            page: error.map_or_else(|| Ok(descriptions::page(wire.descriptions.unwrap_or_default())), Err),
+        }),
         Kind::EncodeStripe(task) => {
             coded(replica(&task.storage, task.block, task.generation, "EncodeStripe")?, false, wire.stripe, error)
         }

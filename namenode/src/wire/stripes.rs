@@ -1,26 +1,44 @@
 //! Stripes as datanodes receive them.
 
+use namespace::margin::{self, Margin};
 use namespace::repair::{Facts, Liveness};
 use namespace::row::{BlockLocation, BlockRow};
 use namespace::stripe::Stripe;
 use proto::v1;
 use types::token::Right;
-use types::{BlockId, GenStamp, NodeId};
+use types::{BlockId, ClusterLevel, GenStamp, NodeId};
 
 use crate::clock::wall_clock;
 use crate::datanodes::Datanodes;
 
+pub(crate) fn margin(Margin { hosts, racks }: Margin) -> v1::Margin {
+    v1::Margin { hosts: hosts.into(), racks: racks.into() }
+}
+
 /// Returns the layout without tokens, because an order may wait longer than they last.
+///
+/// The sources of a block are its good replicas, the decoders if it is a member without any, and at last its damaged replicas.
 pub(crate) fn stripe_layout(stripe: &Stripe, facts: &Facts, datanodes: &Datanodes) -> v1::StripeLayout {
-    let source = |location: BlockLocation| {
-        let silent = facts.live(&location).is_some_and(|member| member.liveness == Liveness::Suspect);
+    let good = |location: BlockLocation| {
+        let silent = facts.live(&location).is_some_and(|member| member.liveness == Liveness::Suspect)
+            || facts.hung_volumes.contains(&location.storage);
         datanodes.locations(&[location]).pop().map(|location| v1::Location { silent, ..location })
+    };
+    let parity = facts.sources(stripe.decoders());
+    let sources = |block: BlockId, row: &BlockRow| {
+        let mut sources: Vec<v1::Location> = facts.sources(&row.replicas).into_iter().filter_map(good).collect();
+        if sources.is_empty() && !stripe.id.has_parity(block) {
+            sources = datanodes.decoders(block, &parity);
+        }
+        let damaged = datanodes.locations(&facts.sources(&row.bad));
+        sources.extend(damaged.into_iter().map(|location| v1::Location { silent: true, ..location }));
+        sources
     };
     let block = |(block, row): &(BlockId, BlockRow)| v1::StripeBlock {
         block: Some((*block).into()),
         generation: row.generation.get(),
         length: row.length.get(),
-        sources: facts.sources(&row.replicas).into_iter().filter_map(source).collect(),
+        sources: sources(*block, row),
         token: None,
     };
     let data =
@@ -85,12 +103,13 @@ pub(crate) fn sign_layout(layout: &mut v1::StripeLayout, datanodes: &Datanodes) 
 }
 
 /// Adds the tokens with which a datanode reads the data and writes the parity.
-pub(crate) fn sign_encoding(task: &mut v1::EncodeStripe, datanodes: &Datanodes) {
+pub(crate) fn sign_encoding(task: &mut v1::EncodeStripe, datanodes: &Datanodes, level: ClusterLevel) {
+    let right = if level >= margin::SINCE { Right::WriteParity } else { Right::Write };
     let Some(layout) = &mut task.layout else { return };
     sign_layout(layout, datanodes);
     for target in &mut task.targets {
         let block = layout.parity.get(target.index as usize);
-        target.token = block.and_then(|block| sign(block, Right::Write, target.location.as_slice(), datanodes));
+        target.token = block.and_then(|block| sign(block, right, target.location.as_slice(), datanodes));
     }
 }
 

@@ -34,6 +34,7 @@ pub struct PathFinding {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "nearly all findings are blocks")]
 pub enum FindingKind {
     /// An invariant of the namespace does not hold.
     Broken(BrokenInvariant),

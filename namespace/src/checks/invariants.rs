@@ -202,7 +202,7 @@ fn read(state: &MemoryView) -> Rows {
             b'c' => assert_eq!(*key, key::aborted_upload(get::<crate::model::upload::AbortedUploadRow>(key, value).id)),
             b'Q' => drop(rows.writer_names.insert(key.clone(), get(key, value))),
             b'@' => drop(get::<crate::model::Reply>(key, value)),
-            b'W' => drop(key::storage_of(key).expect("a key")),
+            b'W' | b'3' => drop(key::storage_of(key).expect("a key")),
             b'j' => drop(get::<crate::model::background_task::PausedTasksRow>(key, value)),
             b'J' => drop(get::<crate::model::job::JobRow>(key, value)),
             b'N' => drop(get::<NodeRow>(key, value)),
@@ -586,7 +586,9 @@ fn check_blocks(rows: &Rows, outside_files: &BTreeSet<BlockId>) {
     }
     let mut leaving = BTreeSet::new();
     for (block, row) in &rows.blocks {
-        assert!(row.is_readable() || !row.bad.is_empty(), "{block} has no replica at all");
+        let is_restored =
+            rows.system.as_ref().and_then(|system| system.first_generation).is_some_and(|first| row.generation < first);
+        assert!(row.is_readable() || !row.bad.is_empty() || is_restored, "{block} has no replica at all");
         let listed: Vec<_> = row.locations().map(|at| at.storage).collect();
         let distinct: BTreeSet<_> = listed.iter().collect();
         assert_eq!(distinct.len(), listed.len(), "{block} lists a storage twice");

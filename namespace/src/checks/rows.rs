@@ -138,7 +138,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
                 b'p' => drop(key::back_link_of(key)?),
                 b'T' => drop(key::trash_of_due(key)?),
                 b'w' => drop(key::session_of_mark(key)?),
-                b'W' => drop(key::storage_of(key)?),
+                b'W' | b'3' => drop(key::storage_of(key)?),
                 b'+' => drop(key::indexed_key(key)?),
                 b'v' | b'z' => {}
                 _ => return Err(ViewError::Row { key: key::show(key), reason: "unknown row key".to_owned() }),

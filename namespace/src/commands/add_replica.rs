@@ -32,6 +32,8 @@ impl Operation for AddReplica {
             return Err(Error::ReplicaInTheWay { block, storage: location.storage }.into());
         }
         row.replicas.push(location);
+        // A description is deleted with the replica beside which it is stored.
+        row.described_on.take_if(|storage| *storage == location.storage);
         replicas::drop_bad_if_enough(txn, block, &mut row);
         txn.put_block(block, &row);
         Ok(Reply::Done)

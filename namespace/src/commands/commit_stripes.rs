@@ -1,16 +1,18 @@
-use std::collections::BTreeSet;
+use std::time::Duration;
 
 use minicbor::{Decode, Encode};
 use types::storage_class::ErasureCode;
-use types::{BlockId, StripeId, Timestamp};
+use types::{BlockId, StripeId};
 
 use crate::commands::operation::Operation;
-use crate::model::stripe::{CAUCHY_MATRIX, MAX_COLUMN, MAX_MEMBERS, Stripe, StripeRow, padded, parity_length};
-use crate::model::{
-    AuditedOperation, BlockLocation, BlockRow, BlockState, Error, Outcome, Reply, Rows, StripeError, View, key,
-};
+use crate::model::margin;
+use crate::model::stripe::{StripeRow, padded, parity_length};
+use crate::model::{AuditedOperation, BlockLocation, BlockState, Error, Outcome, Reply, Rows, StripeError, View, key};
 use crate::rules::transaction::Transaction;
-use crate::rules::{classes, extents, pending};
+use crate::rules::{classes, pending, stripes};
+
+/// A replaced stripe stays on disk for this long. A restore needs it until its successors are described, which takes seconds.
+const DESCRIPTION_TIME: Duration = Duration::from_secs(60);
 
 /// Creates, retires or replaces stripes. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
@@ -30,46 +32,25 @@ impl Operation for CommitStripes {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+        let is_replacement = !self.add.is_empty() && txn.level() >= margin::SINCE;
+        let earliest = is_replacement.then(|| txn.now.saturating_add(DESCRIPTION_TIME));
         let mut released = Vec::new();
         for stripe in &self.retire {
-            released.extend(dissolve(txn, *stripe)?);
+            released.extend(stripes::dissolve(txn, *stripe, earliest.unwrap_or(txn.now))?);
         }
         for (stripe, row) in &self.add {
             create(txn, *stripe, row)?;
         }
-        for block in released {
-            let row: BlockRow = txn.rows.need(&key::block(block))?;
-            match row.delete_at {
-                _ if row.stripe.is_some() => {}
-                Some(due) => extents::drop_block(txn, block, &row, due),
-                None if row.missing() > 0 => return Err(Error::from(StripeError::Unprotected(block)).into()),
-                None => {}
-            }
-        }
-        Ok(Reply::Done)
-    }
-}
-
-/// Removes a stripe and its parity, and returns its members.
-fn dissolve<V: View>(txn: &mut Transaction<'_, V>, id: StripeId) -> Outcome<Vec<BlockId>> {
-    let stripe = Stripe::load(&txn.rows, id)?.ok_or(Error::from(StripeError::NotFound(id)))?;
-    let due: Timestamp = stripe.members().filter_map(|(_, row)| row.delete_at).fold(txn.now, Ord::max);
-    let members = stripe.members().map(|(block, _)| *block).collect();
-    for (block, mut row) in stripe.columns.into_iter().flat_map(|column| column.blocks) {
-        row.stripe = None;
-        if id.has_parity(block) {
-            extents::drop_block(txn, block, &row, due);
-        } else {
-            txn.put_block(block, &row);
+        match stripes::release(txn, released, earliest)?.first() {
+            Some(block) => Err(Error::from(StripeError::Unprotected(*block)).into()),
+            None => Ok(Reply::Done),
         }
     }
-    txn.remove(key::stripe(id));
-    Ok(members)
 }
 
 fn create<V: View>(txn: &mut Transaction<'_, V>, stripe: StripeId, row: &StripeRow) -> Outcome<()> {
     let malformed = || Error::from(StripeError::Malformed(stripe));
-    let code = row.code().filter(|_| is_well_formed(row)).ok_or_else(malformed)?;
+    let code = row.code().filter(|_| stripes::is_well_formed(row)).ok_or_else(malformed)?;
     for (members, home) in row.members.iter().zip(&row.homes) {
         let mut length = 0;
         for block in members {
@@ -92,16 +73,6 @@ fn create<V: View>(txn: &mut Transaction<'_, V>, stripe: StripeId, row: &StripeR
     }
     txn.put(key::stripe(stripe), row);
     Ok(())
-}
-
-fn is_well_formed(row: &StripeRow) -> bool {
-    let nodes: BTreeSet<_> = row.homes.iter().map(|home| home.node).collect();
-    row.matrix == CAUCHY_MATRIX
-        && nodes.len() == row.homes.len()
-        && row.column_length <= MAX_COLUMN
-        && padded(row.column_length) == row.column_length.get()
-        && row.members.iter().all(|members| !members.is_empty())
-        && row.members.iter().map(Vec::len).sum::<usize>() <= MAX_MEMBERS
 }
 
 /// Returns the bytes that the block occupies in its column.

@@ -1,11 +1,13 @@
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
-use types::{BlockOffset, ByteSize, InodeId};
+use types::{BlockId, BlockOffset, ByteSize, InodeId};
 
 use crate::commands::operation::Operation;
 use crate::model::backup::{BackupsRow, RETAINED};
 use crate::model::limits::{MAX_EXTENTS, MAX_JOINED};
+use crate::model::margin;
 use crate::model::{
     AuditedOperation, BlockDone, BlockRow, Error, ExtentRow, JoinedExtent, Outcome, Reply, Rows, View, Where, key,
 };
@@ -14,7 +16,7 @@ use crate::rules::extents::{self, Splice};
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, pending};
 
-/// Puts one block, allocated in advance by the leader's own session, in place of short extents. No byte of the file
+/// Puts one block, allocated in advance by the leader's own session, in place of extents. No byte of the file
 /// changes, nor any of its times. Blocks never change, so the same part of the same block is still the same bytes,
 /// whatever else was done to the file since they were read; what was written over meanwhile stays. Issued by the
 /// leader.
@@ -41,7 +43,7 @@ impl Operation for JoinExtents {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let inode = self.inode;
         let mut content = Content::to_change(txn, &Where { base: inode, path: Vec::new() })?;
-        self.check()?;
+        self.check(txn.level() >= margin::SINCE)?;
         let left = left(txn, inode, &self.pieces)?;
         let bytes: u64 = left.iter().map(|(_, length, _)| length).sum();
         // Less would leave more waste than it joins.
@@ -54,7 +56,7 @@ impl Operation for JoinExtents {
         let is_in_backup = BackupsRow::load(&txn.rows)?.covers(file.mtime.min(file.ctime), txn.now);
         let terms = pending::CommitTerms { wanted, class: file.class, min_replicas: self.min_replicas, longest };
         pending::commit(txn, &self.block, &terms)?;
-        self.keep_age(txn)?;
+        self.inherit_from_sources(txn)?;
         let grace = if is_in_backup { RETAINED } else { Duration::from_nanos(self.grace_nanos) };
         let mut splice = content.splice_after(txn, grace)?;
         for (offset, length, block_offset) in left {
@@ -69,25 +71,35 @@ impl Operation for JoinExtents {
 
 impl JoinExtents {
     /// Gives the block the age of its youngest source, so that a compaction does not return old data to the first stage of its class.
-    fn keep_age<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
-        let committed_at = classes::latest_commit(&txn.rows, self.pieces.iter().map(|piece| piece.block))?;
-        let row: BlockRow = txn.rows.need(&key::block(self.block.block))?;
-        txn.put_block(self.block.block, &BlockRow { committed_at, ..row });
+    /// A block with coded bytes keeps the margin of the code.
+    fn inherit_from_sources<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
+        let sources: BTreeSet<BlockId> = self.pieces.iter().map(|piece| piece.block).collect();
+        let mut row: BlockRow = txn.rows.need(&key::block(self.block.block))?;
+        row.committed_at = classes::latest_commit(&txn.rows, sources.iter().copied())?;
+        if txn.level() >= margin::SINCE {
+            for source in sources {
+                if txn.rows.block(source)?.is_some_and(|source| source.has_been_coded()) {
+                    row.was_coded = Some(true);
+                }
+            }
+        }
+        txn.put_block(self.block.block, &row);
         Ok(())
     }
 
-    /// The pieces lie one behind the other, as long as the block.
-    fn check(&self) -> Outcome<()> {
+    /// Checks that the pieces are in the order of the file, and together as long as the block.
+    fn check(&self, allows_gaps: bool) -> Outcome<()> {
         let bad = || Error::BadJoin { inode: self.inode, limit: MAX_JOINED as u32 };
         let mut end = self.pieces.first().filter(|_| self.pieces.len() <= MAX_JOINED).ok_or_else(bad)?.offset;
-        let start = end;
+        let mut bytes = 0;
         for piece in &self.pieces {
-            if piece.offset != end || piece.length == ByteSize::ZERO {
+            if piece.offset < end || (piece.offset > end && !allows_gaps) || piece.length == ByteSize::ZERO {
                 return Err(bad().into());
             }
-            end = end.checked_add(piece.length.get()).ok_or_else(bad)?;
+            end = piece.offset.checked_add(piece.length.get()).ok_or_else(bad)?;
+            bytes += piece.length.get();
         }
-        if end - start != self.block.length.get() {
+        if bytes != self.block.length.get() {
             return Err(bad().into());
         }
         Ok(())

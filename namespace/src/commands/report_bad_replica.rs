@@ -7,8 +7,8 @@ use crate::model::{AuditedOperation, Effect, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::{incidents, replicas};
 
-/// Marks a replica as damaged: it is neither read nor counted any more, and is deleted once enough good ones exist.
-/// Even the last one is marked, since it cannot be read, and is then kept.
+/// Marks a replica as damaged: it does not count, is read only as a last resort, and is deleted once enough good ones exist.
+/// Even the last one is marked, and is then kept.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ReportBadReplica {
     #[n(0)]

@@ -4,12 +4,14 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, StripeId};
 
 use crate::commands::operation::Operation;
+use crate::model::margin;
 use crate::model::stripe::Stripe;
 use crate::model::{AuditedOperation, BlockLocation, Error, Outcome, Reply, StripeError, View};
 use crate::rules::transaction::Transaction;
 
 /// Removes the replicas of blocks of a stripe that are not at their homes. It is the only command that removes a good replica of such
-/// a block, and it is refused unless every column is complete at its home. Issued by the leader.
+/// a block, and it is refused unless every column is complete at its home. From level 4 on the parity must also describe
+/// the stripe, because a backup may still list the removed replicas. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct TrimStripe {
     #[n(0)]
@@ -30,6 +32,9 @@ impl Operation for TrimStripe {
         let stripe = Stripe::load(&txn.rows, self.stripe)?.ok_or(Error::from(StripeError::NotFound(self.stripe)))?;
         if stripe.homes() != self.homes {
             return Err(Error::from(StripeError::HomesChanged(self.stripe)).into());
+        }
+        if let Some((parity, _)) = stripe.undescribed().next().filter(|_| txn.level() >= margin::SINCE) {
+            return Err(Error::from(StripeError::Undescribed(parity)).into());
         }
         let trimmed: BTreeSet<&BlockId> = self.blocks.iter().collect();
         for column in stripe.columns {

@@ -43,7 +43,7 @@ pub struct BlockRow {
     /// Replicas that are read and counted.
     #[n(4)]
     pub replicas: Vec<BlockLocation>,
-    /// Replicas known to be damaged: neither read nor counted, kept until enough good ones exist.
+    /// Replicas known to be damaged: not counted, read only as a last resort, and kept until enough good ones exist.
     #[n(5)]
     pub bad: Vec<BlockLocation>,
     /// Replicas given up, whose deletion from the disk is not confirmed yet: never read, and no copy goes there, since
@@ -79,6 +79,13 @@ pub struct BlockRow {
     /// The time at which the replicas of a dead member would have been deleted. A backup may need them until then.
     #[n(15)]
     pub delete_at: Option<Timestamp>,
+    /// Set, and never `false`, once the bytes of the block have left a stripe. Replicas then stand in for the code of its class. This field
+    /// and the following one need level 4.
+    #[n(16)]
+    pub was_coded: Option<bool>,
+    /// The volume that stores the description of the stripe beside this parity block.
+    #[n(17)]
+    pub described_on: Option<StorageId>,
 }
 
 /// The references of snapshots to a block.
@@ -138,6 +145,8 @@ impl BlockRow {
             stripe: None,
             dead_at: None,
             delete_at: None,
+            was_coded: None,
+            described_on: None,
         }
     }
 
@@ -150,9 +159,14 @@ impl BlockRow {
         self.spread = spread;
     }
 
-    /// Returns the number of good replicas that the block should have. Compare replica counts with this, not with `wanted`.
+    /// Returns the number of good replicas that the block needs at least. Planners use `Facts::copies`, which also knows its class.
     pub fn copies(&self) -> usize {
         if self.stripe.is_some() { 1 } else { self.wanted.into() }
+    }
+
+    /// Returns whether the bytes of the block are in a stripe, or have been.
+    pub const fn has_been_coded(&self) -> bool {
+        self.stripe.is_some() || self.was_coded.is_some()
     }
 
     /// Returns whether a code tolerates as many losses as the wanted replicas do.
@@ -164,6 +178,12 @@ impl BlockRow {
     pub(crate) fn snapshot_bytes(&self) -> u64 {
         let is_only_preserved = self.preserved.is_some() && self.live == ByteSize::ZERO;
         if is_only_preserved { self.length.get() * self.copies() as u64 } else { 0 }
+    }
+
+    /// Returns the bytes of a block in use that no file refers to any more. Blocks that snapshots hold have none.
+    pub fn unused_bytes(&self) -> u64 {
+        let is_in_use = self.state == BlockState::Committed && self.live > ByteSize::ZERO && self.preserved.is_none();
+        if is_in_use { self.length.get().saturating_sub(self.live.get()) } else { 0 }
     }
 
     /// Returns how many good replicas the block lacks, whether or not their datanodes are alive.

@@ -39,6 +39,8 @@ pub struct StorageGoal {
     pub class: ClassId,
     pub stage: ClassStage,
     pub ignores_racks: bool,
+    /// The racks beyond the first whose loss a stripe must survive, because the block has the policy `spread`. Only `Facts::goal` sets it.
+    pub extra_racks: u8,
 }
 
 impl ClassTable {
@@ -83,7 +85,7 @@ impl ClassTable {
         let class = class.unwrap_or(self.default);
         let Some(definition) = self.get(class) else { return StorageGoal { class, ..StorageGoal::default() } };
         let stage = definition.stage_index(age).map(|index| definition.stages[index]).unwrap_or_default();
-        StorageGoal { class, stage, ignores_racks: definition.ignores_racks }
+        StorageGoal { class, stage, ignores_racks: definition.ignores_racks, extra_racks: 0 }
     }
 }
 

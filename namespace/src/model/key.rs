@@ -61,6 +61,7 @@
 //! | `%` name | [`LifecycleRow`](crate::model::LifecycleRow): the rules of a bucket |
 //! | `1` stripe | [`StripeRow`](crate::model::stripe::StripeRow) |
 //! | `2` | [`ClassTable`](crate::model::class::ClassTable) |
+//! | `3` storage | nothing: a volume that was reconciled with the state after the last restore |
 
 mod decode;
 mod journals;
@@ -283,6 +284,10 @@ pub(crate) fn opened_inodes(session: SessionId) -> Range {
 
 pub(crate) fn pending(session: SessionId, block: BlockId) -> Vec<u8> {
     tagged(b'a', &[&session.get().to_be_bytes(), &block_part(block)])
+}
+
+pub(crate) fn all_pending() -> Range {
+    Range::under(vec![b'a'])
 }
 
 pub(crate) fn pending_of(session: SessionId) -> Range {

@@ -143,9 +143,18 @@ impl Stripe {
         self.columns.iter().map(|column| column.home).collect()
     }
 
-    /// Returns the good replicas of the parity. Their datanodes decode the members.
+    /// Returns the replicas of the parity, also damaged ones. Their datanodes decode the members.
     pub fn decoders(&self) -> impl Iterator<Item = &BlockLocation> {
-        self.parity().iter().flat_map(|column| &column.blocks).flat_map(|(_, row)| &row.replicas)
+        let rows = self.parity().iter().flat_map(|column| &column.blocks);
+        rows.flat_map(|(_, row)| row.replicas.iter().chain(&row.bad))
+    }
+
+    /// Returns the parity blocks that are at their homes and have no description of the stripe beside them.
+    pub fn undescribed(&self) -> impl Iterator<Item = (BlockId, BlockLocation)> {
+        self.parity().iter().filter_map(|Column { home, blocks }| {
+            let (block, row) = &blocks[0];
+            (row.replicas.contains(home) && row.described_on != Some(home.storage)).then_some((*block, *home))
+        })
     }
 }
 
@@ -154,7 +163,7 @@ pub fn decoders(view: &impl View, stripe: StripeId) -> Result<Vec<BlockLocation>
     let mut decoders = Vec::new();
     for index in 0..ErasureCode::MAX_PARITY {
         let Some(row) = view.block(stripe.parity_block(index))? else { break };
-        decoders.extend(row.replicas);
+        decoders.extend(row.replicas.into_iter().chain(row.bad));
     }
     Ok(decoders)
 }

@@ -1,19 +1,40 @@
-//! Which blocks stay readable when datanodes stop.
+//! The replicas that readers can rely on, and the margins of replicated blocks that follow from them.
 
 use std::collections::BTreeSet;
 
 use types::NodeId;
 
+use crate::model::margin::{FailureDomain, Margin};
 use crate::model::{BlockLocation, BlockRow, BlockState};
-use crate::planning::repair::{Availability, Facts, Liveness};
+use crate::planning::facts::{Availability, Facts, Liveness};
 
 pub(super) fn is_running(location: &BlockLocation, facts: &Facts) -> bool {
     facts.members.get(&location.storage).is_some_and(|member| member.liveness <= Liveness::Held)
+        && !facts.hung_volumes.contains(&location.storage)
 }
 
 /// Returns whether readers can rely on a replica. A datanode in maintenance may stop at any time.
-pub(super) fn is_dependable(location: &BlockLocation, facts: &Facts) -> bool {
+pub fn is_dependable(location: &BlockLocation, facts: &Facts) -> bool {
     is_running(location, facts) && facts.standing(location.node) != Availability::Maintenance
+}
+
+/// Returns the host and the rack of a replica that readers can rely on.
+pub(super) fn dependable_domain<'a>(location: &BlockLocation, facts: &'a Facts) -> Option<FailureDomain<'a>> {
+    let volume = &facts.members.get(&location.storage).filter(|_| is_dependable(location, facts))?.candidate;
+    Some(FailureDomain { host: &volume.host, rack: &volume.rack })
+}
+
+/// Returns the margin that its replicas give a block. It is negative only if none is live, and not while one may return.
+pub fn margin(row: &BlockRow, facts: &Facts) -> Margin {
+    let margin = Margin::of_replicas(row, |location| dependable_domain(location, facts));
+    let is_live = row.replicas.iter().any(|location| facts.live(location).is_some());
+    if is_live { margin.most(Margin::NONE) } else { margin }
+}
+
+/// Returns whether `apply` lets replicas take the place of a protection with the margin `before`.
+pub fn keeps_margin(after: &BlockRow, before: Margin, facts: &Facts) -> bool {
+    let margin = Margin::of_replicas(after, |location| dependable_domain(location, facts));
+    margin != Margin::LOST && margin.keeps(before, facts.wanted_margin(after))
 }
 
 /// Returns the good replicas that readers can rely on.
@@ -32,5 +53,5 @@ pub fn becomes_unreadable(row: &BlockRow, facts: &Facts, stopping: &BTreeSet<Nod
 /// Returns whether maintenance has left a replicated block unable to survive one more failure.
 pub fn is_exposed(row: &BlockRow, facts: &Facts) -> bool {
     let is_in_maintenance = |location: &BlockLocation| facts.standing(location.node) == Availability::Maintenance;
-    row.copies() > 1 && row.replicas.iter().any(is_in_maintenance) && dependable(row, facts).count() < 2
+    row.replicas.iter().any(is_in_maintenance) && facts.copies(row) > 1 && margin(row, facts).hosts < 1
 }

@@ -21,6 +21,7 @@ use types::{BlockId, ByteSize, GenStamp, NodeId, StorageId};
 
 use crate::model::stripe::{Column, Stripe};
 use crate::model::{BlockLocation, BlockRow, BlockState};
+use crate::planning::availability;
 use crate::planning::placement::Candidate;
 use crate::planning::repair::{self, Availability, Facts, Liveness, Member};
 use crate::planning::stripes;
@@ -244,7 +245,7 @@ pub(super) fn is_well(row: &BlockRow, facts: &Facts) -> bool {
         && row.bad.is_empty()
         && health.unreachable == 0
         && health.counted == health.wanted
-        && row.surplus() == 0
+        && row.replicas.len() == health.wanted
 }
 
 /// Invariant 2.
@@ -286,7 +287,9 @@ pub fn may_give_up(row: &BlockRow, source: StorageId, target: BlockLocation, fac
     after.replicas.retain(|location| location.storage != source && location.storage != target.storage);
     after.replicas.push(target);
     let health = repair::health(&after, facts);
-    health.live >= health.wanted && !health.short()
+    health.live >= health.wanted
+        && !health.short()
+        && availability::keeps_margin(&after, availability::margin(row, facts), facts)
 }
 
 #[cfg(test)]

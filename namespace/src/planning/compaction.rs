@@ -4,11 +4,19 @@
 //! 2. No piece is more than half of what it is joined to. So what is joined again has at least doubled since: a log that grows
 //!    line by line is written a few times more than once, not once for each line.
 //! 3. What was joined is one extent. Joining so comes to an end, without anything being remembered.
+//! 4. A file that is still being overwritten is joined only where at least two fifths of the bytes are new.
+//!
+//! Module `sparse` selects the extents that keep mostly unused blocks alive.
 
-use types::{ByteSize, InodeId};
+mod sparse;
+
+use std::collections::BTreeMap;
+
+use types::{BlockId, ByteSize, InodeId};
 
 use crate::model::JoinedExtent;
 use crate::model::limits::MAX_JOINED;
+pub use sparse::{SparsePlanner, is_sparse};
 
 /// An extent as long as this is read about as fast as any.
 pub const SHORT: ByteSize = ByteSize::kib(256);
@@ -17,7 +25,7 @@ pub const LEAST: usize = 16;
 /// The longest block that is made of pieces: others wait for it.
 pub const LONGEST: ByteSize = ByteSize::mib(16);
 
-/// Pieces of one file, one behind the other.
+/// Pieces of one file in the order of their offsets, which are to become one block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExtentRun {
     pub inode: InodeId,
@@ -27,6 +35,20 @@ pub struct ExtentRun {
 impl ExtentRun {
     pub fn bytes(&self) -> ByteSize {
         ByteSize::new(bytes(&self.pieces))
+    }
+
+    /// Returns whether most of the run is what overwrites have left of longer extents (invariant 4).
+    pub fn is_mostly_remnants(&self) -> bool {
+        // The remnants of one extent have the same distance between their offsets in the file and in the block.
+        let mut extents: BTreeMap<(BlockId, u64), (usize, u64)> = BTreeMap::new();
+        for piece in &self.pieces {
+            let (count, bytes) =
+                extents.entry((piece.block, piece.offset.wrapping_sub(piece.block_offset.get()))).or_default();
+            *count += 1;
+            *bytes += piece.length.get();
+        }
+        let remnants: u64 = extents.values().filter(|(count, _)| *count > 1).map(|(_, bytes)| bytes).sum();
+        remnants * 5 > self.bytes().get() * 3
     }
 
     /// What of it a block of so many bytes holds, if that is worth it still.

@@ -165,7 +165,7 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
         return if fits { Verdict::Leave } else { judge_missing(row, storage) };
     }
     // Invariant 2: until the block is whole, every replica may be the one that somebody needs.
-    if repair::health(row, facts).short() || availability::dependable(row, facts).count() < row.copies() {
+    if repair::health(row, facts).short() || availability::dependable(row, facts).count() < facts.copies(row) {
         return if fits { Verdict::Adopt } else { Verdict::Wait };
     }
     // A coded block has one listed replica, which repair reads before it removes this one.

@@ -3,6 +3,7 @@
 pub mod availability;
 pub mod balance;
 pub mod compaction;
+mod facts;
 pub mod inventory;
 pub mod media;
 pub(crate) mod placement;

@@ -7,72 +7,21 @@
 //!    not answer, and nothing is taken away because of it.
 //! 5. A block whose replicas are enough, and in fewer racks than its policy wants, gets one more in another rack; then one
 //!    of those that share a rack is too many.
+//! 6. No plan takes a block below both its present and its wanted margin.
 
 pub mod drain;
 pub mod stability;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use types::storage_class::Medium;
-use types::{BlockId, NodeId, StorageId, Timestamp};
+use types::BlockId;
 
-use crate::model::class::{ClassTable, StorageGoal};
-use crate::model::{BlockLocation, BlockRow, BlockState, Service, SpreadRule};
+use crate::model::margin::Margin;
+use crate::model::{BlockLocation, BlockRow, BlockState, SpreadRule};
+use crate::planning::availability;
+pub use crate::planning::facts::{Availability, Facts, Liveness, Member, Purpose};
 use crate::planning::placement::{self, Candidate, Neighbour};
-
-/// What is known of a storage right now.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Member {
-    pub candidate: Candidate,
-    pub liveness: Liveness,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Liveness {
-    Alive,
-    /// Held down, because it comes and goes: a target only if there is no other.
-    Held,
-    /// Silent for a while: still counted, used last as a source and never as a target.
-    Suspect,
-    Dead,
-}
-
-/// What a node is counted on for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Availability {
-    InService,
-    /// It is to leave, or may.
-    Draining,
-    /// It may be silent for now.
-    Maintenance,
-}
-
-impl Service {
-    pub fn standing(self, now: Timestamp) -> Availability {
-        match self {
-            Self::Decommissioning | Self::Decommissioned => Availability::Draining,
-            Self::Maintenance { until } if now < until => Availability::Maintenance,
-            Self::InService | Self::Maintenance { .. } => Availability::InService,
-        }
-    }
-}
-
-/// Every storage that is known; one that is missing counts as dead.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Facts {
-    pub members: BTreeMap<StorageId, Member>,
-    /// Of nodes that are not in service.
-    pub standings: BTreeMap<NodeId, Availability>,
-    pub draining_volumes: BTreeSet<StorageId>,
-    /// The file system of each volume, where that is known.
-    pub disks: BTreeMap<StorageId, u64>,
-    /// Of blocks that say nothing else.
-    pub policy: SpreadRule,
-    pub classes: ClassTable,
-    /// The time from which the ages of blocks are counted.
-    pub now: Timestamp,
-}
 
 /// One thing to do for a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,15 +39,21 @@ pub enum RepairStep {
 pub struct Urgency {
     /// Copies come before tidying.
     pub tidying: bool,
-    /// Good replicas on live storages.
+    /// The margin in hosts plus one, which is 1 for a last replica.
     pub live: usize,
-    /// Racks that those are in.
+    /// The margin in racks plus one.
     pub racks: usize,
 }
 
 impl Urgency {
     /// The urgency of a move, which comes after every repair.
     pub const LOWEST: Self = Self { tidying: true, live: usize::MAX, racks: usize::MAX };
+
+    /// Returns the urgency of a repair of data with this margin.
+    pub fn of(margin: Margin) -> Self {
+        let copies = |spare: i8| usize::try_from(i16::from(spare) + 1).unwrap_or(0);
+        Self { tidying: false, live: copies(margin.hosts), racks: copies(margin.racks) }
+    }
 }
 
 /// How a block stands.
@@ -128,21 +83,25 @@ impl Health {
 pub fn health(row: &BlockRow, facts: &Facts) -> Health {
     let live = row.replicas.iter().filter(|location| facts.live(location).is_some()).count();
     let counted = hosts(row.replicas.iter().filter_map(|location| facts.counted(location)));
-    let (wanted, unreachable) = (row.copies(), row.replicas.len() - live);
+    let (wanted, unreachable) = (facts.copies(row), row.replicas.len() - live);
     Health { wanted, live, counted, unreachable, bad: row.bad.len() }
 }
 
-/// Whether a complete block is in fewer racks than somebody asked for. Two racks are the default, which one rack does not
-/// violate.
+/// Returns whether a complete block is in fewer racks than its policy requires. A cluster with one rack does not violate the default policy.
 pub fn is_crowded(row: &BlockRow, facts: &Facts) -> bool {
-    let rule = facts.rule(row);
-    if row.spread.is_none() && rule == SpreadRule::default() {
-        return false;
-    }
     let counted = || row.replicas.iter().filter_map(|location| facts.counted(location));
-    let wanted = row.copies();
     let racks: BTreeSet<&str> = counted().map(|member| member.candidate.rack.as_str()).collect();
-    hosts(counted()) >= wanted && racks.len() < rule.racks(wanted)
+    let is_default = row.spread.is_none() && facts.rule(row) == SpreadRule::default();
+    let has_other_rack = || {
+        let is_elsewhere = |member: &&Member| !racks.contains(member.candidate.rack.as_str());
+        let mut others = facts.members.values().filter(is_elsewhere);
+        others.any(|member| facts.availability(member.candidate.location) != Availability::Draining)
+    };
+    hosts(counted()) >= facts.copies(row) && racks.len() < wanted_racks(row, facts) && (!is_default || has_other_rack())
+}
+
+fn wanted_racks(row: &BlockRow, facts: &Facts) -> usize {
+    facts.wanted_margin(row).racks as usize + 1
 }
 
 /// Returns whether a block has a replica on another medium than its class requests.
@@ -153,21 +112,26 @@ pub fn is_misplaced(row: &BlockRow, facts: &Facts) -> bool {
 /// What to do next for a block, and how urgent it is; nothing for one that is well, cannot be read anywhere, or is not
 /// written to its end yet. Blocks of stripes are planned together, in module `stripes`.
 pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<(Urgency, RepairStep)> {
-    if row.state != BlockState::Committed || row.stripe.is_some() {
+    plan_for(Purpose::Protection, (block, row), facts, seed)
+}
+
+/// Returns the same as [`plan`], with the space that a purpose may use.
+pub(super) fn plan_for(
+    purpose: Purpose,
+    (block, row): (BlockId, &BlockRow),
+    facts: &Facts,
+    seed: u64,
+) -> Option<(Urgency, RepairStep)> {
+    let is_live = row.replicas.iter().any(|location| facts.live(location).is_some());
+    if row.state != BlockState::Committed || row.stripe.is_some() || !is_live {
         return None;
     }
-    let live: Vec<&Member> = row.replicas.iter().filter_map(|location| facts.live(location)).collect();
-    let racks: BTreeSet<&str> = live.iter().map(|member| member.candidate.rack.as_str()).collect();
-    let wanted = row.copies();
-    let urgency = |tidying| Urgency { tidying, live: live.len(), racks: racks.len() };
-    if live.is_empty() {
-        return None;
-    }
+    let wanted = facts.copies(row);
+    let urgency = |tidying| Urgency { tidying, ..Urgency::of(availability::margin(row, facts)) };
     let counted: Vec<&Member> = row.replicas.iter().filter_map(|location| facts.counted(location)).collect();
+    let copier = Copier { block, row, facts, counted: &counted, purpose, seed };
     if hosts(counted.iter().copied()) < wanted {
-        let copy = |liveness| copy(block, row, facts, &counted, &|member| member.liveness == liveness, seed);
-        let copy = copy(Liveness::Alive).or_else(|| copy(Liveness::Held));
-        return Some((urgency(false), copy.or_else(|| make_room(row))?));
+        return Some((urgency(false), copier.anywhere().or_else(|| make_room(row))?));
     }
     // Invariant 4: only what answers, and stays, makes up for something.
     let sure: Vec<&Member> = counted.iter().copied().filter(|member| member.liveness != Liveness::Dead).collect();
@@ -176,11 +140,18 @@ pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<
     }
     // What is away for a while is in its rack still.
     if sure.len() <= wanted
-        && let Some(work) = spread(block, row, facts, &counted, seed)
+        && let Some(work) = copier.in_another_rack()
     {
         return Some((urgency(false), work));
     }
     Some((urgency(true), tidy(row, facts, &sure, wanted, turns(block, seed))?))
+}
+
+/// Returns a copy that is put together from the intact chunks of damaged replicas, for a block without a good one. It may fail.
+pub fn salvage(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<RepairStep> {
+    let is_possible = row.stripe.is_none() && health(row, facts).missing() && facts.sources(&row.bad).len() >= 2;
+    let copier = Copier { block, row, facts, counted: &[], purpose: Purpose::Protection, seed };
+    if is_possible { copier.anywhere() } else { None }
 }
 
 /// Returns the replicas that must be read and found good before a surplus one is removed.
@@ -197,115 +168,53 @@ fn hosts<'a>(members: impl Iterator<Item = &'a Member>) -> usize {
     members.map(|member| member.candidate.host.as_str()).collect::<BTreeSet<_>>().len()
 }
 
-impl Facts {
-    /// Returns the volumes on the file system of a volume, including that one.
-    pub fn volumes_on_disk_of(&self, storage: StorageId) -> impl Iterator<Item = StorageId> {
-        let disk = self.disks.get(&storage);
-        let others = self.disks.iter().filter(move |(other, of)| **other != storage && Some(*of) == disk);
-        others.map(|(other, _)| *other).chain([storage])
-    }
-
-    /// Returns the replicas that can be copied, best first.
-    pub fn sources<'a>(&self, replicas: impl IntoIterator<Item = &'a BlockLocation>) -> Vec<BlockLocation> {
-        let mut live: Vec<&Member> = replicas.into_iter().filter_map(|location| self.live(location)).collect();
-        live.sort_by_key(|member| (member.liveness, member.candidate.writers, member.candidate.location.storage));
-        live.iter().map(|member| member.candidate.location).collect()
-    }
-
-    /// Returns the storage that its class requests for a block.
-    pub fn goal(&self, row: &BlockRow) -> StorageGoal {
-        self.classes.goal(row, self.now)
-    }
-
-    /// Returns the replicas that are not on a medium, if one is requested.
-    pub fn misplaced<'a>(
-        &'a self,
-        row: &'a BlockRow,
-        medium: Option<Medium>,
-    ) -> impl Iterator<Item = &'a BlockLocation> {
-        let is_elsewhere = move |location: &&BlockLocation| {
-            self.members.get(&location.storage).is_some_and(|member| !member.candidate.has_medium(medium))
-        };
-        row.replicas.iter().filter(is_elsewhere)
-    }
-
-    /// The storage of a replica, if it answers.
-    pub fn live(&self, location: &BlockLocation) -> Option<&Member> {
-        self.members.get(&location.storage).filter(|member| member.liveness != Liveness::Dead)
-    }
-
-    /// The storage of a replica that counts (invariant 4).
-    pub(super) fn counted(&self, location: &BlockLocation) -> Option<&Member> {
-        let counts = |member: &&Member| match self.availability(*location) {
-            Availability::InService => member.liveness != Liveness::Dead,
-            Availability::Draining => false,
-            Availability::Maintenance => true,
-        };
-        self.members.get(&location.storage).filter(counts)
-    }
-
-    /// How the replicas of a block are to be spread.
-    pub fn rule(&self, row: &BlockRow) -> SpreadRule {
-        row.spread.unwrap_or(self.policy)
-    }
-
-    /// Returns what a volume is counted on for.
-    pub fn availability(&self, location: BlockLocation) -> Availability {
-        if self.draining_volumes.contains(&location.storage) {
-            Availability::Draining
-        } else {
-            self.standing(location.node)
-        }
-    }
-
-    /// Returns whether a volume could take a copy of a block if it were healthy and had room (invariants 2 and 3).
-    fn admits(&self, volume: &Candidate, row: &BlockRow) -> bool {
-        let occupies_host = |replica: &BlockLocation| {
-            !self.draining_volumes.contains(&replica.storage)
-                && self.live(replica).is_some_and(|member| member.candidate.host == volume.host)
-        };
-        self.availability(volume.location) == Availability::InService
-            && !row.is_listed_on(volume.location.storage)
-            && !row.replicas.iter().any(occupies_host)
-    }
-
-    pub fn standing(&self, node: NodeId) -> Availability {
-        self.standings.get(&node).copied().unwrap_or(Availability::InService)
-    }
-}
-
-/// Enough copies are there: one more in another rack, if those that count share too few (invariant 5). One at a time: what
-/// makes up for this one is taken away first.
-fn spread(block: BlockId, row: &BlockRow, facts: &Facts, counted: &[&Member], seed: u64) -> Option<RepairStep> {
-    let used: BTreeSet<&str> = counted.iter().map(|member| member.candidate.rack.as_str()).collect();
-    let elsewhere =
-        |member: &Member| member.liveness == Liveness::Alive && !used.contains(member.candidate.rack.as_str());
-    let enough = used.len() >= facts.rule(row).racks(row.copies());
-    if enough { None } else { copy(block, row, facts, counted, &elsewhere, seed) }
-}
-
-/// One more copy, if there is a place for it that will do.
-fn copy(
+/// Chooses the target of one more copy of a block.
+struct Copier<'a> {
     block: BlockId,
-    row: &BlockRow,
-    facts: &Facts,
-    counted: &[&Member],
-    will_do: &dyn Fn(&Member) -> bool,
+    row: &'a BlockRow,
+    facts: &'a Facts,
+    counted: &'a [&'a Member],
+    purpose: Purpose,
     seed: u64,
-) -> Option<RepairStep> {
-    let may_hold = |member: &&Member| {
-        will_do(member) && member.candidate.free >= row.length && facts.admits(&member.candidate, row)
-    };
-    let mut candidates: Vec<Candidate> =
-        facts.members.values().filter(may_hold).map(|member| member.candidate.clone()).collect();
-    let medium = facts.goal(row).stage.medium;
-    if candidates.iter().any(|candidate| candidate.has_medium(medium)) {
-        candidates.retain(|candidate| candidate.has_medium(medium));
+}
+
+impl Copier<'_> {
+    fn anywhere(&self) -> Option<RepairStep> {
+        let copy = |liveness| self.copy(&|member| member.liveness == liveness);
+        copy(Liveness::Alive).or_else(|| copy(Liveness::Held))
     }
-    let neighbours: Vec<Neighbour<'_>> =
-        counted.iter().map(|member| Neighbour { host: &member.candidate.host, rack: &member.candidate.rack }).collect();
-    let target = *placement::extend(&candidates, &neighbours, 1, None, facts.rule(row), turns(block, seed)).first()?;
-    Some(RepairStep::Copy { sources: facts.sources(&row.replicas), target })
+
+    /// Returns a copy to another rack, if the replicas that count share too few (invariant 5). The surplus that it causes is removed
+    /// before the next one is planned.
+    fn in_another_rack(&self) -> Option<RepairStep> {
+        let used: BTreeSet<&str> = self.counted.iter().map(|member| member.candidate.rack.as_str()).collect();
+        let elsewhere =
+            |member: &Member| member.liveness == Liveness::Alive && !used.contains(member.candidate.rack.as_str());
+        if used.len() >= wanted_racks(self.row, self.facts) { None } else { self.copy(&elsewhere) }
+    }
+
+    fn copy(&self, will_do: &dyn Fn(&Member) -> bool) -> Option<RepairStep> {
+        let Self { block, row, facts, counted, purpose, seed } = *self;
+        let may_hold = |member: &&Member| {
+            will_do(member)
+                && facts.room(&member.candidate, purpose) >= row.length
+                && facts.admits(&member.candidate, row)
+        };
+        let with_room =
+            |member: &Member| Candidate { free: facts.room(&member.candidate, purpose), ..member.candidate.clone() };
+        let mut candidates: Vec<Candidate> = facts.members.values().filter(may_hold).map(with_room).collect();
+        let medium = facts.goal(row).stage.medium;
+        if candidates.iter().any(|candidate| candidate.has_medium(medium)) {
+            candidates.retain(|candidate| candidate.has_medium(medium));
+        }
+        let neighbours: Vec<Neighbour<'_>> = counted
+            .iter()
+            .map(|member| Neighbour { host: &member.candidate.host, rack: &member.candidate.rack })
+            .collect();
+        let target =
+            *placement::extend(&candidates, &neighbours, 1, None, facts.rule(row), turns(block, seed)).first()?;
+        Some(RepairStep::Copy { sources: facts.all_sources(row), target })
+    }
 }
 
 /// Blocks differ in their seed, or all copies of a lost disk would go to one place, and all surplus come from one.
@@ -323,7 +232,7 @@ fn tidy(row: &BlockRow, facts: &Facts, live: &[&Member], wanted: usize, seed: u6
     if let Some(replica) = row.bad.first() {
         return Some(RepairStep::DropBad { replica: *replica });
     }
-    if row.surplus() == 0 {
+    if row.replicas.len() <= wanted || availability::dependable(row, facts).next().is_none() {
         return None;
     }
     let is_lost = |location: &&BlockLocation| facts.live(location).is_none() && facts.counted(location).is_none();
@@ -334,7 +243,13 @@ fn tidy(row: &BlockRow, facts: &Facts, live: &[&Member], wanted: usize, seed: u6
         return None;
     }
     let medium = facts.goal(row).stage.medium;
-    let excess = live.iter().max_by_key(|member| {
+    let before = availability::margin(row, facts);
+    let is_dispensable = |member: &&&Member| {
+        let mut after = row.clone();
+        after.replicas.retain(|location| *location != member.candidate.location);
+        availability::keeps_margin(&after, before, facts)
+    };
+    let excess = live.iter().filter(is_dispensable).max_by_key(|member| {
         let others = || live.iter().filter(|other| other.candidate.location != member.candidate.location);
         let same_host = others().filter(|other| other.candidate.host == member.candidate.host).count();
         let same_rack = others().filter(|other| other.candidate.rack == member.candidate.rack).count();

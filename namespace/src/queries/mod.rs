@@ -5,6 +5,7 @@ mod classes;
 mod cluster;
 mod difference;
 mod files;
+mod holders;
 mod identities;
 mod keys;
 mod sessions;
@@ -26,6 +27,7 @@ pub use files::{
     Content, ExtentMap, Listing, MAX_LOCATED, MAX_PAGE, OpenedFile, access, extents, list, list_for, may_watch, open,
     open_even_if_removed, parent, path, stat, xattr, xattr_names,
 };
+pub use holders::paths_in_snapshots;
 pub use identities::{Identity, KeyedNode, identity, keyed_nodes};
 pub use keys::{
     Bucket, FoundKey, OpenedObject, OpenedVersion, access_key, access_keys, bucket, buckets, open_key, open_version,
@@ -39,7 +41,7 @@ pub use snapshots::{
     SnapshotDirectory, SnapshotSpace, due_snapshots, path_in_snapshot, snapshot_directories, snapshot_directory,
     snapshot_space, snapshot_totals,
 };
-pub use trash::{TrashItem, trash, trash_is_due, trash_usage};
+pub use trash::{TrashItem, coded_trash_correction, trash, trash_is_due, trash_usage};
 pub use uploads::{
     AbandonedUpload, MAX_UPLOADS, Part, Parts, Upload, UploadItem, UploadPage, UploadQuery, abandoned_uploads, parts,
     upload_bytes, uploads,

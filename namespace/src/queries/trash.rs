@@ -1,9 +1,14 @@
 //! Questions about the trash.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
 use types::{Timestamp, TrashId};
 
+use crate::model::stripe::StripeRow;
 use crate::model::{
-    Attributes, DirectoryRow, QueryError, Rows, SOFT_DELETED_UID, TrashRow, Usage, View, ViewError, codec, key,
+    Attributes, Body, DirectoryRow, ExtentRow, QueryError, Rows, SOFT_DELETED_UID, TrashRow, Usage, View, ViewError,
+    codec, key,
 };
 use crate::queries::files::{self, MAX_PAGE};
 use crate::rules::access::Caller;
@@ -58,4 +63,40 @@ pub fn trash_usage(view: &impl View) -> Result<Usage, ViewError> {
         Some(top) => view.need::<DirectoryRow>(&key::directory(top))?.usage,
         None => Usage::default(),
     })
+}
+
+/// Returns what must be added to [`trash_usage`], which counts a coded file with its replicas, to count it with its share of the parity.
+/// It reads at most `limit` entries and extents.
+pub fn coded_trash_correction(view: &impl View, mut limit: usize) -> Result<i64, ViewError> {
+    let mut correction = 0;
+    let mut directories = Vec::from_iter(trash::top(view)?);
+    let mut codes = BTreeMap::new();
+    while let Some(directory) = directories.pop().filter(|_| limit > 0) {
+        let entries = view.page(&key::entries(directory), limit.div_ceil(2))?;
+        limit -= entries.len();
+        for (key, value) in entries {
+            let row = view.entry_of(&key, &value)?;
+            let file = match &row.body {
+                Body::File(file) if row.links() == 1 => file,
+                Body::Directory => {
+                    directories.push(row.inode);
+                    continue;
+                }
+                _ => continue,
+            };
+            for (key, value) in view.page(&key::extents(row.inode), limit)? {
+                limit -= 1;
+                let extent: ExtentRow = codec::decode(&key, &value)?;
+                let Some(stripe) = view.block(extent.block)?.and_then(|block| block.stripe) else { continue };
+                let code = match codes.entry(stripe) {
+                    Entry::Occupied(known) => *known.get(),
+                    Entry::Vacant(new) => *new.insert(view.need::<StripeRow>(&key::stripe(stripe))?.code()),
+                };
+                let length = extent.length.get();
+                let coded = code.map_or(length, |code| length * code.width() as u64 / code.data() as u64);
+                correction += coded as i64 - (length * u64::from(file.replication)) as i64;
+            }
+        }
+    }
+    Ok(correction)
 }

@@ -43,6 +43,9 @@ pub(super) fn coded_bytes(summary: &StripeSummary, sizes: Sizes) -> Vec<String> 
     let [live, dead, parity] =
         [summary.live_bytes, summary.dead_bytes, summary.parity_bytes].map(|bytes| sizes.show(bytes));
     let mut line = format!("{live} live, {dead} dead, {parity} parity");
+    if summary.unused_bytes > 0 {
+        line += &format!(", {} overwritten", sizes.show(summary.unused_bytes));
+    }
     if summary.surplus_bytes > 0 {
         line += &format!(", {} in surplus replicas", sizes.show(summary.surplus_bytes));
     }

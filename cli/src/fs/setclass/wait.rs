@@ -13,6 +13,8 @@ use crate::cluster::remote::is_absent;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The reasons are printed after this time without progress.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(20);
+/// After this time without progress, the leader is asked whether only a remainder is left.
+const REMAINDER_AFTER: Duration = Duration::from_secs(2);
 const CONCURRENT_QUERIES: usize = 64;
 
 /// The files that still have waiting blocks, and the sum of the others.
@@ -43,7 +45,7 @@ impl Conversion {
     }
 }
 
-/// Returns when no block waits, or fails after `timeout` without progress.
+/// Returns when no block waits or only too few for a stripe, or fails after `timeout` without progress.
 pub(super) async fn until_converted(
     client: &Client,
     config: &Config,
@@ -52,6 +54,7 @@ pub(super) async fn until_converted(
     timeout: Duration,
 ) -> Result<(), Failure> {
     let mut conversion = Conversion { waiting: files, finished: ClassProgress::default() };
+    let started = Instant::now();
     let (mut least, mut progressed, mut is_explained) = (u64::MAX, Instant::now(), false);
     loop {
         let polled = Instant::now();
@@ -68,6 +71,12 @@ pub(super) async fn until_converted(
             return Ok(());
         }
         let waiting = ByteSize::new(total.waiting_bytes).human();
+        if progressed.elapsed() >= REMAINDER_AFTER && is_remainder(config, class, total.waiting_bytes, started).await {
+            exit::to_stderr(&format!(
+                "{waiting} cannot fill a stripe, and keep their replicas until more data of the class arrives\n"
+            ));
+            return Ok(());
+        }
         if !is_explained && progressed.elapsed() >= EXPLAIN_AFTER.min(timeout) {
             let reasons = reasons(config, class).await;
             exit::complain(&format!("{waiting} not converted yet{reasons}; see `ashlar admin doctor`"));
@@ -89,6 +98,17 @@ fn summary(total: ClassProgress) -> String {
     let [bytes, coded, waiting] =
         [total.bytes, total.coded_bytes, total.waiting_bytes].map(|bytes| ByteSize::new(bytes).human());
     format!("{bytes} in blocks: {coded} coded, {waiting} waiting")
+}
+
+/// Returns whether the waiting bytes are too few blocks for a stripe, according to a scan that ended after `since`.
+async fn is_remainder(config: &Config, class: &StorageClass, waiting: u64, since: Instant) -> bool {
+    let cluster = Assessment::ask(config).await;
+    let scan_age = cluster.facts.leader().and_then(|leader| leader.redundancy).map(|scan| scan.scan_age);
+    let Some(stripes) = cluster.stripes.filter(|_| scan_age.is_some_and(|age| age < since.elapsed())) else {
+        return false;
+    };
+    let backlog: Vec<_> = stripes.waiting.iter().filter(|backlog| backlog.class == class.name).collect();
+    matches!(backlog[..], [only] if only.reason == BacklogReason::TooFewBlocks && only.bytes >= waiting)
 }
 
 /// Returns the leader's reasons for the waiting blocks of a class, after a colon. It is empty if the user may not see them.

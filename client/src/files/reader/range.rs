@@ -9,9 +9,9 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use proto::v1;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
-use transfer::ReadError;
 use transfer::frame::MAX_DATA;
-use types::StorageId;
+use transfer::{DamagedChunks, ReadError};
+use types::{BlockId, StorageId};
 
 use super::attempt::{BlockRead, ReadRange, ReplicaError};
 use super::blocks::OpenFile;
@@ -46,6 +46,8 @@ pub(super) struct Range {
     hole: u64,
     /// Replicas of the block at `position` that were of no use, and why.
     tried: Vec<(StorageId, String)>,
+    /// The block whose replicas have failed last, and their damaged chunks.
+    damage: Option<(BlockId, DamagedChunks)>,
     refreshed: usize,
     damaged: bool,
     /// The maximum length of one read from a local replica.
@@ -72,6 +74,7 @@ impl Range {
             current: None,
             hole: 0,
             tried: Vec::new(),
+            damage: None,
             refreshed: 0,
             damaged: false,
             local_piece: PIECE,
@@ -162,12 +165,16 @@ impl Range {
             }
         };
         let is_left = |replica: &&Replica| self.tried.iter().all(|(storage, _)| *storage != replica.hop.storage);
-        let left: Vec<Replica> = block.replicas.iter().filter(is_left).cloned().collect();
-        if left.is_empty() {
-            return self.refresh(&block).await.map(|()| None);
-        }
+        let mut left: Vec<Replica> = block.replicas.iter().filter(is_left).cloned().collect();
         let offset = block.block_offset + (self.position - block.offset);
-        let wanted = ReadRange { offset, length: self.end.min(block.offset + block.length) - self.position };
+        let mut wanted = ReadRange { offset, length: self.end.min(block.offset + block.length) - self.position };
+        if left.is_empty() {
+            let Some((replica, end)) = self.intact_part(&block, offset) else {
+                return self.refresh(&block).await.map(|()| None);
+            };
+            wanted.length = wanted.length.min(end - offset);
+            left.push(replica);
+        }
         let pool = &self.file.client.0.datanodes;
         let may_open = |replica: &&Replica| {
             let is_well = !replica.silent && !pool.is_suspect(replica.hop.address);
@@ -193,6 +200,13 @@ impl Range {
             self.current = Some(Current::Far(Box::new(read)));
             first
         }))
+    }
+
+    /// Returns a replica that has failed only because of damaged chunks, and the offset in the block up to which it has no known damage.
+    fn intact_part(&self, block: &LocatedBlock, offset: u64) -> Option<(Replica, u64)> {
+        let (_, damaged) = self.damage.as_ref().filter(|(id, _)| *id == block.block)?;
+        let (storage, end) = damaged.longest_intact(offset)?;
+        Some((block.replicas.iter().find(|replica| replica.hop.storage == storage)?.clone(), end))
     }
 
     /// Goes on over the network. The replica is left altogether if its bytes are damaged; else its datanode may do better.
@@ -306,7 +320,11 @@ impl Range {
     /// Goes on without a replica.
     async fn leave(&mut self, block: &LocatedBlock, replica: &Replica, error: ReplicaError) {
         let (id, storage, address) = (block.block, replica.hop.storage, replica.hop.address);
+        self.tried.retain(|(tried, _)| *tried != storage);
         self.tried.push((storage, error.to_string()));
+        self.damage.take_if(|(damaged, _)| *damaged != id);
+        let (_, chunks) = self.damage.get_or_insert_with(|| (id, DamagedChunks::default()));
+        chunks.record(storage, if let ReplicaError::Read(error) = &error { Some(error) } else { None });
         if error.is_of_node() {
             info!(block = %id, %storage, %address, %error, "reading from another replica");
             self.file.client.0.datanodes.suspect(address);

@@ -26,6 +26,18 @@ impl Assessment {
         }
     }
 
+    pub(super) fn check_reconciliation(&self, found: &mut Vec<HealthFinding>) {
+        let volumes = self.protection.unreconciled_volumes;
+        if volumes > 0 {
+            let what =
+                format!("{} still being compared with the restored state", count(volumes, "volume is", "volumes are"));
+            let way_out = "wait for it, and start the datanodes that are not running";
+            let finding = HealthFinding::degraded(Cause::Restored, what, way_out)
+                .so("the counts of missing blocks are not final, and nothing is deleted");
+            found.push(finding.run("ashlar admin status"));
+        }
+    }
+
     fn restored(&self, what: String) -> HealthFinding {
         let way_out = "review keys, users and nodes, and revoke again what was revoked after the backup";
         let mut finding = HealthFinding::notice(Cause::Restored, what, way_out)

@@ -13,7 +13,7 @@ const BLOCKS: u64 = 2;
 impl Assessment {
     /// Advises to delete data only if that can make room on a full volume.
     pub(super) fn check_space(&self, found: &mut Vec<HealthFinding>) {
-        let Some(RemovedSpace { trash, deleted, uploads, .. }) = self.removed else { return };
+        let Some(RemovedSpace { trash, deleted, uploads, in_stripes, .. }) = self.removed else { return };
         let block = self.defaults.as_ref().map_or(0, |defaults| defaults.block_size.get());
         let volumes =
             || self.datanodes().filter(|datanode| is_serving(datanode)).flat_map(|datanode| &datanode.storages);
@@ -33,6 +33,7 @@ impl Assessment {
                 way_out,
             )
         };
+        let deleted = ByteSize::new(deleted.get().saturating_add(in_stripes.get()));
         if makes_room(deleted.get()) {
             let finding = removed(format!("{} wait for their deletion", deleted.human()), "free it at once");
             found.push(finding.run("ashlar admin reclaim --keep-trash"));

@@ -3,7 +3,8 @@
 use types::count;
 
 use super::symptoms::{LOSSES, NO_SPACE};
-use super::{Assessment, Cause, HealthFinding};
+use super::{Assessment, Cause, HealthFinding, name};
+use crate::admin::status::{DatanodeReport, Service};
 use crate::admin::stripes::StripeSummary;
 
 impl Assessment {
@@ -11,16 +12,23 @@ impl Assessment {
         let Some(summary) = &self.stripes else { return };
         found.extend(self.wrong_parity());
         found.extend(stuck_stripes(summary));
+        found.extend(crowded_stripes(summary));
+        found.extend(self.stripes_in_maintenance(summary));
         let degraded = summary.count_if(|stripes| stripes.is_degraded() && stripes.margin > 0);
+        let degraded = degraded.saturating_sub(summary.in_maintenance);
         let least_margin = summary.stripes.iter().filter(|stripes| stripes.is_degraded()).map(|stripes| stripes.margin);
         let least_margin = least_margin.filter(|margin| *margin > 0).min().unwrap_or(0).unsigned_abs();
         let further = count(least_margin.into(), "more host", "more hosts");
         let rebuilt = "repair rebuilds them automatically; the command lists the files";
+        let away = self.in_maintenance().map(name).collect::<Vec<_>>().join(", ");
+        let evidence =
+            if away.is_empty() { String::new() } else { format!("; columns in maintenance are not rebuilt: {away}") };
         for (stripes, state, way_out) in [
             (
                 summary.count_if(|stripes| stripes.margin < 0),
                 "with too few columns to decode: some of their files cannot be read".to_owned(),
-                "bring back the datanodes that had them; the command names the files",
+                "bring back the datanodes that had them; if they are lost or the columns are damaged, remove the files that the command \
+                 names, and write them again",
             ),
             (
                 summary.count_if(|stripes| stripes.margin == 0),
@@ -30,14 +38,39 @@ impl Assessment {
             (degraded, format!("degraded: all data survives the loss of {further}"), rebuilt),
         ] {
             if stripes > 0 {
-                let what = format!("{} {state}", count(stripes, "stripe", "stripes"));
+                let what = format!("{} {state}{evidence}", count(stripes, "stripe", "stripes"));
                 let finding = HealthFinding::degraded(Cause::DegradedStripes, what, way_out).run("ashlar admin fsck");
-                let others = [Cause::StuckStripes, Cause::FlappingDatanode, Cause::DamagedReplicas, Cause::Restored];
+                let others = [
+                    Cause::StuckStripes,
+                    Cause::StuckDisk,
+                    Cause::FlappingDatanode,
+                    Cause::DamagedReplicas,
+                    Cause::Restored,
+                ];
                 found.push(
                     finding.caused_by(&LOSSES).caused_by(&others).caused_by(&NO_SPACE).caused_by(&self.repair_holds()),
                 );
             }
         }
+    }
+
+    fn in_maintenance(&self) -> impl Iterator<Item = &DatanodeReport> {
+        self.datanodes().filter(|datanode| matches!(datanode.service, Service::Maintenance { .. }))
+    }
+
+    /// Returns a notice, as replicated blocks are not degraded either while they survive one more loss during a maintenance.
+    fn stripes_in_maintenance(&self, summary: &StripeSummary) -> Option<HealthFinding> {
+        let names: Vec<String> = self.in_maintenance().map(name).collect();
+        (summary.in_maintenance > 0 && !names.is_empty()).then(|| {
+            let stripes = count(summary.in_maintenance, "stripe has", "stripes have");
+            let what = format!("{stripes} a lower margin during the maintenance of {}", names.join(", "));
+            let way_out =
+                "these columns are not rebuilt; start the datanodes if they are stopped, and return them to service";
+            let recommission = |finding: HealthFinding, datanode: &DatanodeReport| {
+                finding.run(format!("ashlar admin recommission {}", datanode.node.get()))
+            };
+            self.in_maintenance().fold(HealthFinding::notice(Cause::DegradedStripes, what, way_out), recommission)
+        })
     }
 
     /// Returns a finding until an operator resumes the task, which the mismatch has paused.
@@ -54,13 +87,30 @@ impl Assessment {
     }
 }
 
-/// Returns a notice, because a stripe that is stuck and has lost columns also counts as degraded.
-fn stuck_stripes(summary: &StripeSummary) -> Option<HealthFinding> {
-    (summary.stuck > 0).then(|| {
-        let stripes = count(summary.stuck, "stripe", "stripes");
-        let what = format!("{stripes} cannot be rebuilt, moved or retired: no volume can take their blocks");
-        let way_out = "return absent datanodes to service, add a datanode on a new host, or free space; the command \
-                       shows the state and the free space of each datanode";
+/// Returns notices, because a stripe that is stuck and has lost columns also counts as degraded. One that has lost data has that finding.
+fn stuck_stripes(summary: &StripeSummary) -> impl Iterator<Item = HealthFinding> {
+    let without_space = summary.stuck.saturating_sub(summary.stuck_lost).saturating_sub(summary.stuck_hosts);
+    let reasons = [
+        (
+            summary.stuck_hosts,
+            "too few hosts or racks are in service for their blocks",
+            "return absent datanodes to service, add a datanode on a new host, or give the files a class with less parity",
+        ),
+        (without_space, "no volume can take their blocks", "free space, or add a datanode"),
+    ];
+    reasons.into_iter().filter(|(stripes, ..)| *stripes > 0).map(|(stripes, reason, way_out)| {
+        let what = format!("{} cannot be rebuilt, moved or retired: {reason}", count(stripes, "stripe", "stripes"));
+        let way_out = format!("{way_out}; the command shows the state and the free space of each datanode");
         HealthFinding::notice(Cause::StuckStripes, what, way_out).run("ashlar admin report")
+    })
+}
+
+fn crowded_stripes(summary: &StripeSummary) -> Option<HealthFinding> {
+    (summary.crowded > 0).then(|| {
+        let stripes = count(summary.crowded, "stripe has", "stripes have");
+        let what = format!("{stripes} too many columns in one rack: the loss of a rack can make their files unreadable");
+        let way_out = "return or add datanodes in the other racks, and the columns move there; or decommission those that will not return, \
+                       and the stripes are replaced by narrower ones; the command lists the files";
+        HealthFinding::degraded(Cause::TooFewRacks, what, way_out).run("ashlar admin fsck").caused_by(&LOSSES)
     })
 }

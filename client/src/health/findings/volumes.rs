@@ -1,11 +1,14 @@
 //! Volumes that have failed, store nothing, are full, or lose replicas.
 
-use types::{ByteSize, count, shell_word};
+use types::{ByteSize, ClusterLevel, count, shell_word};
 
 use super::{Assessment, Cause, CommandKind, HealthFinding, LOW_PERCENT, moment, name};
 use crate::admin::incidents::IncidentKind;
+use crate::admin::protection::AbsentVolume;
 use crate::admin::status::{DatanodeReport, Liveness, StorageReport};
 use crate::admin::volumes::{VolumeDetails, VolumeDrain};
+
+const INCIDENTS_SINCE: ClusterLevel = ClusterLevel::new(3);
 
 impl Assessment {
     pub(super) fn check_volumes(&self, datanode: &DatanodeReport, found: &mut Vec<HealthFinding>) {
@@ -13,6 +16,8 @@ impl Assessment {
         found.extend(
             unopened.map(|volume| dead_disk(datanode, &volume.path.display().to_string(), volume.failure.as_deref())),
         );
+        let absent = self.protection.absent_volumes.iter().filter(|volume| volume.node == datanode.node);
+        found.extend(absent.map(|volume| absent_volume(datanode, volume)));
         for volume in &datanode.storages {
             if volume.failed {
                 let failure = self.details(volume).and_then(|details| details.failure.as_deref());
@@ -106,6 +111,7 @@ impl Assessment {
             .find(|incident| incident.kind == IncidentKind::LostReplicas && incident.subject == storage);
         let (lost, when) = match incident {
             Some(incident) => (incident.count, format!(", the last at {}", moment(incident.last))),
+            None if self.namenodes.values().any(|details| details.level >= Some(INCIDENTS_SINCE)) => return None,
             None => (volume.scrub.filter(|pass| pass.bad > 0)?.bad, String::new()),
         };
         let replicas = count(lost, "damaged replica", "damaged replicas");
@@ -132,4 +138,13 @@ fn dead_disk(datanode: &DatanodeReport, path: &str, failure: Option<&str>) -> He
                    first, where FILE is the configuration of the datanode";
     HealthFinding::degraded(Cause::DeadDisk, what, way_out)
         .run_as(CommandKind::Node, format!("ashlar datanode -c FILE format {}", shell_word(path)))
+}
+
+fn absent_volume(datanode: &DatanodeReport, volume: &AbsentVolume) -> HealthFinding {
+    let path = volume.path.as_ref().map_or_else(|| volume.storage.to_string(), |path| path.display().to_string());
+    let replicas = count(volume.replicas, "replica that is", "replicas that are");
+    let what = format!("{} runs without its volume {path}, which has {replicas} still needed", name(datanode));
+    let way_out = "add the volume to `volumes` in the configuration of the datanode, and restart that; if the disk was replaced or \
+                   removed, wait for repair";
+    HealthFinding::degraded(Cause::DeadDisk, what, way_out).run("ashlar admin fsck")
 }

@@ -33,6 +33,7 @@ struct Page {
     files: String,
     content: String,
     sessions: String,
+    margin: Option<String>,
     members: Vec<Member>,
     space: Option<Space>,
     blocks: Option<Blocks>,
@@ -81,14 +82,17 @@ fn removed(occupancy: &Occupancy) -> Vec<String> {
         let bytes = if occupancy.deleted == 0 { "replicas".to_owned() } else { size(occupancy.deleted) };
         format!("{bytes} deleted, free by {}", moment(until))
     });
+    let in_stripes = (occupancy.in_stripes > 0).then(|| format!("{} deleted in stripes", size(occupancy.in_stripes)));
+    let overwritten = (occupancy.overwritten > 0).then(|| format!("{} overwritten", size(occupancy.overwritten)));
     let snapshots = (occupancy.snapshots > 0).then(|| format!("{} in snapshots", size(occupancy.snapshots)));
-    trash.into_iter().chain(deleted).chain(snapshots).collect()
+    trash.into_iter().chain(deleted).chain(in_stripes).chain(overwritten).chain(snapshots).collect()
 }
 
 pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Response {
     let Some(cluster) = site.cluster.assess().await else { return Failure::stopping().page(&session) };
-    let DetailedOverview { overview, occupancy, writable, writable_coded, erasure_coding, media, findings, .. } =
-        crate::cluster::public_overview(&cluster);
+    let DetailedOverview {
+        overview, occupancy, writable, writable_coded, margin, erasure_coding, media, findings, ..
+    } = crate::cluster::public_overview(&cluster);
     let members = overview.members.iter().map(|member| Member {
         name: member.node.map_or_else(|| "?".to_owned(), |node| format!("nn{node}")),
         address: member.address.clone(),
@@ -145,6 +149,7 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
         frame: Frame::new("Overview", "overview", &session),
         word: overview.health.word(),
         tone: tone(overview.health),
+        margin: margin.map(|margin| margin.to_string()),
         members: members.collect(),
         leader: overview.leader.map(|leader| format!("nn{leader}")),
         term: overview.term,

@@ -37,6 +37,14 @@ impl DatanodeOrders {
                 let order = tasks.orders.get(&(replica.block, replica.storage));
                 order.is_some_and(|order| order.node == node && matches!(order.task, Kind::CheckStripe(_)) == *is_check)
             }
+            TaskOutcome::Described { replica, .. } => {
+                let order = tasks.orders.get(&(replica.block, replica.storage));
+                order.is_some_and(|order| order.node == node && matches!(order.task, Kind::DescribeStripe(_)))
+            }
+            TaskOutcome::Listed { storage, after, .. } => {
+                let order = tasks.orders.get(&(*after, *storage));
+                order.is_some_and(|order| order.node == node && matches!(order.task, Kind::ListDescriptions(_)))
+            }
             TaskOutcome::Scrubs { .. } => tasks.scrubs.contains_key(&node),
         }
     }

@@ -24,6 +24,7 @@ use namespace::view::{View, ViewError};
 use tracing::{debug, error, info, warn};
 use types::StripeId;
 
+use super::repair::order_descriptions;
 use super::{BackgroundTask, LOOK, Next, Task, Timer};
 use crate::clock::wall_clock;
 use crate::leader::context::Context;
@@ -39,6 +40,8 @@ const SHARE: u32 = 20;
 const MIN_RUNNING: usize = 4;
 const VOLUMES_PER_STRIPE: usize = 4;
 const MAX_RUNNING: usize = 64;
+/// After this time, the check of a new stripe no longer vouches for the replicas at its homes.
+const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The erasure coding of one term.
 pub(super) struct Coding {
@@ -49,6 +52,8 @@ pub(super) struct Coding {
     running: BTreeMap<StripeId, Conversion>,
     replacements: BTreeMap<ReplacementId, Replacement>,
     next_replacement: ReplacementId,
+    /// Committed stripes whose surplus replicas are removed once their parity is described, with the time at which repair takes over.
+    untrimmed: BTreeMap<StripeId, Instant>,
     poll: Timer,
 }
 
@@ -72,10 +77,12 @@ impl Task for Coding {
     }
 
     fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
-        if ctx.is_held(self.kind()) {
+        // After a restore, blocks may still be found to have a stripe.
+        if ctx.is_held(self.kind()) || ctx.status.restore.is_reconciling() {
             self.stop(ctx);
             return Ok(Next::Wait);
         }
+        self.trim_described(ctx, events)?;
         if self.pass.is_none() && Instant::now() >= self.due {
             self.pass = Some(Pass::new());
         }
@@ -128,6 +135,7 @@ impl Coding {
             running,
             replacements,
             next_replacement: 0,
+            untrimmed: BTreeMap::new(),
             poll: Timer(Instant::now()),
         }
     }
@@ -260,9 +268,37 @@ impl Coding {
         ctx.status.counters.done(BackgroundTask::Coding, stripes.len());
         for stripe in stripes {
             info!(id = %stripe.id, code = %stripe.code, members = stripe.members().count(), replaces = retire.len(), "stripe committed");
-            trim(ctx, stripe.id)?;
+            self.describe_or_trim(ctx, stripe.id)?;
         }
         Ok(true)
+    }
+
+    /// Continues with the new stripes that have just got a description.
+    fn trim_described(&mut self, ctx: &Context, events: &Events) -> Result<(), ViewError> {
+        self.untrimmed.retain(|_, until| Instant::now() < *until);
+        for block in &events.changed {
+            let id = StripeId::new(block.inode().get());
+            if self.untrimmed.remove(&id).is_some() {
+                self.describe_or_trim(ctx, id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the surplus replicas of a new stripe once its parity describes it. Repair would read the homes once more, although they have
+    /// just been read.
+    fn describe_or_trim(&mut self, ctx: &Context, id: StripeId) -> Result<(), ViewError> {
+        let Some(stripe) = Stripe::load(&ctx.store.state().snapshot(), id)? else { return Ok(()) };
+        let facts = ctx.stripe_facts();
+        if facts.describes && stripe.undescribed().next().is_some() {
+            order_descriptions(ctx, &stripe, &facts.facts);
+            self.untrimmed.insert(id, Instant::now() + DESCRIPTION_TIMEOUT);
+        } else if ctx.may_delete()
+            && let [StripeStep::Trim { blocks }] = &stripes::plan(&stripe, &facts).repair[..]
+        {
+            ctx.propose(vec![TrimStripe { stripe: id, homes: stripe.homes(), blocks: blocks.clone() }.into()]);
+        }
+        Ok(())
     }
 
     /// Commits the replacements that are complete, and gives up those that have failed.
@@ -323,17 +359,6 @@ impl Coding {
         ctx.status.counters.failed(BackgroundTask::Coding);
         self.session.release(ctx, (0..code.parity()).map(|index| id.parity_block(index)).collect());
     }
-}
-
-/// Removes the surplus replicas of a new stripe. Repair would read the homes once more, although they have just been read.
-fn trim(ctx: &Context, id: StripeId) -> Result<(), ViewError> {
-    let Some(stripe) = Stripe::load(&ctx.store.state().snapshot(), id)? else { return Ok(()) };
-    if ctx.may_delete()
-        && let [StripeStep::Trim { blocks }] = &stripes::plan(&stripe, &ctx.stripe_facts()).repair[..]
-    {
-        ctx.propose(vec![TrimStripe { stripe: id, homes: stripe.homes(), blocks: blocks.clone() }.into()]);
-    }
-    Ok(())
 }
 
 /// Returns the data columns of a plan, unless a block has changed since the plan was made.

@@ -1,4 +1,4 @@
-//! Joins the short extents of files that were written in small pieces.
+//! Joins the short extents of files that were written in small pieces, and frees blocks that are largely unused.
 //!
 //! A pass over all extents finds runs that are worth it (`namespace::compaction`). For each, a block is allocated in advance by a
 //! session of the leader's own, and every datanode that is to have a replica of it gathers the bytes for itself. When they are
@@ -9,30 +9,32 @@
 //!    one alone got wrong after that is seen here.
 //! 3. A few runs are under way at once. The pass waits for them, so nothing grows.
 
+mod pass;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use namespace::command::{BlockDone, Command, JoinExtents, NewBlock};
-use namespace::compaction::{ExtentRun, Planner};
-use namespace::query;
-use namespace::repair::{Facts, Liveness};
-use namespace::row::{BlockLocation, BlockState, Kind};
+use namespace::compaction::ExtentRun;
+use namespace::margin::{self, Margin};
+use namespace::repair::{Facts, Liveness, Purpose};
+use namespace::row::{Attributes, BlockLocation, BlockRow, BlockState, Kind};
 use namespace::view::{View, ViewError};
-use namespace::{Caller, QueryError};
+use namespace::{Caller, QueryError, availability, query};
 use proto::v1;
 use tracing::{debug, error, info, warn};
-use types::{BlockId, GenStamp, InodeId, StorageId};
+use types::{BlockId, GenStamp, StorageId};
 
 use super::{BackgroundTask, Next, Task};
+use crate::clock::wall_clock;
 use crate::datanodes::PlacementRequest;
 use crate::leader::context::Context;
 use crate::leader::events::{Events, GatheredReplica};
 use crate::leader::session::LeaderSession;
+use pass::{Pass, RunKind};
 
-/// Extents looked at in one go.
-const PAGE: usize = 1000;
-/// The pause after a pass lasts at least this many times as long as its scans, however many extents there are.
-const SHARE: u32 = 20;
+/// A file counts as being overwritten until it has been unchanged for this many intervals.
+const QUIET_INTERVALS: u32 = 5;
 /// Runs under way at a time, and found beyond these.
 const AT_ONCE: usize = 4;
 const WAITING: usize = 64;
@@ -45,28 +47,9 @@ const CLIENT: &str = "compaction of the leading namenode";
 pub(super) struct Compaction {
     due: Instant,
     pass: Option<Pass>,
-    waiting: VecDeque<ExtentRun>,
+    waiting: VecDeque<(RunKind, ExtentRun)>,
     session: LeaderSession,
     running: BTreeMap<BlockId, Gathering>,
-}
-
-struct Pass {
-    started: Instant,
-    /// The time spent reading extents, without the waits for datanodes.
-    scan_time: Duration,
-    after: Option<(InodeId, u64)>,
-    planner: Planner,
-}
-
-impl Pass {
-    fn new(started: Instant) -> Self {
-        Self { started, scan_time: Duration::ZERO, after: None, planner: Planner::default() }
-    }
-
-    /// Returns when the next pass begins, if this one ends at `now`.
-    fn next_due(&self, now: Instant, interval: Duration) -> Instant {
-        (self.started + interval).max(now + self.scan_time.saturating_mul(SHARE))
-    }
 }
 
 struct Gathering {
@@ -104,7 +87,8 @@ impl Task for Compaction {
     }
 
     fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
-        if ctx.is_held(self.kind()) {
+        if ctx.is_held(self.kind()) || ctx.status.restore.is_reconciling() {
+            ctx.status.grace.set_compacted(ctx.status.grace.reclaimed());
             for block in std::mem::take(&mut self.running).into_keys() {
                 ctx.status.orders.withdraw(block);
             }
@@ -122,76 +106,79 @@ impl Task for Compaction {
         self.finish_joins(ctx);
         self.look_for_runs(ctx)?;
         while self.running.len() < AT_ONCE
-            && let Some(run) = self.waiting.pop_front()
+            && let Some((kind, run)) = self.waiting.pop_front()
         {
-            self.begin_join(ctx, run)?;
+            self.begin_join(ctx, kind, run)?;
         }
         let is_idle = self.is_idle();
         self.session.maintain(ctx, is_idle);
         ctx.status.counters.left(BackgroundTask::Compaction, self.waiting.len() + self.running.len());
-        Ok(Next::now_if(self.pass.is_some() && self.waiting.len() < WAITING))
+        Ok(Next::now_if(self.pass.as_ref().is_some_and(Pass::is_scanning) && self.waiting.len() < WAITING))
     }
 }
 
 impl Compaction {
-    /// Goes on with the pass over all extents, by one page.
+    /// Continues the pass by one page. It ends when its runs are rewritten.
     fn look_for_runs(&mut self, ctx: &Context) -> Result<(), ViewError> {
         let now = Instant::now();
-        if self.pass.is_none() && now >= self.due && self.is_idle() {
-            self.pass = Some(Pass::new(now));
+        let reclaimed = ctx.status.grace.reclaimed();
+        let is_requested = reclaimed > ctx.status.grace.compacted();
+        if self.is_idle() && (now >= self.due || is_requested) {
+            self.pass = Some(Pass::new(now, reclaimed));
         }
         let Some(pass) = self.pass.as_mut().filter(|_| self.waiting.len() < WAITING) else { return Ok(()) };
-        let page = query::all_extents(&ctx.store.state().snapshot(), pass.after, PAGE)?;
-        for (inode, extent) in &page {
-            self.waiting.extend(pass.planner.next(*inode, *extent));
-        }
-        pass.after = page.last().map(|(inode, extent)| (*inode, extent.offset));
-        pass.scan_time += now.elapsed();
-        if page.len() < PAGE {
-            self.waiting.extend(pass.planner.end());
-            debug!(took = ?pass.scan_time, "scan for short extents finished");
-            self.due = pass.next_due(Instant::now(), ctx.settings.compaction.compaction_interval);
-            self.pass = None;
+        if pass.is_scanning() {
+            self.waiting.extend(pass.advance(&ctx.store.state().snapshot())?);
+        } else if self.waiting.is_empty() && self.running.is_empty() {
+            let expects_sparse =
+                ctx.level >= margin::SINCE && (is_requested || ctx.status.redundancy.has_sparse_blocks());
+            if !(expects_sparse && pass.seek_sparse()) {
+                self.due = pass.next_due(now, ctx.settings.compaction.compaction_interval);
+                ctx.status.grace.set_compacted(pass.reclaimed);
+                self.pass = None;
+            }
         }
         Ok(())
     }
 
+    /// Returns the part of a run that one block takes now. The rest of a sparse run waits again.
+    fn select(&mut self, ctx: &Context, (kind, mut run): (RunKind, ExtentRun), file: &Attributes) -> Option<ExtentRun> {
+        if kind == RunKind::Sparse {
+            if let Some(rest) = run.split_off(file.block_size) {
+                self.waiting.push_front((kind, rest));
+            }
+            return Some(run);
+        }
+        let quiet_time = ctx.settings.compaction.compaction_interval.saturating_mul(QUIET_INTERVALS);
+        let is_busy = wall_clock().since(file.ctime) < quiet_time;
+        run.that_fits(file.block_size).filter(|run| !(is_busy && run.is_mostly_remnants()))
+    }
+
     /// Has a run gathered. One that cannot be is found again by a later pass.
-    fn begin_join(&mut self, ctx: &Context, run: ExtentRun) -> Result<(), ViewError> {
+    fn begin_join(&mut self, ctx: &Context, kind: RunKind, run: ExtentRun) -> Result<(), ViewError> {
         let place = namespace::command::Where { base: run.inode, path: Vec::new() };
         let held = ctx.store.state();
         let state = held.snapshot();
         let file = match query::stat(&state, Caller::SYSTEM, &place) {
-            // Who writes it with a lease of its own keeps everybody else from it.
+            // A writer with a lease keeps all others from changing the file.
             Ok(file) if file.kind == Kind::File && !file.writing => file,
             Ok(_) | Err(QueryError::Refused(_)) => return Ok(()),
             Err(QueryError::View(error)) => return Err(error),
         };
-        let Some(run) = run.that_fits(file.block_size) else { return Ok(()) };
-        let Some(pieces) = pieces(ctx, &state, &run, &ctx.datanodes.repair_facts())? else {
+        let Some(run) = self.select(ctx, (kind, run), &file) else { return Ok(()) };
+        let facts = ctx.datanodes.repair_facts();
+        let Some((pieces, sources)) = pieces(ctx, &state, &run, &facts)? else {
             debug!(inode = %run.inode, "compaction skipped: some bytes are unreadable");
             return Ok(());
         };
-        let committed_at = query::latest_commit(&state, run.pieces.iter().map(|piece| piece.block))?;
-        let age = namespace::class::age(committed_at, crate::clock::wall_clock());
-        let medium = ctx.datanodes.classes().goal_at(file.class, age).stage.medium;
         drop(state);
         drop(held);
-        let (replicas, least) = (file.replication, ctx.settings.min_replicas_of(file.replication));
-        let seed = run.inode.get() ^ run.pieces[0].offset;
-        let (block_size, spread) = (run.bytes(), file.spread);
-        let wish =
-            PlacementRequest { replicas, least, block_size, exclude: &[], writer_host: None, spread, medium, seed };
-        let targets = match ctx.datanodes.targets(&wish) {
-            Ok(targets) => targets,
-            Err(reason) => {
-                debug!(%reason, "compaction postponed: no targets");
-                return Ok(());
-            }
-        };
-        let allocated = self.session.allocate(ctx, replicas, vec![targets.clone()]).and_then(|mut blocks| blocks.pop());
+        let least = ctx.settings.min_replicas_of(file.replication);
+        let Some(targets) = targets(ctx, (kind, &run), (&file, &sources), &facts) else { return Ok(()) };
+        let allocated =
+            self.session.allocate(ctx, file.replication, vec![targets.clone()]).and_then(|mut blocks| blocks.pop());
         let Some(NewBlock { block, generation, .. }) = allocated else { return Ok(()) };
-        info!(inode = %run.inode, pieces = run.pieces.len(), bytes = %run.bytes(), %block, "compacting short extents");
+        info!(inode = %run.inode, pieces = run.pieces.len(), bytes = %run.bytes(), %block, ?kind, "compacting extents");
         let rate = ctx.settings.compaction.compaction_rate.get();
         for target in &targets {
             let task = v1::GatherReplica {
@@ -243,13 +230,46 @@ impl Compaction {
     }
 }
 
-/// What is to be read where; nothing if some of it cannot be read.
-fn pieces(
+/// Returns the volumes for the new block, unless they would give it a lower margin than its sources have.
+fn targets(
     ctx: &Context,
-    state: &impl View,
-    run: &ExtentRun,
+    (kind, run): (RunKind, &ExtentRun),
+    (file, sources): (&Attributes, &[BlockRow]),
     facts: &Facts,
-) -> Result<Option<Vec<v1::GatherPiece>>, ViewError> {
+) -> Option<Vec<BlockLocation>> {
+    let mut row = BlockRow {
+        spread: file.spread,
+        class: file.class,
+        committed_at: sources.iter().filter_map(|source| source.committed_at).max(),
+        was_coded: sources.iter().any(BlockRow::has_been_coded).then_some(true),
+        ..BlockRow::new(GenStamp::FIRST, BlockState::Committed, file.replication, Vec::new())
+    };
+    let request = PlacementRequest {
+        replicas: u8::try_from(facts.copies(&row)).unwrap_or(u8::MAX),
+        least: ctx.settings.min_replicas_of(file.replication),
+        block_size: run.bytes(),
+        exclude: &[],
+        writer_host: None,
+        spread: file.spread,
+        medium: facts.goal(&row).stage.medium,
+        seed: run.inode.get() ^ run.pieces[0].offset,
+    };
+    let purpose = if kind == RunKind::Sparse { Purpose::FreeingSpace } else { Purpose::Protection };
+    let targets = ctx.datanodes.targets_for(purpose, &request);
+    row.replicas = targets.inspect_err(|reason| debug!(%reason, "compaction postponed: no targets")).ok()?;
+    // A stripe is taken to have all the margin in hosts that the new block wants.
+    let coded = Margin { hosts: facts.wanted_margin(&row).hosts, racks: 0 };
+    let margin = |source: &BlockRow| if source.stripe.is_some() { coded } else { availability::margin(source, facts) };
+    let before = sources.iter().map(margin).fold(Margin::LOST, Margin::most);
+    availability::keeps_margin(&row, before, facts).then_some(row.replicas)
+}
+
+/// The pieces that a datanode gathers, and the rows of their blocks.
+type Pieces = (Vec<v1::GatherPiece>, Vec<BlockRow>);
+
+/// Returns what is to be read where, or `None` if some of it cannot be read.
+fn pieces(ctx: &Context, state: &impl View, run: &ExtentRun, facts: &Facts) -> Result<Option<Pieces>, ViewError> {
+    let mut rows = Vec::with_capacity(run.pieces.len());
     let mut pieces = Vec::with_capacity(run.pieces.len());
     for piece in &run.pieces {
         let row = query::block(state, piece.block)?;
@@ -273,8 +293,9 @@ fn pieces(
             sources: ctx.datanodes.locations(&sources),
             token: None,
         });
+        rows.push(row);
     }
-    Ok(Some(pieces))
+    Ok(Some((pieces, rows)))
 }
 
 fn finish_join(ctx: &Context, own: &mut LeaderSession, block: BlockId, gathering: Gathering) -> Result<(), String> {
@@ -319,19 +340,4 @@ fn sort(replicas: BTreeMap<StorageId, Option<Result<u32, String>>>) -> GatherRes
         }
     }
     (made, failed)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_scanning_postpones_the_next_pass() {
-        let start = Instant::now();
-        let next = |scan_seconds, pass_seconds| {
-            let pass = Pass { scan_time: Duration::from_secs(scan_seconds), ..Pass::new(start) };
-            (pass.next_due(start + Duration::from_secs(pass_seconds), Duration::from_secs(60)) - start).as_secs()
-        };
-        assert_eq!([next(0, 0), next(1, 30), next(1, 600), next(100, 100)], [60, 60, 620, 2100]);
-    }
 }

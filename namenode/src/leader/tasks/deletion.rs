@@ -1,9 +1,11 @@
-//! Has datanodes delete the replicas whose time has come.
+//! Has datanodes delete the replicas whose time has come, and the oldest others of a volume that is nearly full.
 
 use std::time::Instant;
 
 use namespace::backup::BackupsRow;
+use namespace::repair::Facts;
 use namespace::view::ViewError;
+use types::StorageId;
 
 use super::{BackgroundTask, LOOK, Next, Task, Timer};
 use crate::leader::context::Context;
@@ -39,13 +41,26 @@ impl Task for Deletion {
         let state = held.snapshot();
         let due = ctx.status.grace.due(period, time(&state)?, BackupsRow::load(&state)?, Instant::now());
         let orders = &ctx.status.orders;
+        let facts = ctx.datanodes.health_facts();
+        let block_size = ctx.effective.now().files.block_size.get();
         for location in ctx.datanodes.live_storages() {
             let room = orders.deletion_room(location.storage, DELETES);
             if room > 0 {
-                let replicas = due.replicas(&state, location.storage, DELETES)?;
+                let mut replicas = due.replicas(&state, location.storage, DELETES)?;
+                let lacking = lacking_space(&facts, location.storage, block_size);
+                if lacking > 0 {
+                    replicas.extend(due.oldest(&state, location.storage, (lacking, DELETES))?);
+                }
                 orders.offer_deletions(location, &replicas, room);
             }
         }
         Ok(Next::Wait)
     }
+}
+
+/// Returns the bytes that a volume must free so that writers do not run out of space before the next deletions.
+fn lacking_space(facts: &Facts, storage: StorageId, block_size: u64) -> u64 {
+    let Some(volume) = facts.members.get(&storage).map(|member| &member.candidate) else { return 0 };
+    let reserve = facts.reserves.get(&storage).copied().unwrap_or(0);
+    block_size.saturating_mul(2).saturating_add(reserve).saturating_sub(volume.free.get())
 }

@@ -54,6 +54,8 @@ pub(super) struct Inventory {
     settled: BTreeMap<InventoryBucket, (Digest, Digest)>,
     /// Something was found that could not be done yet.
     unfinished: bool,
+    /// The same, not counting deletions: the state does not describe the disks yet.
+    deferred: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -90,6 +92,7 @@ impl Inventory {
             waiting: BTreeMap::new(),
             settled: BTreeMap::new(),
             unfinished: false,
+            deferred: false,
         }
     }
 }
@@ -101,9 +104,9 @@ struct Orphans {
     drops: BTreeMap<StorageId, (BlockLocation, Vec<OrphanReplica>)>,
     /// Of inodes that were never handed out: the first, and how many.
     strangers: BTreeMap<StorageId, (BlockId, u64)>,
-    /// To be listed without a copy order, which safe mode forbids.
+    /// To be listed without a copy order, in safe mode and after a restore.
     adoptions: Vec<Command>,
-    /// A replica is wanted, and there is no room for another copy order.
+    /// There is no room for the order that a replica needs.
     deferred: bool,
 }
 
@@ -132,12 +135,12 @@ impl Task for Inventory {
                 debug!(%error, "cannot add a discovered replica");
             }
         }
-        self.unfinished |= found.deferred;
-        if ctx.may_delete() {
-            drop_orphans(ctx, found.drops);
-        } else {
-            self.unfinished |= !found.drops.is_empty();
-        }
+        self.deferred |= found.deferred;
+        // A volume that has just returned may hold parity that is still to be adopted.
+        let may_drop =
+            |storage: &StorageId, _: &mut _| ctx.may_delete() && !ctx.status.restore.is_unreconciled(*storage);
+        drop_orphans(ctx, found.drops.extract_if(.., may_drop).collect());
+        self.unfinished |= found.deferred || !found.drops.is_empty();
         self.compare(ctx)?;
         Ok(Next::now_if(matches!(self.step, Step::Summing(_) | Step::Collecting(_))))
     }
@@ -149,8 +152,10 @@ impl Inventory {
         match &mut self.step {
             Step::Idle { ready } => {
                 let now = Instant::now();
-                if now >= self.due {
+                // A reconciliation waits for the end of all comparisons, which regular ones could postpone for ever.
+                if now >= self.due && (self.deferred || !ctx.status.restore.is_reconciling()) {
                     self.due = now + ctx.settings.repair.digest_interval;
+                    self.deferred = false;
                     ctx.status.inventories.all_due();
                 }
                 if ctx.status.inventories.any_ready() {
@@ -160,8 +165,13 @@ impl Inventory {
                     }
                 } else if !self.waiting.is_empty() {
                     self.step = collect(&mut self.waiting);
-                } else if std::mem::take(&mut self.unfinished) {
-                    self.due = self.due.min(now + AGAIN);
+                } else {
+                    if std::mem::take(&mut self.unfinished) {
+                        self.due = self.due.min(now + AGAIN);
+                    }
+                    if !self.deferred {
+                        ctx.status.inventories.end_comparison();
+                    }
                 }
                 Ok(())
             }
@@ -185,6 +195,8 @@ impl Inventory {
                     if !waits {
                         warn!(storage = %place.0, bucket = place.1.number(), "inventory request unanswered");
                         ctx.status.inventories.ask_no_more(place);
+                        self.deferred = true;
+                        self.unfinished = true;
                     }
                     waits
                 });
@@ -317,10 +329,10 @@ fn decide(
         (Verdict::Wait, ..) => return Ok(true),
         (Verdict::Check { generation, length }, ..) => {
             info!(%block, storage = %location.storage, "replica differs from its metadata; verification ordered");
-            ctx.status.orders.check(location, block, generation, length);
+            found.deferred |= !ctx.status.orders.check(location, block, generation, length);
         }
         // After a restore, the operator judges the loss in safe mode. Readers verify the replica, and so does repair before it relies on it.
-        (Verdict::Adopt, Some(row), _) if ctx.safe_mode => {
+        (Verdict::Adopt, Some(row), _) if ctx.safe_mode || ctx.status.restore.is_reconciling() => {
             found.adoptions.push(AddReplica { block, generation: row.generation, location }.into());
         }
         (Verdict::Adopt, Some(_), _) if !ctx.may_copy() => found.deferred = true,

@@ -11,6 +11,7 @@ mod inventory;
 pub(super) mod jobs;
 mod lifecycle;
 mod node_keys;
+mod reconciliation;
 pub(super) mod recovery;
 pub(super) mod repair;
 mod replicas;
@@ -87,6 +88,7 @@ pub(super) fn all(now: Instant, settings: &Settings) -> Vec<Box<dyn Task>> {
     let look = Timer(now);
     vec![
         Box::new(replicas::ReplicaReports),
+        Box::new(reconciliation::Reconciliation::default()),
         Box::new(node_keys::NodeKeys { look, is_done: false }),
         Box::new(token_keys::TokenKeys { look }),
         Box::new(sessions::Sessions { look }),

@@ -2,6 +2,7 @@
 //! datanode may leave.
 
 mod copies;
+mod last_resort;
 mod stripes;
 mod verification;
 
@@ -9,24 +10,27 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use namespace::command::{Command, RemoveReplica, SetService};
+use namespace::margin::{Margin, Outages};
 use namespace::repair::drain::Counts;
-use namespace::repair::{self, Liveness, RepairStep};
+use namespace::repair::{self, Liveness, RepairStep, Urgency};
 use namespace::row::{BlockRow, Service};
 use namespace::stripe::{ProtectedData, Stripe};
 use namespace::stripes::{StripeFacts, StripeWork};
 use namespace::view::{View, ViewError};
 use namespace::{media, query};
 use tracing::{debug, info};
-use types::{BlockId, NodeId, StorageId};
+use types::{BlockId, NodeId, StorageId, Timestamp};
 
-use super::{BackgroundTask, Next, Task};
+use super::{BackgroundTask, LOOK, Next, Task, Timer};
 use crate::leader::context::Context;
 use crate::leader::events::Events;
 use crate::leader::redundancy::BlockCounts;
 use crate::leader::stripe_status::StripeCounts;
 use copies::MediumMoves;
 pub(super) use copies::{CopyOrder, order_copy};
+use last_resort::{LastResort, verify_damaged};
 use stripes::StripeRepair;
+pub(super) use stripes::order_descriptions;
 use verification::Verifications;
 
 /// Blocks looked at in one go.
@@ -42,17 +46,42 @@ const SEED: u64 = 0x5ca4_0b1c;
 pub(super) struct Repair {
     /// When the next scan begins.
     due: Instant,
+    /// When it may begin if the conditions change.
+    earliest: Instant,
+    conditions: ScanConditions,
+    poll: Timer,
     scan: Option<Scan>,
     /// Datanodes that were to leave when the last scan began, and that no block needed then.
     clear: BTreeSet<NodeId>,
     verifications: Verifications,
     stripes: StripeRepair,
     moves: MediumMoves,
+    last_resort: LastResort,
+}
+
+/// The circumstances whose change outdates the results of a scan at once.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct ScanConditions {
+    outages: Outages,
+    is_reconciling: bool,
+    /// The last request to reclaim space for which compaction has finished.
+    reclaimed: Option<Timestamp>,
+}
+
+impl ScanConditions {
+    fn current(ctx: &Context) -> Self {
+        Self {
+            outages: ctx.datanodes.outages(),
+            is_reconciling: ctx.status.restore.is_reconciling(),
+            reclaimed: ctx.status.grace.compacted(),
+        }
+    }
 }
 
 /// A scan under way.
 struct Scan {
     started: Instant,
+    conditions: ScanConditions,
     after: Option<BlockId>,
     blocks: BlockCounts,
     stripes: StripeCounts,
@@ -65,8 +94,18 @@ struct Scan {
 
 impl Repair {
     pub(super) fn new(now: Instant) -> Self {
-        let (clear, stripes, moves) = Default::default();
-        Self { due: now, scan: None, clear, verifications: Verifications::new(), stripes, moves }
+        Self {
+            due: now,
+            earliest: now,
+            conditions: ScanConditions::default(),
+            poll: Timer(now),
+            scan: None,
+            clear: BTreeSet::new(),
+            verifications: Verifications::new(),
+            stripes: StripeRepair::default(),
+            moves: MediumMoves::default(),
+            last_resort: LastResort::default(),
+        }
     }
 }
 
@@ -91,6 +130,9 @@ impl Task for Repair {
         blocks.extend(self.verifications.advance());
         blocks.extend(self.moves.advance(ctx));
         let mut stripes = self.stripes.advance(ctx, std::mem::take(&mut events.stripes));
+        if self.scan.is_none() && self.poll.is_due(LOOK) && ScanConditions::current(ctx) != self.conditions {
+            self.due = self.due.min(self.earliest);
+        }
         if self.scan.is_none() && Instant::now() >= self.due {
             self.scan = Some(self.begin_scan(ctx));
         }
@@ -138,7 +180,12 @@ impl Repair {
         if round.is_held || ctx.status.orders.is_copying(block) {
             return;
         }
-        let Some((urgency, work)) = repair::plan(block, row, facts, SEED) else {
+        let mut planned = repair::plan(block, row, facts, SEED);
+        if !row.bad.is_empty() && repair::health(row, facts).missing() && self.last_resort.begin(block) {
+            verify_damaged(ctx, block, row, facts);
+            planned = repair::salvage(block, row, facts, SEED).map(|step| (Urgency::of(Margin::LOST), step));
+        }
+        let Some((urgency, work)) = planned else {
             if let Some(step) = media::plan(block, row, facts, SEED) {
                 self.moves.order(ctx, &step, row, facts);
             }
@@ -167,11 +214,21 @@ impl Repair {
 
     fn plan_stripe(&mut self, round: &mut Round<'_>, stripe: &Stripe) -> StripeWork {
         let work = namespace::stripes::plan(stripe, &round.facts);
-        if !round.is_held {
-            let commands =
-                self.stripes.carry_out(round.ctx, &mut self.verifications, (stripe, &work), &round.facts.facts);
-            round.commands.extend(commands);
+        let (ctx, facts) = (round.ctx, &round.facts.facts);
+        // The rows of a stripe that was just adopted do not list its replicas yet.
+        if round.is_held || ctx.status.restore.is_reconciling() {
+            return work;
         }
+        if round.facts.describes && stripe.live_members().next().is_some() {
+            order_descriptions(ctx, stripe, facts);
+        }
+        let has_damage = stripe.blocks().any(|(_, row)| !row.bad.is_empty());
+        let salvages = has_damage && work.urgency.live <= 1 && self.last_resort.begin(stripe.id.parity_block(0));
+        if salvages {
+            stripe.blocks().for_each(|(block, row)| verify_damaged(ctx, *block, row, facts));
+        }
+        let commands = self.stripes.carry_out(ctx, &mut self.verifications, (stripe, &work), salvages, facts);
+        round.commands.extend(commands);
         work
     }
 
@@ -181,8 +238,23 @@ impl Repair {
         let is_alive = |storage| facts.members.get(&storage).is_some_and(|member| member.liveness != Liveness::Dead);
         ctx.status.orders.give_up(is_alive);
         self.stripes.expire(ctx, &facts);
+        let conditions = ScanConditions::current(ctx);
+        if conditions.outages != self.conditions.outages {
+            self.last_resort.clear();
+        }
+        self.last_resort.expire(ctx);
+        self.conditions = conditions.clone();
         let (blocks, stripes, nodes) = Default::default();
-        Scan { started: Instant::now(), after: None, blocks, stripes, nodes, leaving, volumes: facts.draining_volumes }
+        Scan {
+            started: Instant::now(),
+            conditions,
+            after: None,
+            blocks,
+            stripes,
+            nodes,
+            leaving,
+            volumes: facts.draining_volumes,
+        }
     }
 
     /// Counts and plans one more page. After the last one it returns the datanodes that may leave.
@@ -219,7 +291,8 @@ impl Repair {
     /// The datanodes that nothing needs. Two whole scans in a row have found that: a writer who got targets before a node was to
     /// leave may allocate its block where the first one has been already.
     fn end_scan(&mut self, ctx: &Context, scan: Scan) -> Vec<NodeId> {
-        let Scan { started, blocks, nodes, leaving, volumes, .. } = scan;
+        let Scan { started, conditions, mut blocks, nodes, leaving, volumes, .. } = scan;
+        blocks.finish(&ctx.datanodes, conditions.is_reconciling);
         let is_clear = |node: &NodeId| nodes.tallies.get(node).is_none_or(|tally| tally.left() == 0);
         let clear: BTreeSet<NodeId> = leaving.iter().copied().filter(is_clear).collect();
         let twice = clear.intersection(&self.clear).copied().collect();
@@ -227,7 +300,9 @@ impl Repair {
         let took = started.elapsed();
         debug!(?blocks, ?took, "block scan finished");
         ctx.status.redundancy.set(blocks, nodes, ctx.status.orders.copies(), (leaving, volumes));
-        self.due = Instant::now() + ctx.settings.repair.scan_interval.max(took.saturating_mul(SHARE));
+        ctx.status.grace.set_scanned(conditions.reclaimed);
+        self.earliest = Instant::now() + took.saturating_mul(SHARE);
+        self.due = self.earliest.max(Instant::now() + ctx.settings.repair.scan_interval);
         twice
     }
 }

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use namespace::command::{AddReplica, Command, DeletedReplica, ReplicasDeleted, ReportBadReplica};
-use namespace::query;
+use namespace::command::{
+    AddReplica, Command, DeletedReplica, ForgetReplica, RecordDescription, ReinstateReplica, ReplicasDeleted,
+    ReportBadReplica,
+};
 use namespace::row::{BlockLocation, BlockState};
 use namespace::view::ViewError;
+use namespace::{margin, query, restore};
 use tracing::{debug, info, warn};
-use types::{ErrorKind, NodeId, StorageId};
+use types::{Code, ErrorKind, NodeId, StorageId};
 
 use super::{BackgroundTask, Next, Task};
 use crate::leader::context::Context;
@@ -38,7 +41,7 @@ impl Task for ReplicaReports {
             reported.bad(replica);
         }
         for (node, outcome) in std::mem::take(&mut events.outcomes) {
-            reported.take(ctx, node, outcome, events);
+            reported.take(ctx, node, outcome, events)?;
         }
         for replica in std::mem::take(&mut events.doubted) {
             check_doubted(ctx, &replica)?;
@@ -53,12 +56,18 @@ impl Reported {
         self.commands.push(Command::ReportBadReplica(ReportBadReplica { block, generation, storage }));
     }
 
-    fn take(&mut self, ctx: &Context, node: NodeId, outcome: TaskOutcome, events: &mut Events) {
+    fn take(
+        &mut self,
+        ctx: &Context,
+        node: NodeId,
+        outcome: TaskOutcome,
+        events: &mut Events,
+    ) -> Result<(), ViewError> {
         let orders = &ctx.status.orders;
         if !orders.is_assigned(node, &outcome) {
             // Also of an order that an earlier leader gave: the comparison of disks finds what was done.
             debug!(%node, ?outcome, "ignoring the result of an unknown order");
-            return;
+            return Ok(());
         }
         match outcome {
             TaskOutcome::Deleted { replica, due, error: None } => {
@@ -74,12 +83,19 @@ impl Reported {
             TaskOutcome::Checked { replica, error } => {
                 let Replica { storage, block, generation } = replica;
                 orders.checked(storage, block, generation, error);
-                if let Some(code) = error.filter(|code| matches!(code.kind(), ErrorKind::Corrupt | ErrorKind::NotFound))
-                {
-                    warn!(%node, %block, %storage, %code, "replica is lost");
-                    self.bad(replica);
+                self.checked(ctx, replica, error)?;
+            }
+            TaskOutcome::Described { replica: Replica { storage, block, generation }, error } => {
+                orders.ordered(block, storage);
+                if let Some(error) = error {
+                    ctx.metrics.task_failed("describe");
+                    warn!(%node, %block, error, "cannot store the description of a stripe; will retry");
+                } else {
+                    events.changed.insert(block);
+                    self.commands.push(RecordDescription { block, generation, storage }.into());
                 }
             }
+            TaskOutcome::Listed { storage, page, .. } => events.descriptions.push((storage, page)),
             TaskOutcome::Scrubs { pass } => orders.scrub_began(node, pass),
             TaskOutcome::Offered { replica, offered } => {
                 events.recovery.push(StepResult { replica, outcome: offered.map(StepOutcome::Offered) });
@@ -126,6 +142,31 @@ impl Reported {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Records the result of a verification: a replica is lost, was deleted before a restore, or counts again.
+    fn checked(&mut self, ctx: &Context, replica: Replica, error: Option<Code>) -> Result<(), ViewError> {
+        let Replica { storage, block, generation } = replica;
+        let held = ctx.store.state();
+        let state = held.snapshot();
+        let Some(row) = query::block(&state, block)? else { return Ok(()) };
+        let is_outdated = ctx.status.restore.is_unreconciled(storage) && restore::is_restored(&state, &row)?;
+        match error.map(Code::kind) {
+            Some(ErrorKind::NotFound) if is_outdated => {
+                self.commands.push(ForgetReplica { block, generation, storage }.into())
+            }
+            Some(kind @ (ErrorKind::Corrupt | ErrorKind::NotFound)) => {
+                warn!(%block, %storage, ?kind, "replica is lost");
+                self.bad(replica);
+            }
+            None if ctx.level >= margin::SINCE && row.bad.iter().any(|location| location.storage == storage) => {
+                info!(%block, %storage, "a replica that was marked as damaged is intact");
+                self.commands.push(ReinstateReplica { block, generation, storage }.into());
+            }
+            Some(_) | None => {}
+        }
+        Ok(())
     }
 
     fn propose(self, ctx: &Context) {

@@ -1,6 +1,6 @@
 //! Finds missing blocks that belong to no file of the tree. `status` counts them, so a check of the whole cluster must name them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use namespace::fsck::{FindingKind, PathFinding};
 use namespace::query;
@@ -13,11 +13,16 @@ use types::BlockId;
 
 /// Stands in for their path.
 const PLACE: &[u8] = b"(a removed file or an upload; ashlar admin reclaim deletes removed files)";
+const DELETED_SNAPSHOT: &[u8] = b"(a snapshot that is being deleted)";
+/// The blocks of snapshots that are named with one search.
+const MAX_PRESERVED: usize = 100_000;
 
 #[derive(Debug, Default)]
 pub(super) struct OutsideBlocks {
     /// The missing blocks of the tree.
     reported: BTreeSet<BlockId>,
+    /// Missing blocks that snapshots hold, and whose paths are not known yet.
+    preserved: BTreeMap<BlockId, BlockRow>,
     after: Option<BlockId>,
 }
 
@@ -41,13 +46,32 @@ impl OutsideBlocks {
         let (page, next) = query::protected_data(state, self.after, rows)?;
         self.after = next;
         for (block, row) in page.into_iter().flat_map(|data| missing(data, facts)) {
-            if !self.reported.contains(&block) {
-                let health = repair::health(&row, facts);
-                let what = FindingKind::Block { offset: 0, length: row.length, block, row, health };
-                found.push(PathFinding { path: PLACE.to_vec(), inode: block.inode(), what });
+            match row.preserved {
+                _ if self.reported.contains(&block) => {}
+                Some(_) => drop(self.preserved.insert(block, row)),
+                None => found.push(finding(PLACE.to_vec(), (block, row), facts)),
+            }
+        }
+        if next.is_none() || self.preserved.len() >= MAX_PRESERVED {
+            let mut paths = query::paths_in_snapshots(state, &self.preserved.keys().copied().collect())?;
+            for (block, row) in std::mem::take(&mut self.preserved) {
+                found.push(finding(
+                    paths.remove(&block).unwrap_or_else(|| DELETED_SNAPSHOT.to_vec()),
+                    (block, row),
+                    facts,
+                ));
             }
         }
         Ok(next.is_none())
+    }
+}
+
+fn finding(path: Vec<u8>, (block, row): (BlockId, BlockRow), facts: &Facts) -> PathFinding {
+    let health = repair::health(&row, facts);
+    PathFinding {
+        path,
+        inode: block.inode(),
+        what: FindingKind::Block { offset: 0, length: row.length, block, row, health },
     }
 }
 

@@ -70,6 +70,10 @@ impl Readings {
         for location in &asked {
             service.leader.orders.verify(*location, block, &row, sender.clone());
         }
+        // One that has become intact counts again. The next check shows that.
+        for location in facts.sources(&row.bad) {
+            service.leader.orders.check(location, block, row.generation, row.length);
+        }
         let number = self.next;
         self.next += 1;
         self.asked.insert(number, (receiver, asked.len()));

@@ -1,4 +1,4 @@
-//! The refusals that concern stripes. Only the leader receives them, when the state has changed since it made a plan.
+//! The refusals that concern stripes and margins. Only the leader receives them, when the state has changed since it made a plan.
 
 use minicbor::{Decode, Encode};
 use types::{BlockId, Code, ErrorClass, Rejection, StripeId};
@@ -24,6 +24,15 @@ pub enum StripeError {
     #[error("{0} would tolerate fewer losses than its replication requires")]
     #[n(5)]
     Unprotected(#[n(0)] BlockId),
+    #[error("the step would lower the margin of {0}")]
+    #[n(6)]
+    LowersMargin(#[n(0)] BlockId),
+    #[error("{0} has no description of its stripe beside it")]
+    #[n(7)]
+    Undescribed(#[n(0)] BlockId),
+    #[error("{0} protects no block of this state, or a newer stripe has replaced it")]
+    #[n(8)]
+    Obsolete(#[n(0)] StripeId),
 }
 
 impl StripeError {
@@ -33,9 +42,14 @@ impl StripeError {
 
     pub(super) fn class(&self) -> ErrorClass {
         ErrorClass::from(match self {
-            Self::NotFound(_) => Code::NoSuchBlock,
+            Self::NotFound(_) | Self::Obsolete(_) => Code::NoSuchBlock,
             Self::Malformed(_) => Code::InvalidArgument,
-            Self::HomesChanged(_) | Self::InStripe(_) | Self::NotAtHome(_) | Self::Unprotected(_) => Code::Busy,
+            Self::HomesChanged(_)
+            | Self::InStripe(_)
+            | Self::NotAtHome(_)
+            | Self::Unprotected(_)
+            | Self::LowersMargin(_)
+            | Self::Undescribed(_) => Code::Busy,
         })
     }
 }

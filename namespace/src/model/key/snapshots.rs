@@ -75,3 +75,8 @@ pub(crate) fn snapshot_index_with(snapshot: SnapshotId, prefix: &[u8]) -> Range 
 pub(crate) fn indexed_key(key: &[u8]) -> Result<&[u8], ViewError> {
     super::name_of(key)
 }
+
+/// Returns the range of the preserved extents of all snapshots of a directory.
+pub(crate) fn preserved_extents(directory: InodeId) -> Range {
+    Range::under(preserved_bound(directory, b"e"))
+}

@@ -51,6 +51,8 @@ fn row(replicas: &[u8], length: u64) -> BlockRow {
         stripe: None,
         dead_at: None,
         delete_at: None,
+        was_coded: None,
+        described_on: None,
     }
 }
 

@@ -43,6 +43,8 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
         stripe: None,
         dead_at: None,
         delete_at: None,
+        was_coded: None,
+        described_on: None,
     }
 }
 

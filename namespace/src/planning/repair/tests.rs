@@ -3,7 +3,7 @@ mod drain;
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use types::{ByteSize, GenStamp, InodeId, NodeId};
+use types::{ByteSize, GenStamp, InodeId, NodeId, StorageId};
 
 use super::*;
 
@@ -50,6 +50,8 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
         stripe: None,
         dead_at: None,
         delete_at: None,
+        was_coded: None,
+        described_on: None,
     }
 }
 
@@ -246,6 +248,12 @@ fn case() -> impl Strategy<Value = (Facts, BlockRow)> {
     })
 }
 
+/// Returns whether the sources of a copy are all good replicas, and after them only damaged ones.
+fn are_sources(sources: &[BlockLocation], good: &[BlockLocation], row: &BlockRow) -> bool {
+    let Some((first, last)) = sources.split_at_checked(good.len()) else { return false };
+    good.iter().all(|at| first.contains(at)) && last.iter().all(|at| row.bad.contains(at))
+}
+
 proptest! {
     #[test]
     fn plans_keep_what_is_good((facts, row) in case(), seed: u64) {
@@ -269,8 +277,7 @@ proptest! {
                     && racks.len() < facts.rule(&row).racks(good.len())
                     && !racks.contains(rack(&target));
                 prop_assert!(hosts(good.iter().map(member)) < usize::from(row.wanted) || is_spread, "invariant 5");
-                prop_assert_eq!(sources.iter().map(|at| at.storage).collect::<BTreeSet<_>>(),
-                    good.iter().map(|at| at.storage).collect::<BTreeSet<_>>());
+                prop_assert!(are_sources(&sources, &good, &row), "{sources:?}");
                 let host = |at: &BlockLocation| &facts.members[&at.storage].candidate.host;
                 prop_assert!(good.iter().all(|at| host(at) != host(&target)), "invariant 2");
                 let listed = || row.replicas.iter().chain(&row.bad).chain(&row.leaving);

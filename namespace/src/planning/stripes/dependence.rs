@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use types::{BlockId, NodeId};
 
-use super::health::{Erasures, margin};
-use super::repair::StripeWork;
+use super::health::margin;
+use super::repair::{StripeWork, StuckReason};
+use crate::model::erasures::Erasures;
 use crate::model::stripe::{Column, Stripe};
 use crate::model::{BlockLocation, BlockRow};
 use crate::planning::availability::{is_dependable, is_running};
@@ -35,10 +36,20 @@ pub fn lost_without(stripe: &Stripe, facts: &Facts, node: NodeId) -> u64 {
     Erasures::new(stripe, |at| at.node != node && facts.live(at).is_some()).lost_members(stripe).count() as u64
 }
 
+fn awaits_maintenance(stripe: &Stripe, facts: &Facts) -> bool {
+    stripe.columns.iter().any(|column| facts.standing(column.home.node) == Availability::Maintenance)
+}
+
+/// Returns whether a stripe is complete, except for columns on datanodes in maintenance. These are not rebuilt.
+pub fn lacks_only_maintenance(stripe: &Stripe, facts: &Facts) -> bool {
+    let is_expected =
+        |at: &BlockLocation| is_running(at, facts) || facts.standing(at.node) == Availability::Maintenance;
+    awaits_maintenance(stripe, facts) && stripe.blocks().all(|(_, row)| row.replicas.iter().any(is_expected))
+}
+
 /// Returns whether maintenance has left a stripe unable to survive one more failure.
 pub fn is_exposed(stripe: &Stripe, facts: &Facts) -> bool {
-    stripe.columns.iter().any(|column| facts.standing(column.home.node) == Availability::Maintenance)
-        && margin(stripe, facts, |at| is_dependable(at, facts)) < 1
+    awaits_maintenance(stripe, facts) && margin(stripe, facts).hosts < 1
 }
 
 /// Counts the blocks of a stripe for all datanodes that have a replica of them.
@@ -75,13 +86,10 @@ pub fn explain(
     let hold = hold((block, row), column, (work, &Erasures::of(stripe, facts)), facts)?;
     let silent =
         stripe.columns.iter().filter(|column| facts.live(&column.home).is_none()).map(|column| column.home.node);
-    let hosts = facts.members.values().filter(|member| facts.counted(&member.candidate.location).is_some());
-    let hosts: BTreeSet<&str> = hosts.map(|member| member.candidate.host.as_str()).collect();
     Some(DrainExplanation {
         hold,
         last: lost_without(stripe, facts, node) > 0,
-        lacks_room: hold == DrainReason::NoTarget
-            && stripe.live_members().all(|(_, row)| usize::from(row.wanted) <= hosts.len()),
+        lacks_room: hold == DrainReason::NoTarget && work.stuck != Some(StuckReason::TooFewHosts),
         silent: if hold == DrainReason::NoSource { silent.collect() } else { Vec::new() },
     })
 }

@@ -12,7 +12,7 @@ use crate::model::class::StorageGoal;
 use crate::model::stripe::{MAX_COLUMN, MAX_MEMBERS, padded, parity_length};
 use crate::model::{BlockLocation, BlockRow};
 use crate::planning::placement;
-use crate::planning::repair::{self, Facts};
+use crate::planning::repair::{self, Facts, Purpose};
 
 /// Short blocks are added to a column up to this length.
 const PACKED_COLUMN: u64 = 128 << 20;
@@ -116,8 +116,7 @@ pub fn parity_homes(plan: &StripePlan, facts: &Facts, seed: u64) -> Result<Vec<B
                 .filter(|volume| volume.has_medium(plan.goal.stage.medium) && occupancy.admits(volume))
         };
         free().next().ok_or(CodingObstacle::TooFewHosts)?;
-        // Writers keep a share of each volume, even though the conversion frees more than it takes.
-        let roomy = free().filter(|volume| volume.free.get() / 2 >= length.get());
+        let roomy = free().filter(|volume| facts.room(volume, Purpose::FreeingSpace) >= length);
         let home = roomy.min_by_key(|volume| placement::draw(volume, seed)).ok_or(CodingObstacle::NoSpace)?;
         occupancy.add(home);
         Ok(home.location)

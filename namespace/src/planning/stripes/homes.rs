@@ -37,6 +37,9 @@ pub(super) fn examine(stripe: &Stripe, facts: &Facts, seed: u64) -> HomeVerdict 
     let goal = retirement::goal(stripe, facts);
     let mut verdict = HomeVerdict::Keep;
     let is_settled = is_settled(stripe, facts);
+    let is_complete = stripe.columns.iter().all(|column| {
+        facts.live(&column.home).is_some() && column.blocks.iter().all(|(_, row)| row.replicas.contains(&column.home))
+    });
     for column in &stripe.columns {
         let others = others(stripe, column, &goal, facts);
         let targets = || available(facts).filter(|volume| can_take(volume, column, &others));
@@ -53,8 +56,10 @@ pub(super) fn examine(stripe: &Stripe, facts: &Facts, seed: u64) -> HomeVerdict 
                 Some(to) => return HomeVerdict::Move { from, to: to.location, is_urgent: true },
                 None => verdict = HomeVerdict::NoHost,
             },
-            Some(home) if is_settled && verdict == HomeVerdict::Keep && penalty(home) != (false, false) => {
-                if let Some(to) = best().filter(|to| penalty(to) < penalty(home)) {
+            Some(home) if is_complete && verdict == HomeVerdict::Keep && penalty(home) != (false, false) => {
+                // A better volume that still has the column, such as its old home, takes it before those replicas are trimmed.
+                let is_due = |to: &Candidate| is_settled || bytes_on(column, to) == column.bytes();
+                if let Some(to) = best().filter(|to| penalty(to) < penalty(home) && is_due(to)) {
                     verdict = HomeVerdict::Move { from, to: to.location, is_urgent: false };
                 }
             }

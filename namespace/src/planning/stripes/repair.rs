@@ -4,18 +4,20 @@ use std::collections::BTreeSet;
 
 use types::{BlockId, NodeId, StripeId};
 
-use super::health::{Erasures, margin};
+use super::health::margin;
 use super::homes::{self, HomeVerdict};
-use super::replacement::lacking_replicas;
+use super::replacement::{lacking_replicas, released};
 use super::retirement::{self, RetirementLimits, RetirementReason};
+use crate::model::erasures::Erasures;
+use crate::model::margin::Margin;
 use crate::model::stripe::{Column, Stripe};
 use crate::model::{BlockLocation, BlockRow};
-use crate::planning::placement;
-use crate::planning::repair::{self, Facts, Liveness, RepairStep, Urgency};
+use crate::planning::repair::{self, Facts, Liveness, Purpose, RepairStep, Urgency};
+use crate::planning::{availability, placement};
 
 /// With at least this margin, the rebuild of a lost host is delayed.
 const COMFORTABLE_MARGIN: i8 = 2;
-/// A retirement begins only if the cluster has this multiple of the space that its replicas take.
+/// Retirements run side by side only if the cluster has this multiple of the space that the replicas of each take.
 const RETIREMENT_HEADROOM: u64 = 4;
 /// Spreads the targets; any number does.
 const SEED: u64 = 0x5791_9e5e;
@@ -29,6 +31,8 @@ pub struct StripeFacts {
     pub limits: RetirementLimits,
     /// Stripes whose parity was found to be wrong.
     pub distrusted: BTreeSet<StripeId>,
+    /// Set if the cluster level allows descriptions beside the parity.
+    pub describes: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,10 +79,22 @@ impl StripeStep {
     }
 }
 
+/// The reason why a stripe that should be dissolved cannot be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StuckReason {
+    /// A live member can be neither read nor decoded.
+    LostData,
+    /// Too few hosts or racks are in service for the replicas that take the place of the stripe.
+    TooFewHosts,
+    NoSpace,
+}
+
 /// The work that a stripe needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StripeWork {
     pub urgency: Urgency,
+    /// Steps that rely on the intact chunks of damaged replicas. They may fail each time, so they are tried less often.
+    pub salvage: Vec<StripeStep>,
     /// Steps that bring the columns to their homes. They can run at the same time.
     pub repair: Vec<StripeStep>,
     /// Set if the steps only serve racks or media, and should run at the pace of a balance.
@@ -87,6 +103,9 @@ pub struct StripeWork {
     pub retirement: Option<(RetirementReason, Vec<StripeStep>)>,
     /// Set if the retirement can wait for new stripes to take the members. With lost columns or wrong parity, replicas come first.
     pub is_replaceable: bool,
+    /// Set if the replicas for the retirement take much of the free space. Two such retirements could block each other.
+    pub needs_most_space: bool,
+    pub stuck: Option<StuckReason>,
 }
 
 impl StripeWork {
@@ -94,33 +113,40 @@ impl StripeWork {
     pub fn has_steps(&self) -> bool {
         !self.repair.is_empty() || self.retirement.as_ref().is_some_and(|(_, steps)| !steps.is_empty())
     }
-
-    /// Returns whether the stripe should be dissolved, and no step towards that is possible.
-    pub fn is_stuck(&self) -> bool {
-        self.retirement.is_some() && !self.has_steps()
-    }
 }
 
-pub fn plan(stripe: &Stripe, StripeFacts { facts, delayed, limits, distrusted }: &StripeFacts) -> StripeWork {
-    let margin = margin(stripe, facts, |location| facts.live(location).is_some());
-    let urgency = Urgency { tidying: false, live: usize::try_from(margin + 1).unwrap_or(0), racks: 1 };
-    let mut work =
-        StripeWork { urgency, repair: Vec::new(), is_optional: false, retirement: None, is_replaceable: false };
+pub fn plan(
+    stripe: &Stripe,
+    StripeFacts { facts, delayed, limits, distrusted, describes }: &StripeFacts,
+) -> StripeWork {
+    let margin = margin(stripe, facts);
+    let mut work = StripeWork {
+        urgency: Urgency::of(margin),
+        salvage: Vec::new(),
+        repair: Vec::new(),
+        is_optional: false,
+        retirement: None,
+        is_replaceable: false,
+        needs_most_space: false,
+        stuck: None,
+    };
     if stripe.live_members().next().is_none() {
         work.retirement = Some((RetirementReason::DeadData, vec![StripeStep::Retire]));
         return work;
     }
-    let facts_of_homes = if margin >= COMFORTABLE_MARGIN { delayed } else { facts };
-    let planner = Planner { stripe, facts, erasures: Erasures::of(stripe, facts) };
+    let facts_of_homes = if margin.hosts >= COMFORTABLE_MARGIN { delayed } else { facts };
+    let planner = Planner { stripe, facts, margin, erasures: Erasures::of(stripe, facts) };
     let verdict = homes::examine(stripe, facts_of_homes, repair::turns(stripe.id.parity_block(0), SEED));
-    let is_irreparable = verdict == HomeVerdict::NoHost
-        || distrusted.contains(&stripe.id)
-        || stripe.blocks().any(|(block, _)| planner.erasures.is_lost(*block));
+    let has_lost_blocks = stripe.blocks().any(|(block, _)| planner.erasures.is_lost(*block));
+    let is_irreparable =
+        verdict == HomeVerdict::NoHost || distrusted.contains(&stripe.id) || has_lost_blocks || planner.has_gap();
     let reason = is_irreparable.then_some(RetirementReason::Irreparable);
     let reason = reason.or_else(|| retirement::reason(stripe, facts_of_homes, limits));
-    work.retirement = reason.map(|reason| (reason, planner.replicate()));
+    if let Some(reason) = reason {
+        planner.plan_retirement(reason, &mut work);
+    }
     work.is_replaceable = work.retirement.as_ref().is_some_and(|(_, steps)| *steps != [StripeStep::Retire])
-        && urgency.live > stripe.code.parity()
+        && work.urgency.live > stripe.code.parity()
         && !distrusted.contains(&stripe.id)
         && retirement::goal(stripe, facts).stage.code.is_some();
     match verdict {
@@ -130,21 +156,35 @@ pub fn plan(stripe: &Stripe, StripeFacts { facts, delayed, limits, distrusted }:
         }
         _ => work.repair.extend(stripe.columns.iter().flat_map(|column| planner.bring_home(column))),
     }
-    if work.repair.is_empty() && reason.is_none() {
+    if work.repair.is_empty() && reason.is_none() && !(*describes && stripe.undescribed().next().is_some()) {
         work.repair.extend(planner.trim());
     }
+    if has_lost_blocks {
+        work.salvage = planner.salvage();
+    }
+    work.stuck = (reason.is_some() && !work.has_steps()).then(|| planner.stuck_reason());
     work
+}
+
+/// Returns whether a member is dead and has no replica, which happens if it was deleted before a restore. It is not rebuilt.
+fn is_gap(row: &BlockRow) -> bool {
+    row.dead_at.is_some() && row.replicas.is_empty() && row.bad.is_empty()
 }
 
 struct Planner<'a> {
     stripe: &'a Stripe,
     facts: &'a Facts,
+    margin: Margin,
     erasures: Erasures,
 }
 
 impl Planner<'_> {
     fn is_running(&self, location: &BlockLocation) -> bool {
         self.facts.counted(location).is_some_and(|member| member.liveness <= Liveness::Held)
+    }
+
+    fn has_gap(&self) -> bool {
+        self.stripe.members().any(|(_, row)| is_gap(row))
     }
 
     /// Returns a step for each block that has no replica at the column's home (invariant 2).
@@ -174,57 +214,117 @@ impl Planner<'_> {
             .map(|volume| volume.location)
     }
 
-    /// Returns the step that creates a replica of a block, if the block can be read or computed now.
+    /// Returns the step that creates a replica of a block, if the block can be read or computed now. Any K columns suffice.
     fn restore(&self, block: BlockId, row: &BlockRow, target: BlockLocation) -> Option<StripeStep> {
         if !self.erasures.contains(block) {
-            return Some(StripeStep::Copy { block, sources: self.facts.sources(&row.replicas), target });
+            return Some(StripeStep::Copy { block, sources: self.facts.all_sources(row), target });
         }
         if self.stripe.id.has_parity(block) {
-            let has_all_data = self.stripe.members().all(|(member, _)| !self.erasures.contains(*member));
+            let has_all_data =
+                !self.has_gap() && self.stripe.members().all(|(member, _)| !self.erasures.is_lost(*member));
             return has_all_data.then_some(StripeStep::Encode { index: block.number() as usize, target });
         }
-        let decoders = self.facts.sources(self.stripe.decoders()).into_iter().map(|location| location.node).collect();
-        (!self.erasures.is_lost(block)).then_some(StripeStep::Decode { block, decoders, target })
+        self.decode(block, target).filter(|_| !self.erasures.is_lost(block) && !is_gap(row))
     }
 
-    /// Returns the removal of surplus replicas, if invariant 3 allows it.
+    fn decode(&self, block: BlockId, target: BlockLocation) -> Option<StripeStep> {
+        let decoders: Vec<NodeId> =
+            self.facts.sources(self.stripe.decoders()).into_iter().map(|location| location.node).collect();
+        (!decoders.is_empty()).then_some(StripeStep::Decode { block, decoders, target })
+    }
+
+    /// Returns a step for each lost member that could be decoded if its damaged sources had their damage in different chunks.
+    fn salvage(&self) -> Vec<StripeStep> {
+        let hopeless = Erasures::unless(self.stripe, |row| !self.facts.all_sources(row).is_empty());
+        let mut steps = Vec::new();
+        for column in self.stripe.data() {
+            for (block, row) in &column.blocks {
+                if self.erasures.is_lost(*block) && !hopeless.is_lost(*block) && !is_gap(row) {
+                    let home =
+                        Some(column.home).filter(|home| self.is_running(home) && !row.is_listed_on(home.storage));
+                    let target = home.or_else(|| self.refuge(*block, row, column));
+                    steps.extend(target.and_then(|target| self.decode(*block, target)));
+                }
+            }
+        }
+        steps
+    }
+
+    /// Returns the removal of surplus replicas, if invariant 3 and the margins allow it.
     fn trim(&self) -> Option<StripeStep> {
         let is_complete = |column: &Column| {
             self.is_running(&column.home) && column.blocks.iter().all(|(_, row)| row.replicas.contains(&column.home))
         };
         let surplus = self.stripe.blocks().filter(|(_, row)| row.surplus() > 0);
         let blocks: Vec<BlockId> = surplus.map(|(block, _)| *block).collect();
-        (!blocks.is_empty() && self.stripe.columns.iter().all(is_complete)).then_some(StripeStep::Trim { blocks })
+        let may_trim = !blocks.is_empty() && self.stripe.columns.iter().all(is_complete) && self.trim_keeps_margins();
+        may_trim.then_some(StripeStep::Trim { blocks })
     }
 
-    /// Returns the steps that give the live members all their replicas, and at last the retirement (invariant 4).
-    fn replicate(&self) -> Vec<StripeStep> {
-        let (mut steps, mut needed) = (Vec::new(), 0);
+    fn trim_keeps_margins(&self) -> bool {
+        let mut trimmed = self.stripe.clone();
+        for Column { home, blocks } in &mut trimmed.columns {
+            blocks.iter_mut().for_each(|(_, row)| row.replicas = vec![*home]);
+        }
+        let after = Margin::of_stripe(&trimmed, |location| availability::dependable_domain(location, self.facts));
+        after != Margin::LOST
+            && self.stripe.live_members().all(|(_, row)| {
+                let before = availability::margin(row, self.facts).most(self.margin);
+                after.keeps(before, self.facts.wanted_margin(row))
+            })
+    }
+
+    /// Plans the steps that give the live members their replicas, and at last the retirement (invariant 4).
+    fn plan_retirement(&self, reason: RetirementReason, work: &mut StripeWork) {
+        let purpose = if reason == RetirementReason::DeadData { Purpose::FreeingSpace } else { Purpose::Protection };
+        let mut steps = Vec::new();
+        let mut needed = 0;
         for column in self.stripe.data() {
             for (block, row) in column.blocks.iter().filter(|(_, row)| row.dead_at.is_none()) {
-                let lacking = lacking_replicas(row, self.facts);
+                let lacking = lacking_replicas(row, self.margin, self.facts);
                 if lacking > 0 {
                     needed += lacking as u64 * row.length.get();
-                    steps.extend(self.add_replica(*block, &BlockRow { stripe: None, ..row.clone() }, column));
+                    steps.extend(self.add_replica((*block, &released(row)), column, purpose));
                 }
             }
         }
-        let free: u64 = homes::available(self.facts).map(|volume| volume.free.get()).sum();
-        match needed {
+        let room: u64 = homes::available(self.facts).map(|volume| self.facts.room(volume, purpose).get()).sum();
+        work.needs_most_space = room / RETIREMENT_HEADROOM < needed;
+        let fits = if purpose == Purpose::FreeingSpace { needed <= room } else { !work.needs_most_space };
+        let steps = match needed {
             0 => vec![StripeStep::Retire],
-            _ if free / RETIREMENT_HEADROOM < needed => Vec::new(),
-            _ => steps,
-        }
+            _ if fits => steps,
+            _ => Vec::new(),
+        };
+        work.retirement = Some((reason, steps));
     }
 
-    fn add_replica(&self, block: BlockId, row: &BlockRow, column: &Column) -> Option<StripeStep> {
+    fn add_replica(&self, (block, row): (BlockId, &BlockRow), column: &Column, purpose: Purpose) -> Option<StripeStep> {
         if self.erasures.contains(block) {
             return self.restore(block, row, self.refuge(block, row, column)?);
         }
-        match repair::plan(block, row, self.facts, SEED)?.1 {
+        match repair::plan_for(purpose, (block, row), self.facts, SEED)?.1 {
             RepairStep::Copy { sources, target } => Some(StripeStep::Copy { block, sources, target }),
             RepairStep::DropBad { replica } => Some(StripeStep::DropBad { block, replica }),
-            _ => None,
+            RepairStep::RemoveExcess { .. } => None,
+        }
+    }
+
+    fn stuck_reason(&self) -> StuckReason {
+        if self.erasures.lost_members(self.stripe).next().is_some() {
+            return StuckReason::LostData;
+        }
+        let hosts: BTreeSet<&str> = homes::available(self.facts).map(|volume| volume.host.as_str()).collect();
+        let lacks_hosts = |row: &BlockRow| {
+            let released = released(row);
+            let health = repair::health(&released, self.facts);
+            // A member that has all its replicas and still needs the stripe lacks a rack, or a host that is away.
+            health.wanted > hosts.len() || (!health.short() && lacking_replicas(row, self.margin, self.facts) > 0)
+        };
+        if self.stripe.live_members().any(|(_, row)| lacks_hosts(row)) {
+            StuckReason::TooFewHosts
+        } else {
+            StuckReason::NoSpace
         }
     }
 }

@@ -8,7 +8,9 @@ use types::storage_class::{ClassId, CodeChoice, ErasureCode};
 
 use super::topology::{choose_code, fits_racks};
 use crate::model::BlockRow;
+use crate::model::backup::RETAINED;
 use crate::model::class::StorageGoal;
+use crate::model::margin::AUTO_PARITY;
 use crate::model::stripe::Stripe;
 use crate::planning::repair::Facts;
 
@@ -20,6 +22,8 @@ pub struct RetirementLimits {
     pub dead_age: Duration,
     /// Members that died up to this time are to be freed, because an operator has requested it.
     pub reclaimed: Option<Timestamp>,
+    /// No backup needs the members that compaction has replaced up to this time.
+    pub released: Timestamp,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,12 +37,13 @@ pub enum RetirementReason {
     WiderCode,
 }
 
-/// Returns one goal for each class of the live members: that of the youngest. The members of a class thus change their stage together,
+/// Returns one goal for each class and rack policy of the live members: that of the youngest. The members of a class thus change their stage together,
 /// rather than retiring the stripe one after the other.
 fn goals(stripe: &Stripe, facts: &Facts) -> Vec<StorageGoal> {
-    let mut youngest: BTreeMap<Option<ClassId>, &BlockRow> = BTreeMap::new();
+    let mut youngest: BTreeMap<(Option<ClassId>, usize), &BlockRow> = BTreeMap::new();
     for (_, row) in stripe.live_members() {
-        let known = youngest.entry(row.class).or_insert(row);
+        let racks = facts.rule(row).racks(row.wanted.into()).max(2);
+        let known = youngest.entry((row.class, racks)).or_insert(row);
         if row.committed_at > known.committed_at {
             *known = row;
         }
@@ -48,7 +53,7 @@ fn goals(stripe: &Stripe, facts: &Facts) -> Vec<StorageGoal> {
 
 /// Returns the goal by which the columns are placed.
 pub fn goal(stripe: &Stripe, facts: &Facts) -> StorageGoal {
-    let strictness = |goal: &StorageGoal| (goal.stage.medium.is_some(), !goal.ignores_racks);
+    let strictness = |goal: &StorageGoal| (goal.stage.medium.is_some(), !goal.ignores_racks, goal.extra_racks);
     goals(stripe, facts).into_iter().max_by_key(strictness).unwrap_or_default()
 }
 
@@ -59,6 +64,10 @@ pub(super) fn reason(stripe: &Stripe, facts: &Facts, limits: &RetirementLimits) 
     };
     if goals.iter().any(is_unmet) || stripe.live_members().any(|(_, row)| !row.is_protected_by(stripe.code)) {
         return Some(RetirementReason::Requirements);
+    }
+    // A backup relies on this stripe for the retained member, and a retirement would not free its space.
+    if stripe.members().any(|(_, row)| is_retained(row, facts.now, limits)) {
+        return None;
     }
     if has_too_much_dead_data(stripe, facts.now, limits) {
         return Some(RetirementReason::DeadData);
@@ -74,10 +83,14 @@ pub(super) fn reason(stripe: &Stripe, facts: &Facts, limits: &RetirementLimits) 
 fn meets(code: ErasureCode, goal: &StorageGoal, facts: &Facts) -> bool {
     let Some(choice) = goal.stage.code else { return false };
     let is_requested = match choice {
-        CodeChoice::Auto => code.parity() >= 2,
+        CodeChoice::Auto => code.parity() >= AUTO_PARITY,
         CodeChoice::Fixed(requested) => code.parity() == requested.parity() && code.data() <= requested.data(),
     };
     fits_racks(code, goal, facts) && (is_requested || choose_code(choice, goal, facts).is_err())
+}
+
+fn is_retained(row: &BlockRow, now: Timestamp, limits: &RetirementLimits) -> bool {
+    row.delete_at > Some(now.saturating_add(RETAINED / 2)) && row.dead_at > Some(limits.released)
 }
 
 fn has_too_much_dead_data(stripe: &Stripe, now: Timestamp, limits: &RetirementLimits) -> bool {

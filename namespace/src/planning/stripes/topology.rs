@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::storage_class::{CodeChoice, ErasureCode, Medium};
 
 use crate::model::class::StorageGoal;
+use crate::model::margin::AUTO_PARITY;
 use crate::planning::placement::Candidate;
 use crate::planning::repair::{Availability, Facts, Member};
 
@@ -31,11 +32,22 @@ fn volumes(facts: &Facts, medium: Option<Medium>) -> impl Iterator<Item = &Membe
     })
 }
 
+/// Returns the number of racks whose loss a stripe should survive.
+pub(super) fn rack_losses(facts: &Facts, goal: &StorageGoal) -> usize {
+    let wanted = if goal.ignores_racks { 0 } else { 1 + usize::from(goal.extra_racks) };
+    let mut racks = BTreeSet::new();
+    for member in volumes(facts, goal.stage.medium) {
+        racks.insert(&member.candidate.rack);
+        if racks.len() > wanted {
+            break;
+        }
+    }
+    racks.len().saturating_sub(1)
+}
+
 /// Returns the most columns of a stripe that one rack may hold.
 pub(super) fn rack_limit(facts: &Facts, goal: &StorageGoal, parity: usize) -> usize {
-    let mut racks = volumes(facts, goal.stage.medium).map(|member| &member.candidate.rack);
-    let has_several = racks.next().is_some_and(|first| racks.any(|rack| rack != first));
-    if has_several && !goal.ignores_racks { parity } else { usize::MAX }
+    parity.checked_div(rack_losses(facts, goal)).map_or(usize::MAX, |limit| limit.max(1))
 }
 
 /// Returns the code for new stripes. With too few hosts or racks it has fewer data columns than requested, but never less parity.
@@ -46,7 +58,7 @@ pub fn choose_code(choice: CodeChoice, goal: &StorageGoal, facts: &Facts) -> Res
     let hosts: usize = racks.iter().sum();
     let (data, parity) = match (choice, hosts) {
         (CodeChoice::Fixed(code), _) => (code.data(), code.parity()),
-        (CodeChoice::Auto, ..10) => (4, 2),
+        (CodeChoice::Auto, ..10) => (4, AUTO_PARITY),
         (CodeChoice::Auto, 10..15) => (6, 3),
         (CodeChoice::Auto, 15..) => (10, 4),
     };

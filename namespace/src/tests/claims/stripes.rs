@@ -1,7 +1,9 @@
 //! Stripes: their commands, and the plans that keep them complete.
 
 mod histories;
+mod margins;
 mod replacement;
+mod restores;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +50,7 @@ impl World {
     }
 
     fn margin(&self, stripe: &Stripe) -> i8 {
-        stripes::margin(stripe, &self.facts, |at| self.facts.live(at).is_some())
+        stripes::margin(stripe, &self.facts).hosts
     }
 
     fn codes(&self) -> BTreeSet<String> {
@@ -127,6 +129,8 @@ fn malformed_stripes_are_refused() {
 fn good_replica_is_removed_only_from_a_complete_stripe() {
     let (mut world, blocks) = written(5, "any:2+2", 2);
     world.code();
+    // The first round stores the descriptions.
+    world.repair();
     let stripe = world.stripe();
     let remove = RemoveReplica {
         block: blocks[0],

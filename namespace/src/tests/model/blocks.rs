@@ -62,6 +62,8 @@ impl Model {
             stripe: None,
             dead_at: None,
             delete_at: None,
+            was_coded: None,
+            described_on: None,
         };
         file.blocks.insert(block, row);
         NewBlock { block, generation: GenStamp::FIRST, targets: targets.to_vec() }

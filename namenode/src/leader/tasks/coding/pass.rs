@@ -25,8 +25,8 @@ const CARRIED: usize = WINDOW / 4;
 pub(super) struct Pass {
     after: Option<BlockId>,
     is_complete: bool,
-    /// By class and the age of the stage.
-    windows: BTreeMap<(ClassId, Duration), Window>,
+    /// By class, the age of the stage, and the rack policy.
+    windows: BTreeMap<(ClassId, Duration, u8), Window>,
     obstacles: Obstacles,
     work_time: Duration,
 }
@@ -76,7 +76,7 @@ impl Pass {
             let goal = facts.goal(row);
             let Some(choice) = goal.stage.code else { continue };
             let new = || Window { goal, code: stripes::choose_code(choice, &goal, facts), candidates: Vec::new() };
-            let window = self.windows.entry((goal.class, goal.stage.age)).or_insert_with(new);
+            let window = self.windows.entry((goal.class, goal.stage.age, goal.extra_racks)).or_insert_with(new);
             match window.code.and_then(|code| CodingCandidate::new(*block, row, code, facts)) {
                 Ok(candidate) => window.candidates.push(candidate),
                 Err(obstacle) => self.obstacles.entry((goal.class, obstacle)).or_default().add(1, row.length.get()),
@@ -84,7 +84,7 @@ impl Pass {
         }
         let mut plans = Vec::new();
         let is_ready =
-            |_: &(ClassId, Duration), window: &mut Window| self.is_complete || window.candidates.len() >= WINDOW;
+            |_: &(ClassId, Duration, u8), window: &mut Window| self.is_complete || window.candidates.len() >= WINDOW;
         for (key, Window { goal, code, candidates }) in self.windows.extract_if(.., is_ready).collect::<Vec<_>>() {
             let Ok(code) = code else { continue };
             let (planned, mut left) = stripes::group(candidates, (goal, code), facts, wall_clock().nanos());

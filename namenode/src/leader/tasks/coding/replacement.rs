@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use namespace::repair::Facts;
 use namespace::stripe::Stripe;
@@ -39,9 +39,11 @@ pub(super) enum ReplacementState {
     Failed,
 }
 
-/// Returns the next batch of retiring stripes, if one is due.
+/// Returns the next batch of retiring stripes, if one is due. An operator who reclaims space does not wait for a full batch.
 pub(super) fn take_offers(ctx: &Context) -> Vec<StripeId> {
-    ctx.status.successions.take(BATCH, ctx.settings.coding.coding_interval)
+    let interval = ctx.settings.coding.coding_interval;
+    let is_awaited = ctx.status.grace.reclaimed().is_some_and(|request| wall_clock().since(request) < interval);
+    ctx.status.successions.take(BATCH, if is_awaited { Duration::ZERO } else { interval })
 }
 
 impl Replacement {
@@ -101,8 +103,7 @@ impl Replacement {
         }
         for id in &self.retiring {
             let Some(stripe) = Stripe::load(state, *id)? else { return Ok(ReplacementState::Failed) };
-            let mut left_over = stripe.live_members().filter(|(block, _)| !self.covered.contains(block));
-            if left_over.any(|(_, row)| stripes::lacking_replicas(row, facts) > 0) {
+            if !stripes::has_replicas(&stripe, &self.covered, facts) {
                 return Ok(ReplacementState::Waiting);
             }
         }

@@ -51,7 +51,8 @@ pub(in crate::leader) fn order_copy(ctx: &Context, order: &CopyOrder<'_>, facts:
     let CopyOrder { block, row, sources, target, urgency, reads, .. } = *order;
     info!(%block, node = %target.node, live = urgency.live, wanted = row.copies(), "replica copy planned");
     let is_lively = |source: &&BlockLocation| {
-        source.storage.is_decoder() || facts.live(source).is_some_and(|member| member.liveness == Liveness::Alive)
+        let is_alive = facts.live(source).is_some_and(|member| member.liveness == Liveness::Alive);
+        source.storage.is_decoder() || (is_alive && !row.bad.contains(source))
     };
     let lively = sources.iter().take_while(is_lively).count();
     ctx.status.orders.copy(block, target, urgency, lively, order.task(ctx));

@@ -92,15 +92,17 @@ impl StripeRepair {
         ctx.status.successions.forget(stripe);
     }
 
-    /// Orders the copies that a stripe needs, and returns the commands.
+    /// Orders the copies that a stripe needs, and returns the commands. With `salvages`, it also tries those from damaged replicas.
     pub(super) fn carry_out(
         &mut self,
         ctx: &Context,
         verifications: &mut Verifications,
         (stripe, work): (&Stripe, &StripeWork),
+        salvages: bool,
         facts: &Facts,
     ) -> Vec<Command> {
-        let steps = self.select(ctx, stripe.id, work, facts);
+        let mut steps = self.select(ctx, stripe.id, work, facts);
+        steps.extend(work.salvage.iter().filter(|_| salvages));
         if steps.is_empty() {
             return Vec::new();
         }
@@ -180,7 +182,7 @@ impl StripeRepair {
 
     /// Returns whether a stripe may be retired or moved now. Otherwise it waits.
     fn take_turn(&mut self, ctx: &Context, stripe: StripeId, work: &StripeWork, facts: &Facts) -> bool {
-        let most = MIN_TURNS.max(facts.members.len() / VOLUMES_PER_TURN);
+        let most = if work.needs_most_space { 1 } else { MIN_TURNS.max(facts.members.len() / VOLUMES_PER_TURN) };
         // Replicas would pile up if retirements outran the coding of their blocks. A stripe without a margin does not wait for that.
         let may_begin = self.turns.len() < most && (work.urgency.live <= 1 || !ctx.status.stripes.has_queue());
         if may_begin {
@@ -236,6 +238,13 @@ impl StripeRepair {
         }
         ctx.metrics.task_failed("encode");
         false
+    }
+}
+
+/// Orders the descriptions that the parity of a stripe lacks.
+pub(in crate::leader) fn order_descriptions(ctx: &Context, stripe: &Stripe, facts: &Facts) {
+    for (parity, home) in stripe.undescribed().filter(|(_, home)| facts.live(home).is_some()) {
+        ctx.status.orders.describe(parity, home, || wire::describe_order(stripe, parity, home));
     }
 }
 

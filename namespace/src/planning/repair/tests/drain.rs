@@ -198,7 +198,7 @@ proptest! {
         let runs = |at: &&BlockLocation| facts.members.get(&at.storage).is_some_and(|member| member.liveness <= Liveness::Held);
         let (stopped, others): (Vec<&BlockLocation>, Vec<_>) = row.replicas.iter().filter(runs).partition(|at| stopping.contains(&at.node));
         let survives = others.iter().any(|at| facts.standing(at.node) != Maintenance);
-        prop_assert_eq!(crate::availability::becomes_unreadable(&row, &facts, &stopping), !stopped.is_empty() && !survives);
+        prop_assert_eq!(availability::becomes_unreadable(&row, &facts, &stopping), !stopped.is_empty() && !survives);
     }
 
     /// A block that counts as neither short nor missing has its replicas on as many hosts, none of which is dead or leaves.
@@ -236,8 +236,7 @@ proptest! {
                 let is_spread = racks.len() < facts.rule(&row).racks(row.wanted.into())
                     && !racks.contains(&facts.members[&target.storage].candidate.rack);
                 prop_assert!(hosts(counted()) < usize::from(row.wanted) || is_spread, "invariants 4 and 5");
-                prop_assert_eq!(sources.iter().map(|at| at.storage).collect::<BTreeSet<_>>(),
-                    live.iter().map(|at| at.storage).collect::<BTreeSet<_>>());
+                prop_assert!(are_sources(&sources, &live, &row), "{sources:?}");
                 let host = |at: &BlockLocation| &facts.members[&at.storage].candidate.host;
                 prop_assert!(live.iter().all(|at| host(at) != host(&target)), "invariant 2");
                 prop_assert_eq!((standing_of(&target), facts.members[&target.storage].liveness), (InService, Alive));

@@ -1,19 +1,22 @@
 //! A state with hosts that fail, and a leader that carries out each planned step at once.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::time::Duration;
 
 use types::storage_class::{ClassId, Medium, StorageClass};
-use types::{StripeId, Timestamp};
+use types::{ClusterLevel, StripeId, Timestamp};
 
 use super::super::*;
 use crate::command::{
-    AddReplica, AllocateBlocks, CloseSession, CommitStripes, Layout, MoveColumn, RemoveReplica, ReplicasDeleted,
-    TrimStripe,
+    AddReplica, AllocateBlocks, CloseSession, CommitStripes, Complete, Layout, MoveColumn, RecordDescription,
+    RemoveReplica, ReplicasDeleted, SetLevel, TrimStripe,
 };
 use crate::model::class::ClassTable;
+use crate::model::margin::Outages;
 use crate::model::stripe::{CAUCHY_MATRIX, ProtectedData, Stripe, StripeRow};
-use crate::model::{BlockLocation, BlockRow, SpreadRule, StripeError};
+use crate::model::{BlockLocation, BlockRow, NodeRow, StripeError, Write, codec, key};
+use crate::planning::availability;
 use crate::planning::media;
 use crate::planning::placement::{self, Candidate};
 use crate::planning::repair::{self, Availability, Facts, Liveness, Member, RepairStep};
@@ -26,14 +29,23 @@ pub(super) struct World {
     pub(super) limits: RetirementLimits,
     /// Dead hosts whose rebuild delay has not passed.
     pub(super) awaited: BTreeSet<u8>,
+    /// The replication of new files.
+    pub(super) replication: u8,
 }
 
 impl World {
     pub(super) fn new(hosts: u8, stage: &str) -> Self {
         let mut cluster = Cluster::formatted();
+        cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
         let session = cluster.open_session();
-        let limits = RetirementLimits { dead_share: 25, dead_age: Duration::from_secs(3600), reclaimed: None };
-        let mut world = Self { cluster, session, facts: Facts::default(), limits, awaited: BTreeSet::new() };
+        let limits = RetirementLimits {
+            dead_share: 25,
+            dead_age: Duration::from_secs(3600),
+            reclaimed: None,
+            released: Timestamp::EPOCH,
+        };
+        let mut world =
+            Self { cluster, session, facts: Facts::default(), limits, awaited: BTreeSet::new(), replication: 3 };
         (1..=hosts).for_each(|host| world.add_host(host, Medium::Hdd));
         world.define(stage);
         world
@@ -64,15 +76,18 @@ impl World {
         };
         let volumes: Vec<Candidate> =
             self.facts.members.values().filter(is_target).map(|member| member.candidate.clone()).collect();
-        let targets = placement::place(&volumes, 3, None, SpreadRule::TwoRacks, self.cluster.clock);
+        let targets = placement::place(&volumes, self.replication.into(), None, self.facts.policy, self.cluster.clock);
         let replicas = targets.iter().map(|target| target.storage).collect();
-        let layout = Layout { block_size: ByteSize::mib(1), ..LAYOUT };
+        let layout = Layout { block_size: ByteSize::mib(1), replication: self.replication, ..LAYOUT };
         let create = Create { destination: Some(over(path)), ownership: OWNER, layout, targets };
         let Ok(Reply::Created { attributes, block: Some(new) }) = self.cluster.by(self.session, create) else {
             panic!("{path}")
         };
         let last = BlockDone { replicas, ..done(new.block, length, &[]) };
-        self.cluster.by(self.session, complete(attributes.inode, Some(last), None)).expect("closed");
+        let last = BlockDone { generation: new.generation, ..last };
+        let complete =
+            Complete { inode: attributes.inode, last: Some(last), min_replicas: 1, publish: None, mtime: None };
+        self.cluster.by(self.session, complete).expect("closed");
         new.block
     }
 
@@ -102,13 +117,14 @@ impl World {
         for host in &self.awaited {
             delayed.members.get_mut(&storage(*host)).expect("a known host").liveness = Liveness::Suspect;
         }
-        StripeFacts { facts, delayed, limits: self.limits, distrusted: BTreeSet::new() }
+        StripeFacts { facts, delayed, limits: self.limits, distrusted: BTreeSet::new(), describes: true }
     }
 
     /// Plans stripes and allocates their parity, but does not commit them.
     pub(super) fn encode(&mut self) -> Vec<(StripeId, StripeRow)> {
         let facts = self.stripe_facts().facts;
-        let goal = facts.goal(&BlockRow::new(GenStamp::FIRST, crate::model::BlockState::Committed, 3, Vec::new()));
+        let row = BlockRow::new(GenStamp::FIRST, crate::model::BlockState::Committed, self.replication, Vec::new());
+        let goal = facts.goal(&row);
         let Some(Ok(code)) = goal.stage.code.map(|choice| stripes::choose_code(choice, &goal, &facts)) else {
             return Vec::new();
         };
@@ -144,7 +160,34 @@ impl World {
     }
 
     pub(super) fn commit(&mut self, commit: CommitStripes) -> Result<Reply, Error> {
-        self.cluster.by(self.session, commit)
+        let command = self.checked(commit.into());
+        self.cluster.by(self.session, command)
+    }
+
+    /// Runs a background step as the leader proposes it.
+    pub(super) fn propose(&mut self, command: impl Into<Command>) -> Result<Reply, Error> {
+        let command = self.checked(command.into());
+        self.cluster.run(command)
+    }
+
+    /// Stores the datanodes and classes of the facts in the state, and adds the outages to a command.
+    fn checked(&mut self, command: Command) -> Command {
+        let mut writes = vec![Write { key: key::CLASSES.to_vec(), value: Some(codec::encode(&self.facts.classes)) }];
+        let mut outages = Outages::default();
+        for Member { candidate: Candidate { location, host, rack, .. }, .. } in self.facts.members.values() {
+            let row = NodeRow {
+                id: location.node,
+                host: host.clone(),
+                transfer: String::new(),
+                rack: rack.clone(),
+                storages: vec![location.storage],
+                service: None,
+            };
+            writes.push(Write { key: key::node(location.node), value: Some(codec::encode(&row)) });
+            outages.nodes.extend((!availability::is_dependable(location, &self.facts)).then_some(location.node));
+        }
+        self.cluster.state.store(writes);
+        command.keeping_margin(self.facts.policy, || outages)
     }
 
     /// Plans the successors of all replaceable stripes, and allocates their parity.
@@ -167,7 +210,7 @@ impl World {
                 needed.next().map(|step| stripe_command(stripe, step, &facts.facts))
             };
             match self.stripes().iter().filter(|stripe| commit.retire.contains(&stripe.id)).find_map(next) {
-                Some(command) => drop(self.cluster.run(command).expect("a sound step")),
+                Some(command) => drop(self.propose(command).expect("a sound step")),
                 None => return self.commit(commit).map_or_else(|refusal| self.abandon(&refusal), |_| copies),
             }
         }
@@ -176,33 +219,46 @@ impl World {
 
     /// Frees the parity of a replacement for whose other members no volume was available.
     fn abandon(&mut self, refusal: &Error) -> usize {
-        assert!(matches!(refusal, Error::Stripe(StripeError::Unprotected(_))), "{refusal}");
+        assert!(
+            matches!(refusal, Error::Stripe(StripeError::Unprotected(_) | StripeError::LowersMargin(_))),
+            "{refusal}"
+        );
         self.cluster.run(CloseSession { session: self.session }).expect("closed");
         self.cluster.collect();
         self.session = self.cluster.open_session();
         0
     }
 
-    /// Takes one step for each block and stripe, and lets live volumes delete. Returns whether anything changed.
-    pub(super) fn repair(&mut self) -> bool {
+    /// Returns one step for each block and stripe, and the deletions of live volumes.
+    pub(super) fn plan_repair(&self) -> Vec<Command> {
         let facts = self.stripe_facts();
         let mut commands: Vec<Command> = Vec::new();
         for data in self.data() {
-            commands.extend(match data {
-                ProtectedData::Block(block, row) => block_command(block, &row, &facts.facts),
+            match data {
+                ProtectedData::Block(block, row) => commands.extend(block_command((block, &row), &facts.facts)),
                 ProtectedData::Stripe(stripe) => {
+                    for (block, home) in stripe.undescribed().filter(|(_, home)| facts.facts.live(home).is_some()) {
+                        let generation = generation(&stripe, block);
+                        commands.push(RecordDescription { block, generation, storage: home.storage }.into());
+                    }
                     let work = stripes::plan(&stripe, &facts);
                     let mut steps = work.retirement.into_iter().flat_map(|(_, steps)| steps).chain(work.repair);
-                    steps.next().map(|step| stripe_command(&stripe, step, &facts.facts))
+                    commands.extend(steps.next().map(|step| stripe_command(&stripe, step, &facts.facts)));
                 }
-            });
+            }
         }
         for (storage, _) in facts.facts.members.iter().filter(|(_, member)| member.liveness == Liveness::Alive) {
             let replicas = query::removals(&self.cluster.state, *storage, None, usize::MAX).expect("readable");
             commands.extend((!replicas.is_empty()).then(|| ReplicasDeleted { storage: *storage, replicas }.into()));
         }
+        commands
+    }
+
+    /// Carries out one round of repair. Returns whether anything changed.
+    pub(super) fn repair(&mut self) -> bool {
+        let commands = self.plan_repair();
         for command in &commands {
-            assert_eq!(self.cluster.run(command.clone()), Ok(Reply::Done), "{command:?}");
+            assert_eq!(self.propose(command.clone()), Ok(Reply::Done), "{command:?} in {self}");
         }
         !commands.is_empty()
     }
@@ -214,27 +270,63 @@ impl World {
     }
 }
 
-fn add(block: BlockId, location: BlockLocation) -> Command {
-    AddReplica { block, generation: GenStamp::FIRST, location }.into()
-}
-
-fn remove(block: BlockId, replica: BlockLocation) -> Command {
-    RemoveReplica { block, generation: GenStamp::FIRST, storage: replica.storage }.into()
-}
-
-fn block_command(block: BlockId, row: &BlockRow, facts: &Facts) -> Option<Command> {
-    match repair::plan(block, row, facts, 1) {
-        Some((_, RepairStep::Copy { target, .. })) => Some(add(block, target)),
-        Some((_, RepairStep::RemoveExcess { replica } | RepairStep::DropBad { replica })) => {
-            Some(remove(block, replica))
+/// The hosts that are not simply up, and a line for each stripe and each other block.
+impl fmt::Display for World {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let nodes = |locations: &[BlockLocation]| locations.iter().map(|at| at.node.get()).collect::<Vec<_>>();
+        let block = |(id, row): &(BlockId, BlockRow)| {
+            format!(
+                "{id} of {} ({} live) on {:?}, bad {:?}",
+                row.length,
+                row.live,
+                nodes(&row.replicas),
+                nodes(&row.bad)
+            )
+        };
+        for Member { candidate: Candidate { location, rack, .. }, liveness } in self.facts.members.values() {
+            let is_hung = self.facts.hung_volumes.contains(&location.storage);
+            write!(
+                f,
+                "{} {rack} {liveness:?} {:?} hung: {is_hung}; ",
+                location.node,
+                self.facts.availability(*location)
+            )?;
         }
-        None => media::plan(block, row, facts, 1).map(|step| add(block, step.target)),
+        for data in self.data() {
+            match data {
+                ProtectedData::Block(id, row) => write!(f, "\n{}", block(&(id, row)))?,
+                ProtectedData::Stripe(stripe) => {
+                    write!(f, "\n{} {}:", stripe.id, stripe.code)?;
+                    for column in &stripe.columns {
+                        write!(f, " {} {:?}", column.home.node, column.blocks.iter().map(block).collect::<Vec<_>>())?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn generation(stripe: &Stripe, block: BlockId) -> GenStamp {
+    stripe.blocks().find(|(id, _)| *id == block).expect("a block of the stripe").1.generation
+}
+
+fn block_command((block, row): (BlockId, &BlockRow), facts: &Facts) -> Option<Command> {
+    let generation = row.generation;
+    let add = |location| AddReplica { block, generation, location }.into();
+    match repair::plan(block, row, facts, 1) {
+        Some((_, RepairStep::Copy { target, .. })) => Some(add(target)),
+        Some((_, RepairStep::RemoveExcess { replica } | RepairStep::DropBad { replica })) => {
+            Some(RemoveReplica { block, generation, storage: replica.storage }.into())
+        }
+        None => media::plan(block, row, facts, 1).map(|step| add(step.target)),
     }
 }
 
 /// Returns the command that follows a step, and checks that datanodes could carry the step out.
 fn stripe_command(stripe: &Stripe, step: StripeStep, facts: &Facts) -> Command {
     let is_live = |at: &BlockLocation| facts.live(at).is_some();
+    let add = |block, location| AddReplica { block, generation: generation(stripe, block), location }.into();
     match step {
         StripeStep::MoveColumn { from, to } => MoveColumn { stripe: stripe.id, from, to }.into(),
         StripeStep::Copy { block, sources, target } => {
@@ -246,10 +338,12 @@ fn stripe_command(stripe: &Stripe, step: StripeStep, facts: &Facts) -> Command {
             add(block, target)
         }
         StripeStep::Encode { index, target } => {
-            assert!(stripe.members().all(|(_, row)| row.replicas.iter().any(is_live)) && is_live(&target));
+            assert!(stripe.members().all(|(block, _)| is_readable(stripe, *block, is_live)) && is_live(&target));
             add(stripe.id.parity_block(index), target)
         }
-        StripeStep::DropBad { block, replica } => remove(block, replica),
+        StripeStep::DropBad { block, replica } => {
+            RemoveReplica { block, generation: generation(stripe, block), storage: replica.storage }.into()
+        }
         StripeStep::Trim { blocks } => TrimStripe { stripe: stripe.id, homes: stripe.homes(), blocks }.into(),
         StripeStep::Retire => CommitStripes { add: Vec::new(), retire: vec![stripe.id] }.into(),
     }

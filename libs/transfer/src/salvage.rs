@@ -1,0 +1,74 @@
+//! Reads a block from several damaged replicas, each for the chunks that are intact in it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::StorageId;
+use types::checksum::CHUNK;
+
+use crate::ReadError;
+
+/// The replicas of one block that have failed only because of damaged chunks, with the offsets of those chunks.
+#[derive(Debug, Clone, Default)]
+pub struct DamagedChunks(BTreeMap<StorageId, BTreeSet<u64>>);
+
+impl DamagedChunks {
+    /// Records a failed read. A replica that has failed for another reason than a damaged chunk is not offered any more.
+    pub fn record(&mut self, replica: StorageId, error: Option<&ReadError>) {
+        match error {
+            Some(ReadError::Corrupt(mismatch)) => {
+                self.0.entry(replica).or_default().insert(mismatch.chunk * CHUNK as u64);
+            }
+            Some(_) | None => drop(self.0.remove(&replica)),
+        }
+    }
+
+    /// Returns the replica whose next known damage is furthest from `offset`, and the offset of that damage. Every read up to there either
+    /// succeeds or narrows the choice, so a reader that follows this function terminates.
+    pub fn longest_intact(&self, offset: u64) -> Option<(StorageId, u64)> {
+        let chunk = offset - offset % CHUNK as u64;
+        let next_damage = |chunks: &BTreeSet<u64>| chunks.range(chunk..).next().copied().unwrap_or(u64::MAX);
+        let ends = self.0.iter().map(|(replica, chunks)| (*replica, next_damage(chunks)));
+        ends.filter(|(_, end)| *end > chunk).max_by_key(|(_, end)| *end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use types::checksum::{append_words, verify};
+    use types::{BlockId, InodeId};
+
+    use super::*;
+
+    const CHUNKS: u64 = 12;
+
+    fn damage_at(chunk: u64) -> ReadError {
+        let block = BlockId::new(InodeId::new(7), 0);
+        let mut words = Vec::new();
+        append_words(block, chunk, &[0; CHUNK], &mut words);
+        ReadError::Corrupt(verify(block, chunk, &[1; CHUNK], &words).expect_err("the bytes differ"))
+    }
+
+    proptest! {
+        /// A failed read returns no bytes, as when the whole range is one piece.
+        #[test]
+        fn block_is_read_up_to_the_first_chunk_that_all_replicas_lack(
+            replicas in prop::collection::vec(prop::collection::btree_set(0..CHUNKS, 1..6), 1..4),
+        ) {
+            let mut known = DamagedChunks::default();
+            for (id, damaged) in (0..).zip(&replicas) {
+                known.record(StorageId::from_bytes([id; 16]), damaged.first().copied().map(damage_at).as_ref());
+            }
+            let mut next = 0;
+            while let Some((replica, end)) = known.longest_intact(next * CHUNK as u64).filter(|_| next < CHUNKS) {
+                let end = CHUNKS.min(end / CHUNK as u64);
+                match replicas[usize::from(replica.as_bytes()[0])].range(next..end).next() {
+                    Some(chunk) => known.record(replica, Some(&damage_at(*chunk))),
+                    None => next = end,
+                }
+            }
+            let lost = (0..CHUNKS).find(|chunk| replicas.iter().all(|damaged| damaged.contains(chunk)));
+            prop_assert_eq!(next, lost.unwrap_or(CHUNKS));
+        }
+    }
+}

@@ -1,0 +1,164 @@
+use types::{InodeId, Timestamp};
+
+use super::*;
+
+const LOCATION: BlockLocation = BlockLocation { node: NodeId::new(1), storage: StorageId::from_bytes([7; 16]) };
+
+fn block(inode: u64) -> BlockId {
+    BlockId::new(InodeId::new(inode), 0)
+}
+
+const BUDGET: CopyBudget = CopyBudget { copies: 9, bytes: ByteSize::new(100), timeout: Duration::from_secs(3600) };
+const NOTHING_WAITS: CopyBudget = CopyBudget { timeout: Duration::ZERO, ..BUDGET };
+
+/// A copy of so many bytes onto the node of `LOCATION`.
+fn copy(orders: &DatanodeOrders, inode: u64, length: u64, live: usize, sources: &[u64]) {
+    let location = |node: &u64| v1::Location { node: *node, ..Default::default() };
+    let sources: Vec<_> = sources.iter().map(location).collect();
+    let lively = sources.len();
+    let task = v1::CopyReplica { block: Some(block(inode).into()), length, sources, ..Default::default() };
+    orders.copy(block(inode), LOCATION, Urgency { tidying: false, live, racks: 1 }, lively, task);
+}
+
+fn begun(orders: &DatanodeOrders) -> Vec<(u64, u64)> {
+    let tasks = orders.hand_out(NodeId::new(1), BUDGET);
+    let source = |task: &v1::Task| match &task.kind {
+        Some(v1::task::Kind::Copy(copy)) => copy.sources[0].node,
+        other => panic!("{other:?}"),
+    };
+    copied_blocks(&tasks).into_iter().zip(tasks.iter().map(source)).collect()
+}
+
+#[test]
+fn copies_are_spread_over_their_sources_and_keep_within_the_bytes() {
+    let orders = DatanodeOrders::default();
+    for inode in 1..=4 {
+        copy(&orders, inode, 30, 2, &[7, 8]);
+    }
+    assert_eq!(begun(&orders), [(1, 7), (2, 8), (3, 7)], "the fourth would be more than 100 bytes");
+    orders.copied(block(2));
+    assert_eq!(begun(&orders), [(4, 8)]);
+    assert_eq!(begun(&orders), []);
+}
+
+#[test]
+fn a_busy_source_is_waited_for_unless_it_has_the_last_copy() {
+    let orders = DatanodeOrders::default();
+    copy(&orders, 1, 90, 2, &[7]);
+    assert_eq!(begun(&orders), [(1, 7)]);
+    let other = BlockLocation { node: NodeId::new(2), storage: StorageId::from_bytes([8; 16]) };
+    for (inode, live) in [(2, 2), (3, 1)] {
+        let sources = vec![v1::Location { node: 7, ..Default::default() }];
+        let task = v1::CopyReplica { block: Some(block(inode).into()), length: 20, sources, ..Default::default() };
+        orders.copy(block(inode), other, Urgency { tidying: false, live, racks: 1 }, 1, task);
+    }
+    assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(2), BUDGET)), [3]);
+    orders.copied(block(1));
+    assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(2), BUDGET)), [2]);
+}
+
+#[test]
+fn a_copy_larger_than_the_budget_goes_alone() {
+    let orders = DatanodeOrders::default();
+    copy(&orders, 1, 500, 1, &[7]);
+    copy(&orders, 2, 1, 2, &[8]);
+    assert_eq!(begun(&orders), [(1, 7)]);
+    orders.copied(block(1));
+    assert_eq!(begun(&orders), [(2, 8)]);
+}
+
+#[test]
+fn a_copy_is_repeated_until_it_has_a_result() {
+    let orders = DatanodeOrders::default();
+    copy(&orders, 1, 90, 1, &[7]);
+    copy(&orders, 2, 90, 2, &[7]);
+    assert_eq!(begun(&orders), [(1, 7)]);
+    let age = || {
+        let mut tasks = orders.tasks();
+        let copy = tasks.copies.get_mut(&block(1)).expect("it runs");
+        copy.started = copy.started.map(|(started, source)| (started - COPY_RETRY, source));
+        copy.repeated = copy.repeated.map(|repeated| repeated - COPY_RETRY);
+    };
+    for _ in 0..2 {
+        assert_eq!(begun(&orders), []);
+        age();
+        assert_eq!(orders.hand_out(NodeId::new(2), BUDGET), []);
+        assert_eq!(begun(&orders), [(1, 7)], "the other one still waits for the budget");
+    }
+    age();
+    orders.copied(block(1));
+    assert_eq!(begun(&orders), [(2, 7)]);
+}
+
+fn copied_blocks(tasks: &[v1::Task]) -> Vec<u64> {
+    let inode = |task: &v1::Task| match &task.kind {
+        Some(v1::task::Kind::Copy(copy)) => copy.block.expect("set").inode,
+        other => panic!("{other:?}"),
+    };
+    tasks.iter().map(inode).collect()
+}
+
+#[test]
+fn a_node_copies_the_most_urgent_first_and_few_at_a_time() {
+    let orders = DatanodeOrders::default();
+    for (inode, live) in [(1, 2), (2, 1), (3, 1)] {
+        copy(&orders, inode, 1, live, &[7]);
+    }
+    let two = CopyBudget { copies: 2, ..BUDGET };
+    assert!(orders.hand_out(NodeId::new(2), two).is_empty());
+    assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(1), two)), [2, 3]);
+    assert!(orders.hand_out(NodeId::new(1), two).is_empty());
+    orders.copied(block(2));
+    assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(1), two)), [1]);
+    assert!(orders.hand_out(NodeId::new(1), CopyBudget { timeout: Duration::ZERO, ..two }).is_empty());
+    assert_eq!(orders.copies(), 0, "copies that take too long are forgotten");
+}
+
+#[test]
+fn a_deletion_is_handed_out_once() {
+    let orders = DatanodeOrders::default();
+    let due = |inode| DeletedReplica { due: Timestamp::EPOCH, block: block(inode), generation: GenStamp::FIRST };
+    orders.offer_deletions(LOCATION, &[due(1), due(2)], 1);
+    assert_eq!(orders.hand_out(NodeId::new(1), NOTHING_WAITS).len(), 1);
+    orders.offer_deletions(LOCATION, &[due(1), due(2)], 9);
+    assert_eq!(orders.hand_out(NodeId::new(1), NOTHING_WAITS).len(), 1);
+    assert_eq!(orders.deletion_room(LOCATION.storage, 5), 3);
+    orders.deleted(LOCATION.storage, &[due(1), due(2)]);
+    assert_eq!(orders.deletion_room(LOCATION.storage, 5), 5);
+}
+
+#[test]
+fn a_node_is_told_to_scrub_until_it_has_begun_that_pass() {
+    let orders = DatanodeOrders::default();
+    let hand_out = |node| orders.hand_out(NodeId::new(node), NOTHING_WAITS);
+    let order = |pass, cancel| vec![v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass, cancel })) }];
+    let scrub = |pass| order(pass, false);
+    orders.scrub(&[NodeId::new(1), NodeId::new(2)], 7);
+    assert_eq!((hand_out(1), hand_out(1), hand_out(3)), (scrub(7), vec![], vec![]));
+    orders.scrub(&[NodeId::new(1)], 8);
+    orders.scrub_began(NodeId::new(1), 7);
+    assert_eq!(hand_out(1), scrub(8), "another one was asked for meanwhile");
+    orders.scrub_began(NodeId::new(2), 7);
+    orders.cancel_scrubs([(NodeId::new(3), 7)]);
+    assert_eq!((hand_out(3), hand_out(3)), (order(7, true), vec![]));
+    assert_eq!(hand_out(2), vec![]);
+}
+
+#[test]
+fn a_step_of_a_recovery_is_handed_out_until_it_has_a_result() {
+    let orders = DatanodeOrders::default();
+    let hand_out = || orders.hand_out(NodeId::new(1), NOTHING_WAITS);
+    let offer = |generation| v1::task::Kind::Offer(v1::OfferReplica { generation, ..Default::default() });
+    orders.order(block(1), LOCATION, offer(2));
+    assert_eq!(hand_out(), [v1::Task { kind: Some(offer(2)) }]);
+    assert!(hand_out().is_empty(), "not at once again");
+    orders.order(block(1), LOCATION, offer(3));
+    assert_eq!(hand_out(), [v1::Task { kind: Some(offer(3)) }], "a later one takes its place");
+    orders.order(block(1), LOCATION, offer(4));
+    orders.order(block(2), LOCATION, offer(5));
+    orders.ordered(block(1), LOCATION.storage);
+    assert_eq!(hand_out(), [v1::Task { kind: Some(offer(5)) }]);
+    orders.order(block(2), LOCATION, offer(6));
+    orders.withdraw(block(2));
+    assert!(hand_out().is_empty());
+}

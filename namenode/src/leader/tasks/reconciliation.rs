@@ -1,0 +1,161 @@
+//! Reconciles a restored state with the disks, which have everything that background work did after the backup.
+//!
+//! 1. The descriptions of stripes on each volume are listed, and the stripes that the state lacks are adopted.
+//! 2. The disks are compared with the state, which adds the replicas that exist and removes those that do not.
+//! 3. The volumes are recorded as reconciled, so a new leader continues with the others.
+//!
+//! Until all live volumes have passed these steps, nothing is deleted and no stripe is changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use namespace::command::{AdoptStripe, Command, ReconcileVolumes};
+use namespace::repair::Facts;
+use namespace::row::BlockLocation;
+use namespace::view::{View, ViewError};
+use namespace::{margin, query, restore};
+use proto::v1;
+use tracing::{debug, info, warn};
+use types::{BlockId, InodeId, StorageId};
+
+use super::{Next, Task};
+use crate::leader::context::Context;
+use crate::leader::events::Events;
+use crate::wire::DescriptionPage;
+
+/// Precedes every parity block.
+const START: BlockId = BlockId::new(InodeId::ROOT, 0);
+/// Removals that are read at a time.
+const PAGE: usize = 10_000;
+
+#[derive(Default)]
+pub(super) struct Reconciliation {
+    is_loaded: bool,
+    /// One volume of a datanode at a time, because the pages travel in its heartbeats.
+    listings: BTreeMap<StorageId, Listing>,
+    listed: BTreeSet<StorageId>,
+    /// Set once a comparison of all disks was requested after the last listing.
+    is_comparing: bool,
+}
+
+struct Listing {
+    location: BlockLocation,
+    after: BlockId,
+    /// The stripes whose parity on this volume is scheduled for deletion. The state has retired them, and must not adopt them again.
+    retired: BTreeSet<InodeId>,
+}
+
+impl Task for Reconciliation {
+    fn runs_while_held(&self) -> bool {
+        true
+    }
+
+    fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
+        if !self.is_loaded && ctx.level >= margin::SINCE {
+            load(ctx)?;
+            self.is_loaded = true;
+        }
+        if !ctx.status.restore.is_restored() {
+            return Ok(Next::Wait);
+        }
+        let facts = ctx.datanodes.health_facts();
+        let pending = pending_volumes(ctx, &facts);
+        ctx.status.restore.set_pending(pending.len());
+        for (storage, page) in std::mem::take(&mut events.descriptions) {
+            self.continue_listing(ctx, storage, page);
+        }
+        for (storage, listing) in self.listings.extract_if(.., |storage, _| !pending.contains_key(storage)) {
+            ctx.status.orders.ordered(listing.after, storage);
+        }
+        for location in pending.values().filter(|location| !self.listed.contains(&location.storage)) {
+            self.is_comparing = false;
+            if self.listings.values().all(|listing| listing.location.node != location.node) {
+                let retired = scheduled_inodes(&ctx.store.state().snapshot(), location.storage)?;
+                let listing = Listing { location: *location, after: START, retired };
+                listing.order(ctx);
+                self.listings.insert(location.storage, listing);
+            }
+        }
+        if !pending.is_empty() && self.listings.is_empty() {
+            self.compare(ctx, pending.into_keys().collect())?;
+        }
+        Ok(Next::Wait)
+    }
+}
+
+impl Reconciliation {
+    /// Adopts the stripes of a page, and orders the next one. A page whose stripes were not all decided is requested again.
+    fn continue_listing(&mut self, ctx: &Context, storage: StorageId, page: Result<DescriptionPage, String>) {
+        let Some(listing) = self.listings.get_mut(&storage) else { return };
+        ctx.status.orders.ordered(listing.after, storage);
+        let DescriptionPage { mut descriptions, until } = page.unwrap_or_else(|error| {
+            warn!(%storage, error, "cannot list the stripes of a volume; the other volumes with their parity describe them too");
+            DescriptionPage { descriptions: Vec::new(), until: None }
+        });
+        descriptions.retain(|description| !listing.retired.contains(&description.id.parity_block(0).inode()));
+        let ids: Vec<_> = descriptions.iter().map(|description| description.id).collect();
+        let outcomes =
+            ctx.propose(descriptions.into_iter().map(|description| AdoptStripe { description }.into()).collect());
+        for (id, refusal) in ids.iter().zip(&outcomes).filter_map(|(id, outcome)| Some((id, outcome.as_ref().err()?))) {
+            debug!(%id, %refusal, "stripe not adopted");
+        }
+        if outcomes.len() == ids.len() {
+            let Some(until) = until.filter(|until| *until > listing.after) else {
+                self.listings.remove(&storage);
+                self.listed.insert(storage);
+                return;
+            };
+            listing.after = until;
+        }
+        listing.order(ctx);
+    }
+
+    fn compare(&mut self, ctx: &Context, volumes: BTreeSet<StorageId>) -> Result<(), ViewError> {
+        if !std::mem::replace(&mut self.is_comparing, true) {
+            ctx.status.inventories.all_due();
+        } else if ctx.status.inventories.are_compared(&volumes) && !ctx.status.orders.is_checking(&volumes) {
+            info!(volumes = volumes.len(), "volumes are reconciled with the restored state");
+            ctx.propose(vec![Command::from(ReconcileVolumes { volumes: volumes.into_iter().collect() })]);
+            self.is_comparing = false;
+            load(ctx)?;
+        }
+        Ok(())
+    }
+}
+
+impl Listing {
+    fn order(&self, ctx: &Context) {
+        let task =
+            v1::ListDescriptions { storage: self.location.storage.as_bytes().to_vec(), after: Some(self.after.into()) };
+        ctx.status.orders.order(self.after, self.location, v1::task::Kind::ListDescriptions(task));
+    }
+}
+
+fn load(ctx: &Context) -> Result<(), ViewError> {
+    ctx.status.restore.set_reconciled(restore::reconciled_volumes(&ctx.store.state().snapshot())?);
+    Ok(())
+}
+
+/// Returns the unreconciled volumes that are running or may be about to. Dead and hung ones are reconciled when they return.
+fn pending_volumes(ctx: &Context, facts: &Facts) -> BTreeMap<StorageId, BlockLocation> {
+    let is_pending = |location: &BlockLocation| {
+        ctx.status.restore.is_unreconciled(location.storage)
+            && facts.live(location).is_some()
+            && !facts.hung_volumes.contains(&location.storage)
+    };
+    let locations = facts.members.values().map(|member| member.candidate.location);
+    locations.filter(is_pending).map(|location| (location.storage, location)).collect()
+}
+
+/// Returns the inodes of the blocks that a volume is to delete.
+fn scheduled_inodes(state: &impl View, storage: StorageId) -> Result<BTreeSet<InodeId>, ViewError> {
+    let mut inodes = BTreeSet::new();
+    let mut last = None;
+    loop {
+        let page = query::removals(state, storage, last.as_ref(), PAGE)?;
+        inodes.extend(page.iter().map(|removal| removal.block.inode()));
+        last = page.last().copied();
+        if page.len() < PAGE {
+            return Ok(inodes);
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! The leader's knowledge of the volumes, from which all plans are made.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::storage_class::Medium;
+use types::{ByteSize, NodeId, StorageId, Timestamp};
+
+use crate::model::class::{ClassTable, StorageGoal};
+use crate::model::margin::Margin;
+use crate::model::{BlockLocation, BlockRow, Service, SpreadRule};
+use crate::planning::placement::Candidate;
+
+/// What is known of a storage right now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Member {
+    pub candidate: Candidate,
+    pub liveness: Liveness,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Liveness {
+    Alive,
+    /// Held down, because it comes and goes: a target only if there is no other.
+    Held,
+    /// Silent for a while: still counted, used last as a source and never as a target.
+    Suspect,
+    Dead,
+}
+
+/// What a node is counted on for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Availability {
+    InService,
+    /// It is to leave, or may.
+    Draining,
+    /// It may be silent for now.
+    Maintenance,
+}
+
+impl Service {
+    pub fn standing(self, now: Timestamp) -> Availability {
+        match self {
+            Self::Decommissioning | Self::Decommissioned => Availability::Draining,
+            Self::Maintenance { until } if now < until => Availability::Maintenance,
+            Self::InService | Self::Maintenance { .. } => Availability::InService,
+        }
+    }
+}
+
+/// The reason for which background work writes a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Protection,
+    /// The work ends by freeing space, so it may use the reserves of the volumes.
+    FreeingSpace,
+}
+
+/// Every storage that is known; one that is missing counts as dead.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Facts {
+    pub members: BTreeMap<StorageId, Member>,
+    /// Of nodes that are not in service.
+    pub standings: BTreeMap<NodeId, Availability>,
+    pub draining_volumes: BTreeSet<StorageId>,
+    /// Volumes whose datanode responds, and whose disk does not.
+    pub hung_volumes: BTreeSet<StorageId>,
+    /// The space of each volume that only [`Purpose::FreeingSpace`] may use. It is not part of the free space.
+    pub reserves: BTreeMap<StorageId, u64>,
+    /// The file system of each volume, where that is known.
+    pub disks: BTreeMap<StorageId, u64>,
+    /// Of blocks that say nothing else.
+    pub policy: SpreadRule,
+    pub classes: ClassTable,
+    /// The time from which the ages of blocks are counted.
+    pub now: Timestamp,
+}
+
+impl Facts {
+    /// Returns the volumes on the file system of a volume, including that one.
+    pub fn volumes_on_disk_of(&self, storage: StorageId) -> impl Iterator<Item = StorageId> {
+        let disk = self.disks.get(&storage);
+        let others = self.disks.iter().filter(move |(other, of)| **other != storage && Some(*of) == disk);
+        others.map(|(other, _)| *other).chain([storage])
+    }
+
+    /// Returns the replicas that can be copied, best first.
+    pub fn sources<'a>(&self, replicas: impl IntoIterator<Item = &'a BlockLocation>) -> Vec<BlockLocation> {
+        let mut live: Vec<&Member> = replicas.into_iter().filter_map(|location| self.live(location)).collect();
+        live.sort_by_key(|member| (member.liveness, member.candidate.writers, member.candidate.location.storage));
+        live.iter().map(|member| member.candidate.location).collect()
+    }
+
+    /// Returns the storage that its class requests for a block.
+    pub fn goal(&self, row: &BlockRow) -> StorageGoal {
+        let goal = self.classes.goal(row, self.now);
+        let racks = if goal.stage.code.is_some() { self.rule(row).racks(row.wanted.into()) } else { 0 };
+        StorageGoal { extra_racks: racks.saturating_sub(2) as u8, ..goal }
+    }
+
+    /// Returns the margin that the files and the class of a block request.
+    pub fn wanted_margin(&self, row: &BlockRow) -> Margin {
+        Margin::wanted(row, &self.classes.goal(row, self.now), self.rule(row))
+    }
+
+    /// Returns the number of good replicas that a block should have. One that has left its stripe has enough to match its code.
+    pub fn copies(&self, row: &BlockRow) -> usize {
+        match row.was_coded {
+            Some(_) if row.stripe.is_none() => row.copies().max(self.wanted_margin(row).hosts as usize + 1),
+            _ => row.copies(),
+        }
+    }
+
+    /// Returns the bytes that work with a purpose may write to a volume.
+    pub fn room(&self, volume: &Candidate, purpose: Purpose) -> ByteSize {
+        let reserve = self.reserves.get(&volume.location.storage).filter(|_| purpose == Purpose::FreeingSpace);
+        ByteSize::new(volume.free.get().saturating_add(reserve.copied().unwrap_or(0)))
+    }
+
+    /// Returns the good replicas of a block that can be copied, best first, and then the damaged ones, which have intact chunks.
+    pub fn all_sources(&self, row: &BlockRow) -> Vec<BlockLocation> {
+        [self.sources(&row.replicas), self.sources(&row.bad)].concat()
+    }
+
+    /// Returns the replicas that are not on a medium, if one is requested.
+    pub fn misplaced<'a>(
+        &'a self,
+        row: &'a BlockRow,
+        medium: Option<Medium>,
+    ) -> impl Iterator<Item = &'a BlockLocation> {
+        let is_elsewhere = move |location: &&BlockLocation| {
+            self.members.get(&location.storage).is_some_and(|member| !member.candidate.has_medium(medium))
+        };
+        row.replicas.iter().filter(is_elsewhere)
+    }
+
+    /// The storage of a replica, if it answers.
+    pub fn live(&self, location: &BlockLocation) -> Option<&Member> {
+        self.members.get(&location.storage).filter(|member| member.liveness != Liveness::Dead)
+    }
+
+    /// The storage of a replica that counts: on a live volume that stays, or on a datanode in maintenance.
+    pub(super) fn counted(&self, location: &BlockLocation) -> Option<&Member> {
+        let counts = |member: &&Member| match self.availability(*location) {
+            Availability::InService => member.liveness != Liveness::Dead,
+            Availability::Draining => false,
+            Availability::Maintenance => true,
+        };
+        self.members.get(&location.storage).filter(counts)
+    }
+
+    /// How the replicas of a block are to be spread.
+    pub fn rule(&self, row: &BlockRow) -> SpreadRule {
+        row.spread.unwrap_or(self.policy)
+    }
+
+    /// Returns what a volume is counted on for.
+    pub fn availability(&self, location: BlockLocation) -> Availability {
+        if self.draining_volumes.contains(&location.storage) {
+            Availability::Draining
+        } else {
+            self.standing(location.node)
+        }
+    }
+
+    /// Returns whether a volume could take a copy of a block if it were healthy and had room.
+    pub(super) fn admits(&self, volume: &Candidate, row: &BlockRow) -> bool {
+        let occupies_host = |replica: &BlockLocation| {
+            !self.draining_volumes.contains(&replica.storage)
+                && self.live(replica).is_some_and(|member| member.candidate.host == volume.host)
+        };
+        self.availability(volume.location) == Availability::InService
+            && !row.is_listed_on(volume.location.storage)
+            && !row.replicas.iter().any(occupies_host)
+    }
+
+    pub fn standing(&self, node: NodeId) -> Availability {
+        self.standings.get(&node).copied().unwrap_or(Availability::InService)
+    }
+}
