@@ -462,7 +462,12 @@ impl Cluster {
 
     /// A client of this cluster, as the configuration for clients says.
     pub async fn client(&self) -> Result<Client> {
-        Ok(Client::connect(self.client_config()?).await?)
+        let config = self.client_config()?;
+        if !self.options.init.contains(&"--keys") {
+            return Ok(Client::connect(config).await?);
+        }
+        let settings = client_config::load(None, Some(self.root().join("client.toml")))?;
+        Ok(Client::connect_with(config, &settings.credentials.context("the file has keys")?).await?)
     }
 
     /// Of a client of this cluster, to be changed.

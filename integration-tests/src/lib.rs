@@ -43,5 +43,5 @@ pub use skip::skipped;
 pub use strace::{Tampering, no_strace_here};
 pub use test_ports::ReservedPort;
 pub use tree::{Snapshot, Tree, snapshot};
-pub use wait::{DEADLINE, until, until_some};
+pub use wait::{DEADLINE, until, until_ok, until_some};
 pub use wire::{Direction, Wire};

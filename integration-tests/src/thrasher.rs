@@ -1,4 +1,4 @@
-//! The parts of the thrashers: the record of acknowledged data, the plan of faults, and the setup of erasure coding.
+//! The parts of the thrashers: the record of acknowledged data, the plan of faults, the setup of erasure coding, and the check of space.
 //!
 //! Invariants, cited by tests:
 //! 1. Whatever may be at a path is in the ledger before the operation that brings it is sent, and stays in it until the
@@ -15,6 +15,7 @@ mod damage;
 mod dice;
 mod ledger;
 mod plan;
+mod space;
 mod work;
 
 pub use coding::{ListedStripe, Stripes, fast_coding, name_on_disk, parity_names, set_default_stage, stripes_in};
@@ -23,4 +24,5 @@ pub use damage::{Damage, Replica, Replicas};
 pub use dice::SeededRng;
 pub use ledger::{Clock, Ledger, Mismatch, State, Ticket};
 pub use plan::{DATANODES, Step, plan};
+pub use space::check_space;
 pub use work::{Task, choose};

@@ -29,3 +29,10 @@ pub async fn until_some<T>(what: &str, mut condition: impl AsyncFnMut() -> Resul
         tokio::time::sleep((start.elapsed() / 8).clamp(MIN_PAUSE, MAX_PAUSE)).await;
     }
 }
+
+/// Repeats a check until it passes, and returns its last error at the deadline.
+pub async fn until_ok<T>(what: &str, mut check: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    let mut last = None;
+    let passed = until_some(what, async || Ok(check().await.map_err(|error| last = Some(error)).ok())).await;
+    passed.map_err(|timeout| last.unwrap_or(timeout).context(what.to_owned()))
+}

@@ -19,10 +19,11 @@ pub struct ListedStripe {
     pub members: BTreeMap<String, BTreeSet<u64>>,
 }
 
-/// Adds the settings with which stripes are created, rebuilt and retired within seconds.
+/// Adds the settings with which stripes are created, rebuilt and retired, and blocks are compacted, within seconds.
 pub fn fast_coding(options: Options) -> Options {
     options
         .with("ASHLAR_NAMENODE__CODING_INTERVAL", "1s")
+        .with("ASHLAR_NAMENODE__COMPACTION_INTERVAL", "3s")
         .with("ASHLAR_NAMENODE__REBUILD_DELAY", "6s")
         .with("ASHLAR_NAMENODE__STRIPE_DEAD_AGE", "15s")
 }

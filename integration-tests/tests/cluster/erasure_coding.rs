@@ -16,7 +16,7 @@ pub(crate) fn options(datanodes: usize) -> Options {
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
 }
 
-fn path(file: u64) -> Path {
+pub(crate) fn path(file: u64) -> Path {
     Path::parse(format!("/f{file}").as_bytes()).expect("a plain path")
 }
 
@@ -98,6 +98,15 @@ pub(crate) async fn until_coded(cluster: &Cluster, files: &Files) -> Result<()> 
             && metrics.get("coding_waiting_bytes{reason=\"queued\"}") == 0
     };
     until_metrics(cluster, "the files are coded", is_coded).await
+}
+
+/// Writes files of one block, codes them, and waits until the datanodes have deleted the other replicas.
+pub(crate) async fn write_coded(cluster: &Cluster, count: u64, stage: &str) -> Result<Files> {
+    let files = Files::write(cluster, count, BLOCK).await?;
+    define(cluster, stage)?;
+    until_coded(cluster, &files).await?;
+    cluster.ashlar(&["admin", "reclaim", "--yes"])?;
+    Ok(files)
 }
 
 fn replica_count(cluster: &Cluster, datanodes: usize) -> Result<usize> {

@@ -116,10 +116,11 @@ async fn the_space_of_what_was_removed_just_now_is_counted() -> Result<()> {
     cluster.ashlar(&["admin", "status"])?;
     cluster.ashlar(&["fs", "trash", "empty", "--yes"])?;
     let freed = cluster.ashlar(&["admin", "reclaim", "--yes"])?;
-    ensure!(freed == "3.00MiB are free again\n", "{freed}");
+    // The replica includes its header and its checksums.
+    ensure!(freed == "3.01MiB are free again\n", "{freed}");
     cluster.ashlar(&["fs", "put", local, "/trashed"])?;
     cluster.ashlar(&["fs", "rm", "/trashed"])?;
     let freed = cluster.ashlar(&["admin", "reclaim", "--yes"])?;
-    ensure!(freed == "3.00MiB are free again\n", "{freed}");
+    ensure!(freed == "3.01MiB are free again\n", "{freed}");
     cluster.finish(&[]).await
 }

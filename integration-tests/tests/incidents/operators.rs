@@ -65,6 +65,8 @@ async fn restored(cluster: &mut Cluster) -> Result<()> {
     for command in diagnosis(cluster, "safe-mode").await?.by_the_book("Safe mode", &[])? {
         cluster.shell(&command)?;
     }
+    let is_compared = async || Ok(diagnosis(cluster, "restored").await?.what.contains("from a backup of"));
+    until("the volumes are compared with the restored state", is_compared).await?;
     follow(cluster, &diagnosis(cluster, "restored").await?, "Restored", &[]).await
 }
 

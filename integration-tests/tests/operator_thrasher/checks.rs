@@ -4,20 +4,13 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::http::get;
-use integration_tests::thrasher::{parity_names, stripes_in};
-use integration_tests::until_some;
+use integration_tests::thrasher::{check_space, parity_names, stripes_in};
+pub(crate) use integration_tests::until_ok as settled;
 use serde_json::Value;
 
 use crate::world::World;
 
-/// Repeats a check until it passes. A cluster may need some seconds to notice a change, but not the whole deadline.
-pub(crate) async fn settled<T>(what: &str, mut check: impl AsyncFnMut() -> Result<T>) -> Result<T> {
-    let mut last = None;
-    let passed = until_some(what, async || Ok(check().await.map_err(|error| last = Some(error)).ok())).await;
-    passed.map_err(|timeout| last.unwrap_or(timeout).context(what.to_owned()))
-}
-
-fn items(array: &Value) -> &[Value] {
+pub(crate) fn items(array: &Value) -> &[Value] {
     array.as_array().map_or(&[], Vec::as_slice)
 }
 
@@ -105,6 +98,17 @@ pub(crate) async fn first_finding(world: &World, cause: &str, culprit: &str) -> 
     .await
 }
 
+/// Check 3: some finding has this cause and names the culprit.
+pub(crate) async fn any_finding(world: &World, cause: &str, culprit: &str) -> Result<()> {
+    settled(&format!("check 3: a finding is {cause}, of {culprit}"), async || {
+        let findings = world.admin(&["doctor"])?;
+        let names_it = |finding: &Value| finding["cause"] == cause && finding["what"].to_string().contains(culprit);
+        ensure!(items(&findings).iter().any(names_it), "{findings}");
+        Ok(())
+    })
+    .await
+}
+
 /// Check 3: the printed commands end a finding.
 pub(crate) async fn cure(world: &World, cause: &str, commands: &[String]) -> Result<()> {
     for command in commands {
@@ -135,5 +139,9 @@ pub(crate) async fn recovered(world: &World) -> Result<()> {
     world.cluster.until_healthy().await.context("check 3: the remedy ends the finding")?;
     jobs_end_or_explain(world, &[]).await?;
     settled("check 5: acknowledged data is stored", async || world.try_read_all()).await?;
+    settled("check 9: space is bounded, and reported as it is", async || {
+        check_space(&world.cluster, world.replication)
+    })
+    .await?;
     statements_hold(world).await
 }

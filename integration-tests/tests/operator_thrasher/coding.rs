@@ -56,6 +56,21 @@ async fn put_coded(world: &mut World) -> Result<(String, &'static str, String)> 
     Ok((path, host, block))
 }
 
+/// The default class loses its code and gets it back, so all stripes are replaced.
+pub(crate) async fn recode(world: &mut World) -> Result<()> {
+    if !world.is_coded {
+        return Ok(());
+    }
+    world.cluster.ashlar(&["admin", "class", "set", "THRASHED", "any"])?;
+    settled("all stripes are retired", async || {
+        let summary = &world.admin(&["status"])?["erasure_coding"];
+        ensure!(summary["parity_bytes"].as_u64().unwrap_or(0) == 0, "{summary}");
+        Ok(())
+    })
+    .await?;
+    world.request_code()
+}
+
 /// The only replica of a coded block is damaged.
 pub(crate) async fn damage_column(world: &mut World) -> Result<()> {
     if !world.is_coded {

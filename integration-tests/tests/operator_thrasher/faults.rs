@@ -7,9 +7,9 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use integration_tests::{Release, binary};
 
-use crate::checks::{cure, first_finding, statements_hold};
-use crate::coding;
+use crate::checks::{any_finding, cure, first_finding, statements_hold};
 use crate::world::World;
+use crate::{coding, margin};
 
 /// A datanode is killed, stopped in order, or frozen.
 pub(crate) async fn lose_datanode(world: &mut World) -> Result<()> {
@@ -68,6 +68,14 @@ pub(crate) async fn exhaust_inodes(world: &mut World) -> Result<()> {
 /// A file system on which all writes hang, until this is dropped.
 struct FrozenDisk(PathBuf);
 
+impl FrozenDisk {
+    fn of(world: &World, datanode: &str) -> Result<Self> {
+        let frozen = Self(world.cluster.root().join(datanode));
+        ensure!(Command::new("fsfreeze").arg("--freeze").arg(&frozen.0).status()?.success(), "fsfreeze failed");
+        Ok(frozen)
+    }
+}
+
 impl Drop for FrozenDisk {
     fn drop(&mut self) {
         let _ = Command::new("fsfreeze").arg("--unfreeze").arg(&self.0).status();
@@ -76,10 +84,62 @@ impl Drop for FrozenDisk {
 
 pub(crate) async fn freeze_disk(world: &mut World) -> Result<()> {
     let datanode = world.any_datanode();
-    let frozen = FrozenDisk(world.cluster.root().join(datanode));
-    ensure!(Command::new("fsfreeze").arg("--freeze").arg(&frozen.0).status()?.success(), "fsfreeze failed");
+    let _frozen = FrozenDisk::of(world, datanode)?;
     first_finding(world, "stuck-disk", &format!("({datanode})")).await?;
     statements_hold(world).await
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    LostDatanode,
+    FrozenDisk,
+    Maintenance,
+    LostNamenode,
+}
+
+/// Two faults overlap. `doctor` must name both, and the margin that is left must be true.
+pub(crate) async fn two_faults(world: &mut World) -> Result<()> {
+    let mut datanodes = world.shuffled_datanodes();
+    // The last fault costs no margin, so two replicas allow it as the second.
+    let kinds = [Fault::LostDatanode, Fault::FrozenDisk, Fault::Maintenance, Fault::LostNamenode];
+    let first = kinds[world.rng.roll(3) as usize];
+    let second = if world.replication > 2 { kinds[world.rng.roll(4) as usize] } else { Fault::LostNamenode };
+    let namenode = ["nn1", "nn2", "nn3"][world.rng.roll(3) as usize];
+    let mut faults: Vec<(Fault, &'static str)> = [first, second]
+        .into_iter()
+        .map(|fault| (fault, if fault == Fault::LostNamenode { namenode } else { datanodes.remove(0) }))
+        .collect();
+    // A command that is sent to a degraded cluster would be refused.
+    faults.sort_by_key(|(fault, _)| *fault != Fault::Maintenance);
+    let context = format!("with {faults:?}");
+    let mut frozen = Vec::new();
+    let mut findings = Vec::new();
+    for (fault, node) in faults.iter().copied() {
+        match fault {
+            Fault::LostDatanode => findings.push(("lost-datanode", format!("({node})"))),
+            Fault::LostNamenode => findings.push(("lost-namenode", world.cluster.address(node)?)),
+            Fault::FrozenDisk => {
+                frozen.push(FrozenDisk::of(world, node)?);
+                findings.push(("stuck-disk", format!("({node})")));
+                continue;
+            }
+            Fault::Maintenance => {
+                drop(world.cluster.ashlar(&["admin", "maintenance", node, "--for", "1h", "--yes"])?)
+            }
+        }
+        world.cluster.kill(node)?;
+        world.out.insert(node);
+    }
+    for (cause, culprit) in findings {
+        any_finding(world, cause, &culprit).await.context(context.clone())?;
+    }
+    let faulty: Vec<_> = faults.iter().map(|(_, node)| *node).filter(|node| *node != namenode).collect();
+    margin::holds(world, world.replication - 1 - faulty.len() as u64, &faulty).await.context(context)?;
+    for node in std::mem::take(&mut world.out) {
+        world.cluster.spawn(node)?;
+    }
+    let mut in_maintenance = faults.iter().filter(|(fault, _)| *fault == Fault::Maintenance);
+    in_maintenance.try_for_each(|(_, node)| world.cluster.ashlar(&["admin", "recommission", node]).map(drop))
 }
 
 pub(crate) async fn damage_replica(world: &mut World) -> Result<()> {

@@ -2,9 +2,11 @@
 //!
 //! docs/robustness/operator-thrasher.md describes the checks and the variables that control a run.
 
+mod backups;
 mod checks;
 mod coding;
 mod faults;
+mod margin;
 mod operations;
 mod world;
 mod writers;
@@ -18,6 +20,8 @@ use world::World;
 
 const SEED: u64 = 1;
 const DURATION: Duration = Duration::from_secs(60);
+/// A longer run has several rounds, each with the next seed, a new cluster, and restores at its end.
+const ROUND: Duration = Duration::from_secs(300);
 
 macro_rules! episodes {
     ($($module:ident::$name:ident,)+) => {
@@ -42,6 +46,10 @@ episodes! {
     faults::block_port,
     faults::old_program,
     faults::wrong_secrets_key,
+    faults::two_faults,
+    margin::spend_margin,
+    backups::back_up,
+    coding::recode,
     coding::damage_column,
     coding::lose_column,
     operations::maintenance,
@@ -56,6 +64,7 @@ episodes! {
     writers::safe_mode,
     writers::fill_quota,
     writers::fill_cluster,
+    writers::overwrite_file,
     writers::suspend_mount,
     writers::abandon_upload,
     writers::map_file,
@@ -69,7 +78,6 @@ fn number(variable: &str) -> Result<Option<u64>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[expect(clippy::print_stdout, reason = "the seed and the episodes are needed to repeat a failure")]
 async fn statements_stay_true_under_faults_and_operations() -> Result<()> {
     if skipped("the operator thrasher", &[no_disks_here(), no_mounts_here()]) {
         return Ok(());
@@ -78,19 +86,29 @@ async fn statements_stay_true_under_faults_and_operations() -> Result<()> {
     let duration = number("ASHLAR_THRASHER_SECONDS")?.map_or(DURATION, Duration::from_secs);
     let chosen = std::env::var("ASHLAR_THRASHER_EPISODES").ok();
     let episodes = chosen.as_ref().map_or_else(|| EPISODES.to_vec(), |names| names.split(',').collect());
+    let rounds = duration.as_secs().div_ceil(ROUND.as_secs()).max(1);
+    for round in 0..rounds {
+        play_round(seed + round, duration / rounds as u32, &episodes).await?;
+    }
+    Ok(())
+}
+
+#[expect(clippy::print_stdout, reason = "the seed and the episodes are needed to repeat a failure")]
+async fn play_round(seed: u64, duration: Duration, episodes: &[&str]) -> Result<()> {
     let mut world = World::start(seed).await?;
     println!("ASHLAR_THRASHER_SEED={seed}: {world}");
     let (start, mut deck) = (Instant::now(), Vec::new());
     while start.elapsed() < duration {
         // Each episode has its turn before one is repeated.
         if deck.is_empty() {
-            deck.clone_from(&episodes);
+            deck = episodes.to_vec();
         }
         let episode = deck.swap_remove(world.rng.roll(deck.len() as u64) as usize);
         println!("{:>5} s  {episode}", start.elapsed().as_secs());
         play(episode, &mut world).await.with_context(|| format!("seed {seed}, in {episode}"))?;
         checks::recovered(&world).await.with_context(|| format!("seed {seed}, after {episode}"))?;
     }
-    operations::restore(&mut world).await.with_context(|| format!("seed {seed}, in the restore"))?;
+    println!("{:>5} s  restore", start.elapsed().as_secs());
+    backups::restore(&mut world).await.with_context(|| format!("seed {seed}, in the restore"))?;
     world.finish().await
 }

@@ -13,7 +13,7 @@ use crate::world::{SECOND_VOLUME, World};
 
 const HARMLESS: &str = "check 6: a command without --yes keeps files readable and writes possible";
 
-async fn is_usable(world: &World) -> Result<()> {
+pub(crate) async fn is_usable(world: &World) -> Result<()> {
     settled(HARMLESS, async || world.try_write().and_then(|()| world.try_read_all())).await
 }
 
@@ -185,20 +185,4 @@ pub(crate) async fn hold_version(world: &mut World) -> Result<()> {
     objects.delete_version(object, held, None, false).await?;
     objects.delete_bucket(&bucket).await?;
     Ok(client.close().await?)
-}
-
-/// All namenodes are lost after a backup. One is restored, so no episode can follow.
-pub(crate) async fn restore(world: &mut World) -> Result<()> {
-    let (backup, config) = (world.cluster.root().join("backup"), world.cluster.config("nn1"));
-    world.cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
-    ["nn1", "nn2", "nn3"].into_iter().try_for_each(|namenode| world.cluster.kill(namenode))?;
-    fs::remove_dir_all(world.cluster.root().join("nn1"))?;
-    world.cluster.shell(&format!("ashlar restore -c {} {}", config.display(), backup.display()))?;
-    world.cluster.spawn("nn1")?;
-    let commands = first_finding(world, "safe-mode", "ashlar restore").await?;
-    settled("check 5: the data of the backup is readable in safe mode", async || world.try_read_all()).await?;
-    cure(world, "safe-mode", &commands).await?;
-    let commands = first_finding(world, "restored", "from a backup of").await?;
-    cure(world, "restored", &commands).await?;
-    is_usable(world).await
 }

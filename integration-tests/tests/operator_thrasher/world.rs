@@ -10,8 +10,12 @@ use integration_tests::thrasher::{SeededRng, fast_coding, set_default_stage};
 use integration_tests::{Cluster, Mounted, Options, Pattern, host_address};
 use serde_json::Value;
 
+use crate::backups::{self, Backup};
+
 const DATANODES: [&str; 5] = ["dn1", "dn2", "dn3", "dn4", "dn5"];
 const DISK_MIB: [u64; 4] = [40, 48, 64, 96];
+/// The rack of each datanode. With two replicas the code is 2+1, which needs three racks if there are several.
+const RACKS: [[u8; 5]; 3] = [[1; 5], [1, 2, 3, 1, 2], [1, 2, 3, 4, 5]];
 /// On the disk of dn1, below the directory of the cluster.
 pub(crate) const SECOND_VOLUME: &str = "dn1/second";
 /// Files that exist from the start, and their length.
@@ -25,6 +29,8 @@ pub(crate) struct World {
     pub(crate) rng: SeededRng,
     /// The name of each datanode, and the size of its disk in MiB.
     pub(crate) datanodes: Vec<(&'static str, u64)>,
+    pub(crate) racks: BTreeMap<&'static str, u8>,
+    has_keys: bool,
     pub(crate) replication: u64,
     /// Set if the default class requests an erasure code.
     pub(crate) is_coded: bool,
@@ -32,6 +38,7 @@ pub(crate) struct World {
     pub(crate) stored: BTreeMap<String, Vec<u8>>,
     /// Nodes that are stopped, or may stop at any time.
     pub(crate) out: BTreeSet<&'static str>,
+    pub(crate) backups: Vec<Backup>,
     names: u64,
 }
 
@@ -40,7 +47,11 @@ impl World {
         let mut rng = SeededRng::new(seed);
         let (count, replication) = (rng.between(4, 5) as usize, rng.between(2, 3));
         let datanodes: Vec<_> = DATANODES[..count].iter().map(|name| (*name, DISK_MIB[rng.roll(4) as usize])).collect();
-        let options = fast_coding(Options { datanodes: count, ..Options::default() })
+        // Any six consecutive seeds have all combinations.
+        let racks: BTreeMap<_, _> = DATANODES.into_iter().zip(RACKS[(seed % 3) as usize]).take(count).collect();
+        let has_keys = seed % 2 == 1;
+        let init = if has_keys { vec!["--keys"] } else { Vec::new() };
+        let options = fast_coding(Options { datanodes: count, init, ..Options::default() })
             .fast_repair()
             .with("ASHLAR_NAMENODE__REPLICATION", replication.to_string())
             .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
@@ -48,31 +59,47 @@ impl World {
             .with("ASHLAR_DATANODE__HEARTBEAT", "300ms")
             .with("ASHLAR_DATANODE__RESERVE", "2MiB");
         let options = options.set("s3", format!("s3.listen={}:9000", host_address(1)));
+        let options =
+            racks.iter().fold(options, |options, (name, rack)| options.set(name, format!("datanode.rack=/r{rack}")));
         let mut cluster =
             Cluster::start(datanodes.iter().fold(options, |options, (name, mib)| options.on_disk(name, *mib))).await?;
         cluster.add_volume("dn1", &cluster.root().join(SECOND_VOLUME)).await?;
         cluster.until_healthy().await?;
         cluster.ashlar(&["admin", "key", "create", "--user", "0"])?;
-        // The code survives as many losses as the replicas do.
-        let is_coded = set_default_stage(&cluster, &format!("any:2+{}", replication - 1))?;
         let mounts = [Mounted::start(&cluster, &[])?, Mounted::start(&cluster, &["-o", "durability=fsync"])?];
         let mut world = Self {
             mounts,
             cluster,
             rng,
             datanodes,
+            racks,
+            has_keys,
             replication,
-            is_coded,
+            is_coded: false,
             stored: BTreeMap::new(),
             out: BTreeSet::new(),
+            backups: Vec::new(),
             names: 0,
         };
-        for file in 0..FILES {
-            let (path, content) = (world.new_path(), Pattern(file).bytes(0, LENGTH).to_vec());
-            world.put(&path, &content)?;
-            world.stored.insert(path, content);
-        }
+        (0..FILES).try_for_each(|_| world.put_lasting())?;
+        // The oldest backup precedes all stripes.
+        backups::take(&mut world)?;
+        world.request_code()?;
         Ok(world)
+    }
+
+    /// Gives the default class a code that survives as many losses as the replicas do.
+    pub(crate) fn request_code(&mut self) -> Result<()> {
+        self.is_coded = set_default_stage(&self.cluster, &format!("any:2+{}", self.replication - 1))?;
+        Ok(())
+    }
+
+    /// Stores a file that outlasts the episode.
+    pub(crate) fn put_lasting(&mut self) -> Result<()> {
+        let (path, content) = (self.new_path(), Pattern(self.rng.next()).bytes(0, LENGTH).to_vec());
+        self.put(&path, &content)?;
+        self.stored.insert(path, content);
+        Ok(())
     }
 
     pub(crate) async fn finish(self) -> Result<()> {
@@ -164,6 +191,7 @@ impl World {
 
 impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "replication {}, disks in MiB {:?}", self.replication, self.datanodes)
+        let Self { replication, datanodes, racks, has_keys, .. } = self;
+        write!(f, "replication {replication}, disks in MiB {datanodes:?}, racks {:?}, keys {has_keys}", racks.values())
     }
 }

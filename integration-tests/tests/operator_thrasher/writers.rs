@@ -1,5 +1,6 @@
 //! Episodes in which programs write while the cluster refuses or loses writes.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::process::{Command, Stdio};
@@ -7,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use integration_tests::{Pattern, SyncedFile, manual};
 
-use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
+use crate::checks::{cure, first_finding, items, jobs_end_or_explain, recovered, settled, statements_hold};
 use crate::coding;
 use crate::world::World;
 
@@ -96,6 +97,43 @@ pub(crate) async fn fill_cluster(world: &mut World) -> Result<()> {
     statements_hold(world).await?;
     world.remove(&directory)?;
     coding::resume(world)
+}
+
+/// A file is overwritten, trimmed and truncated at random, with several times its length. Check 9 then bounds its space.
+pub(crate) async fn overwrite_file(world: &mut World) -> Result<()> {
+    const LENGTH: u64 = 4 * MIB;
+    let (path, client) = (world.new_path(), world.cluster.client().await?);
+    let (file, options) = (client::Path::parse(path.as_bytes())?, client::ContentOptions::default());
+    let mut content = Pattern(world.rng.next()).bytes(0, LENGTH as usize).to_vec();
+    world.put(&path, &content)?;
+    for _ in 0..30 {
+        let offset = world.rng.roll(LENGTH);
+        let length = world.rng.between(1, MIB).min(LENGTH - offset);
+        let range = &mut content[offset as usize..(offset + length) as usize];
+        if world.rng.roll(4) == 0 {
+            range.fill(0);
+            client.punch(&file, offset, length, options).await?;
+        } else {
+            let data = Pattern(world.rng.next()).bytes(0, range.len());
+            range.copy_from_slice(&data);
+            client.write_at(&file, offset, data, options).await?;
+        }
+    }
+    content.truncate(world.rng.between(MIB, LENGTH) as usize);
+    client.truncate(&file, content.len() as u64, options).await?;
+    client.close().await?;
+    world.stored.insert(path.clone(), content);
+    settled("check 9: less than half of the space of a file is overwritten", async || {
+        let lines = world.admin(&["fsck", "--blocks", &path])?;
+        let blocks = items(&lines).iter().map(|line| &line["block"]);
+        let lengths: BTreeMap<_, _> =
+            blocks.filter_map(|block| Some((block["block"].as_str()?, block["length"].as_u64()?))).collect();
+        ensure!(lengths.values().sum::<u64>() <= 2 * world.stored[&path].len() as u64, "{lines}");
+        Ok(())
+    })
+    .await?;
+    recovered(world).await?;
+    world.remove(&path)
 }
 
 /// A mount sleeps through the recall of its delegation.

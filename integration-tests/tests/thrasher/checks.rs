@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions};
-use integration_tests::thrasher::{DATANODES, Replica, Stripes, name_on_disk, parity_names, stripes_in};
-use integration_tests::{Cluster, DEADLINE, Pattern};
+use integration_tests::thrasher::{DATANODES, Replica, Stripes, check_space, name_on_disk, parity_names, stripes_in};
+use integration_tests::{Cluster, DEADLINE, Pattern, until_ok};
 use serde_json::Value;
 use types::Path;
 
@@ -25,6 +25,8 @@ pub(crate) async fn healed(cluster: &Cluster, world: &World, is_coded: bool) -> 
     let status: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
     let summary = &status["erasure_coding"];
     ensure!(summary["mismatches"] == 0 && (summary["live_bytes"] != 0) == is_coded, "{summary}");
+
+    until_ok("the space is bounded", async || check_space(cluster, 3)).await?;
 
     let client = cluster.client().await?;
     let mut found = BTreeMap::new();

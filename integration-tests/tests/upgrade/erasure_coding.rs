@@ -1,4 +1,5 @@
-//! Released programs read coded files through the datanodes that decode them, even if they do not know stripes.
+//! Released programs read coded files through the datanodes that decode them, even if they do not know stripes. Stripes of level
+//! 3 get their descriptions after the upgrade.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,7 +7,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::thrasher::{fast_coding, stripes_in};
-use integration_tests::{Cluster, Mounted, Options, Pattern, Release, no_mounts_here, skipped, until, until_some};
+use integration_tests::{
+    Cluster, Mounted, Options, Pattern, Release, binary, http, no_mounts_here, skipped, until, until_some,
+};
 use serde_json::Value;
 
 /// A file of whole blocks, one that ends within a chunk, and several that share columns.
@@ -37,6 +40,15 @@ fn two_data_homes(cluster: &Cluster) -> Result<Option<Vec<String>>> {
     Ok(Some(homes.filter_map(|datanode| Some(datanode["host"].as_str()?.to_owned())).take(2).collect()))
 }
 
+fn put_files(cluster: &Cluster) -> Result<()> {
+    let local = cluster.root().join("upload");
+    for (name, content) in files() {
+        fs::write(&local, content)?;
+        cluster.shell(&format!("ashlar fs put {} /{name}", local.display()))?;
+    }
+    Ok(())
+}
+
 fn reads_all(cluster: &Cluster, program: &Path) -> Result<()> {
     for (name, content) in files() {
         let output = cluster.command_of(program).args(["fs", "cat", &format!("/{name}")]).output()?;
@@ -51,11 +63,7 @@ async fn released_programs_read_coded_files_with_two_hosts_dead() -> Result<()> 
     let program = Release::under_test()?.binary()?;
     let options = Options { namenodes: 1, datanodes: 5, ..Options::default() }.fast_repair();
     let mut cluster = Cluster::start(fast_coding(options).with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")).await?;
-    let local = cluster.root().join("upload");
-    for (name, content) in files() {
-        fs::write(&local, content)?;
-        cluster.shell(&format!("ashlar fs put {} /{name}", local.display()))?;
-    }
+    put_files(&cluster)?;
     cluster.shell("ashlar admin class set CODED any:3+2 && ashlar admin policy set class CODED")?;
     let victims = until_some("a stripe has one replica of each block", async || two_data_homes(&cluster)).await?;
     // A rebuild would make decoding unnecessary.
@@ -76,5 +84,42 @@ async fn released_programs_read_coded_files_with_two_hosts_dead() -> Result<()> 
         }
         mount.finish().await?;
     }
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stripes_of_a_release_survive_the_restore_of_an_older_backup() -> Result<()> {
+    let options =
+        Options { namenodes: 1, datanodes: 5, program: Some(Release::NEWEST.binary()?), ..Options::default() };
+    let mut cluster =
+        Cluster::start(fast_coding(options.fast_repair()).with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")).await?;
+    let backup = cluster.root().join("backup");
+    put_files(&cluster)?;
+    cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
+    cluster.shell("ashlar admin class set CODED any:3+2 && ashlar admin policy set class CODED")?;
+    let victims = until_some("a stripe has one replica of each block", async || two_data_homes(&cluster)).await?;
+    cluster.shell("ashlar admin job pause coding && ashlar admin reclaim --yes")?;
+
+    for name in cluster.names() {
+        cluster.stop(&name).await?;
+        cluster.install(&name, binary());
+        cluster.spawn(&name)?;
+    }
+    cluster.until_healthy().await?;
+    until("the upgrade is finalized", async || Ok(cluster.ashlar(&["admin", "upgrade", "finalize"]).is_ok())).await?;
+    let descriptions = format!("find {} -path '*/stripes/*' | wc -l", cluster.root().display());
+    until("all stripes are described", async || {
+        let metrics = http::get(cluster.web_address("nn1")?, "/metrics", &[]).await?.text();
+        Ok(cluster.shell(&descriptions)?.trim() != "0" && metrics.contains("ashlar_namenode_stripes_undescribed 0\n"))
+    })
+    .await?;
+
+    cluster.kill("nn1")?;
+    victims.iter().try_for_each(|datanode| cluster.kill(datanode))?;
+    fs::remove_dir_all(cluster.root().join("nn1"))?;
+    cluster.shell(&format!("ashlar restore -c {} {}", cluster.config("nn1").display(), backup.display()))?;
+    cluster.spawn("nn1")?;
+    until("the stripes are adopted", async || Ok(admin(&cluster, &["status"])?["margin"]["hosts"] == 0)).await?;
+    reads_all(&cluster, binary())?;
     cluster.finish(&[]).await
 }

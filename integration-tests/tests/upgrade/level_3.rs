@@ -119,7 +119,8 @@ fn health(observer: &Observer<'_>) -> Result<Manifest> {
         }
     }
     let status = observer.json(&["admin", "status"])?;
-    let stripes = select(&status["erasure_coding"], &["live_bytes", "dead_bytes", "parity_bytes"]);
+    // `live_bytes` depends on the leader: version 0.3.0 wrongly includes the overwritten bytes of a block in use.
+    let stripes = select(&status["erasure_coding"], &["dead_bytes", "parity_bytes"]);
     insert(&mut found, "space", &"stripes".into(), stripes);
     insert(&mut found, "space", &"snapshots".into(), select(&status["occupancy"], &["snapshots"]));
     for cause in stored_causes(observer)? {

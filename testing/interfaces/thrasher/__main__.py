@@ -14,6 +14,7 @@ from .expected import Row, check_row, load_regressions, load_rows
 from .features.registry import FEATURES
 from .interfaces import INTERFACES
 from .search import CONDITIONS, Coverage, Failure, Focus, explore, possible_pairs, replay, shrink
+from .space import check_space
 from .steps import parse_steps
 from .trial import Hung
 from .world import World, running_world
@@ -106,6 +107,8 @@ def find_problems(arguments: argparse.Namespace) -> Iterator[str]:
     for number, seeds in itertools.groupby(search.seeds(), lambda seed: seed // SEEDS_PER_WORLD):
         with running_world(ashlar, arguments.keys or number % 2 == 1) as world:
             yield from search.run(world, seeds)
+            if problem := check_space(world):
+                yield f"space, after the seeds from {number * SEEDS_PER_WORLD}: {problem}"
     if search.count:
         search.print_report()
     if arguments.all_pairs:

@@ -1,0 +1,77 @@
+//! Backups during a round, and their restores at its end.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use integration_tests::manual;
+
+use crate::checks::{any_finding, cure, first_finding, items, settled};
+use crate::margin;
+use crate::operations::is_usable;
+use crate::world::World;
+
+pub(crate) struct Backup {
+    file: PathBuf,
+    /// The stored files at that time. A path is never used for other content.
+    paths: BTreeSet<String>,
+}
+
+pub(crate) fn take(world: &mut World) -> Result<()> {
+    let file = world.cluster.root().join(format!("backup-{}", world.backups.len()));
+    world.cluster.shell(&format!("ashlar admin backup {}", file.display()))?;
+    world.backups.push(Backup { file, paths: world.stored.keys().cloned().collect() });
+    Ok(())
+}
+
+/// One of the lasting files is replaced, and a backup is taken before the new one is coded. The first file stays, so all backups have it.
+pub(crate) async fn back_up(world: &mut World) -> Result<()> {
+    let paths: Vec<String> = world.stored.keys().skip(1).cloned().collect();
+    let old = world.rng.pick(&paths).context("there are several files")?.clone();
+    world.remove(&old)?;
+    world.cluster.ashlar(&["admin", "job", "pause", "coding"])?;
+    world.put_lasting()?;
+    world.cluster.ashlar(&["admin", "job", "resume", "coding"])?;
+    take(world)
+}
+
+/// All namenodes are lost, and one is restored: from a new backup in every other round, and then from an older one.
+pub(crate) async fn restore(world: &mut World) -> Result<()> {
+    let older = world.rng.roll(world.backups.len() as u64) as usize;
+    let is_fresh = world.rng.roll(2) == 0;
+    if is_fresh {
+        take(world)?;
+    }
+    ["nn2", "nn3"].into_iter().try_for_each(|namenode| world.cluster.kill(namenode))?;
+    if is_fresh {
+        restore_from(world, world.backups.len() - 1).await.context("from a new backup")?;
+    }
+    restore_from(world, older).await.with_context(|| format!("from backup {older}"))
+}
+
+async fn restore_from(world: &mut World, index: usize) -> Result<()> {
+    let Backup { file, paths } = &world.backups[index];
+    world.stored.retain(|path, _| paths.contains(path));
+    world.cluster.kill("nn1")?;
+    fs::remove_dir_all(world.cluster.root().join("nn1"))?;
+    world.cluster.shell(&format!("ashlar restore -c {} {}", world.cluster.config("nn1").display(), file.display()))?;
+    world.cluster.spawn("nn1")?;
+    let commands = first_finding(world, "safe-mode", "ashlar restore").await?;
+    settled("check 5: the unchanged files of the backup are readable in safe mode", async || world.try_read_all())
+        .await?;
+    margin::holds(world, world.replication - 1, &[]).await?;
+    cure(world, "safe-mode", &commands).await?;
+
+    // Files that were removed after the backup are back, without their blocks.
+    let lines = world.admin(&["fsck", "--blocks"])?;
+    let listed = items(&lines).iter().filter_map(|line| line["path"].as_str());
+    let removed: BTreeSet<&str> =
+        listed.filter(|path| path.starts_with('/') && !world.stored.contains_key(*path)).collect();
+    removed.into_iter().try_for_each(|path| world.remove(path))?;
+    world.cluster.ashlar(&["admin", "reclaim", "--yes"])?;
+    any_finding(world, "restored", "from a backup of").await?;
+    cure(world, "restored", &manual::commands("runbook.md", "Restored", &[])?).await?;
+    is_usable(world).await?;
+    world.cluster.until_healthy().await.context("check 3: a restored cluster becomes healthy")
+}
