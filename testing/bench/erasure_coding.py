@@ -27,6 +27,7 @@ LARGE_FILES = 14
 SMALL_FILE = 64 << 10
 SMALL_FILES = 4000
 RUNS = 9
+CPU_READS = 8
 TIMEOUT = 1200
 SETTINGS = {"CODING_INTERVAL": "1s", "SCAN_INTERVAL": "500ms", "SUSPECT_AFTER": "3s", "DEAD_AFTER": "4s", "REPAIR_AFTER": "5s", "REBUILD_DELAY": "0s"}
 # The figures that are taken from `bench read`: the name, the unit, and the metric and the field of its output.
@@ -38,8 +39,8 @@ READ_FIGURES = [
 
 
 @contextmanager
-def start_cluster(ashlar: str) -> Iterator[Cluster]:
-    with tempfile.TemporaryDirectory() as root, Cluster(ashlar, Path(root, "cluster"), 1, datanodes=DATANODES) as cluster:
+def start_cluster(ashlar: str, keys: bool) -> Iterator[Cluster]:
+    with tempfile.TemporaryDirectory() as root, Cluster(ashlar, Path(root, "cluster"), 1, keys=keys, datanodes=DATANODES) as cluster:
         cluster.start()
         cluster.run("admin", "class", "set", "CODED", "any:6+3")
         yield cluster
@@ -123,6 +124,29 @@ def alternate_reads(cluster: Cluster, name: str, paths: dict[str, str]) -> None:
     compare_reads(name, runs)
 
 
+def decode_cost(cluster: Cluster) -> None:
+    """Compares the processor time of the datanodes for sequential reads of a coded file, before and after its datanode is lost."""
+    def cpu_seconds() -> list[float]:
+        samples = []
+        for _ in range(RUNS):
+            before = cluster.cpu_seconds("datanode")
+            for _ in range(CPU_READS):
+                cluster.run("fs", "get", "-f", path, "/dev/null", ASHLAR_CLIENT__LOCAL_READS="false")
+            samples.append((cluster.cpu_seconds("datanode") - before) * (1 << 30) / (CPU_READS * BLOCK))
+        return samples
+
+    put_large_files(cluster, "/files", LARGE_FILES)
+    convert(cluster, "/files")
+    disk_bytes(cluster)
+    path, home = next((path, block["replicas"][0]) for path, block in blocks(cluster, "/").items() if "stripe" in block)
+    healthy = report("degraded.cpu.healthy", "s/GiB", cpu_seconds())
+    cluster.run("admin", "job", "pause", "repair")
+    cluster.kill(datanodes(cluster)[home]["host"])
+    wait_until("the datanode is dead", lambda: cluster.status()["datanodes"]["dead"] == 1)
+    decoded = report("degraded.cpu.decoded", "s/GiB", cpu_seconds())
+    report("degraded.cpu", "ratio", [decoded["value"] / healthy["value"]])
+
+
 def failures(cluster: Cluster) -> None:
     """Measures degraded reads, a rebuild and a drain. All files of the cluster are coded."""
     homes = {path: block["replicas"][0] for path, block in blocks(cluster, "/").items()}
@@ -204,6 +228,7 @@ def small(cluster: Cluster, copies: int) -> None:
 
 PARTS: dict[str, Callable[[Cluster], None]] = {
     "large": large,
+    "decode": decode_cost,
     "writes": writes,
     "small": lambda cluster: small(cluster, 1),
     "many": lambda cluster: small(cluster, 10),
@@ -214,10 +239,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("ashlar", help="the program to measure")
     parser.add_argument("--part", action="append", choices=PARTS, help="run only this part")
+    parser.add_argument("--keys", action="store_true", help="encrypt all connections")
     arguments = parser.parse_args()
     os.environ |= {f"ASHLAR_NAMENODE__{name}": value for name, value in SETTINGS.items()}
     for part in arguments.part or PARTS:
-        with start_cluster(arguments.ashlar) as cluster:
+        with start_cluster(arguments.ashlar, arguments.keys) as cluster:
             PARTS[part](cluster)
 
 
