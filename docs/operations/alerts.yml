@@ -44,13 +44,20 @@ groups:
         annotations:
           summary: "{{ $value }} stripes are degraded, and some have been for two hours."
           runbook: "`ashlar admin doctor` names the cause. If the number is falling, the rebuild is in progress."
+      - alert: AshlarStripesCrowded
+        expr: max(ashlar_namenode_stripes_crowded) > 0
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} stripes may not survive the loss of a rack."
+          runbook: Return the lost datanode, add one to another rack, or decommission the lost one.
       - alert: AshlarStripesStuck
         expr: max(ashlar_namenode_stripes_stuck) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} stripes cannot be rebuilt, moved or retired."
-          runbook: Return absent datanodes to service, add a datanode on a new host, or free space.
+          runbook: "`ashlar admin doctor` names the reason: too few hosts, too little space, or lost data."
       - alert: AshlarWrongParity
         expr: max(delta(ashlar_namenode_parity_mismatches[1h])) > 0
         labels: { severity: page }
