@@ -182,7 +182,8 @@ async fn nothing_is_done_without_a_good_token(namenode: &Namenode) {
     // The first ones change what the others read.
     for operation in Operation::ALL.iter().rev() {
         let (subject, rights) = (operation.subject(), operation.rights());
-        for right in rights {
+        // A write uses up its generation, so it is tried with one right only.
+        for right in rights.iter().filter(|right| **right != Right::WriteParity) {
             assert_eq!(operation.refused(&node, sign(1, &subject, *right, later, &[id])).await, None, "{operation:?}");
         }
     }
