@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use client::health::{Assessment, Occupancy};
-use client::{Admin, Client, Config, Reclaimed, RemovedSpace, TrashItem};
+use client::{Admin, Client, Config, DatanodeReport, Liveness, Reclaimed, RemovedSpace, TrashItem};
 use types::{ByteSize, TrashId};
 
 use super::named;
@@ -76,10 +76,19 @@ pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), Failure
     .await
 }
 
-/// Returns the space of the replicas on all datanodes, as these have measured it.
+/// Returns the space of the replicas on all datanodes, once each live one has reported it again: an older figure may lack the last writes.
 async fn used_space(admin: &Admin) -> Result<u64, Failure> {
-    let datanodes = admin.report().await?;
-    Ok(datanodes.iter().flat_map(|datanode| &datanode.storages).map(|volume| volume.used.get()).sum())
+    let asked = Instant::now();
+    loop {
+        let waited = asked.elapsed();
+        let datanodes = admin.report().await?;
+        let is_current =
+            |datanode: &DatanodeReport| datanode.liveness != Liveness::Alive || datanode.last_heartbeat < waited;
+        if waited > PATIENCE || datanodes.iter().all(is_current) {
+            return Ok(datanodes.iter().flat_map(|datanode| &datanode.storages).map(|volume| volume.used.get()).sum());
+        }
+        tokio::time::sleep(LOOK).await;
+    }
 }
 
 /// Returns a line for each holder of space that no visible file needs.
