@@ -11,7 +11,7 @@ use proto::v1;
 use tracing::warn;
 use transfer::Hop;
 use types::token::datanode::{DatanodeKeys, TokenRefusal};
-use types::token::{Keys, Peer, Right, Subject, Token, TokenError, TokenSubject};
+use types::token::{Keys, ParitySubject, Peer, Right, Subject, Token, TokenError, TokenSubject};
 use types::{BlockId, ClusterId, GenStamp, NodeId, Timestamp};
 
 #[derive(Debug)]
@@ -58,6 +58,12 @@ impl Tokens {
         rights: &[Right],
     ) -> Result<(), TokenRefusal> {
         self.check_subject(token, &Subject { cluster: self.cluster, block, generation }, rights)
+    }
+
+    /// Checks that the bearer may write a block as parity.
+    pub(crate) fn check_parity(&self, token: &Token, block: BlockId, generation: GenStamp) -> Result<(), TokenRefusal> {
+        let subject = ParitySubject(Subject { cluster: self.cluster, block, generation });
+        self.check_subject(token, &subject, &[Right::Write])
     }
 
     /// Whether another datanode belongs to the cluster.

@@ -12,7 +12,7 @@ use namespace::token_key::TokenKey;
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use tls::PublicKey;
-use types::token::{Key, Peer, Right, Subject, TokenSubject};
+use types::token::{Key, ParitySubject, Peer, Right, Subject, TokenSubject};
 use types::{BlockId, ClusterId, GenStamp, NodeId, Timestamp};
 
 use crate::settings::Settings;
@@ -85,6 +85,17 @@ impl Tokens {
         now: Timestamp,
     ) -> Option<v1::Token> {
         self.sign_subject(&Subject { cluster: self.cluster, block, generation }, right, audience, now)
+    }
+
+    /// Returns a token with which an encoder writes a parity block to the audience.
+    pub(crate) fn sign_parity(
+        &self,
+        (block, generation): (BlockId, GenStamp),
+        audience: &[Verifier],
+        now: Timestamp,
+    ) -> Option<v1::Token> {
+        let subject = ParitySubject(Subject { cluster: self.cluster, block, generation });
+        self.sign_subject(&subject, Right::Write, audience, now)
     }
 
     /// A token with which the audience connects to a datanode.

@@ -103,10 +103,9 @@ async fn write(node: &Arc<Node>, above: &mut Connection, setup: Setup) -> Result
 /// Validates a request. Returns its volume, and whether a client has sent it rather than an encoder.
 fn check(node: &Node, setup: &Setup) -> Result<(Arc<Volume>, bool), Failed> {
     let failed = |code, reason: String| Err(Failed::new(setup.storage, code, reason));
-    let check_token = |right| node.tokens.check(&setup.token, setup.block, setup.generation, &[right]);
-    let is_client = match check_token(Right::Write) {
-        Ok(_) => true,
-        Err(_) if check_token(Right::WriteParity).is_ok() => false,
+    let is_client = match node.tokens.check(&setup.token, setup.block, setup.generation, &[Right::Write]) {
+        Ok(()) => true,
+        Err(_) if node.tokens.check_parity(&setup.token, setup.block, setup.generation).is_ok() => false,
         Err(error) => return failed(error.code(), error.to_string()),
     };
     if setup.downstream.len() >= MAX_CHAIN {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use transfer::{OpenLocal, Read, Resume};
-use types::token::Subject;
+use types::token::{ParitySubject, Subject};
 use types::{BlockOffset, NodeId, Timestamp};
 
 use super::*;
@@ -58,7 +58,7 @@ impl Operation {
     /// The rights of which it needs one.
     const fn rights(self) -> &'static [Right] {
         match self {
-            Self::Begin | Self::Resume => &[Right::Write, Right::WriteParity],
+            Self::Begin | Self::Resume => &[Right::Write],
             Self::Read => &[Right::Read, Right::Copy],
             // Copies go over the network.
             Self::OpenLocal => &[Right::Read],
@@ -182,8 +182,7 @@ async fn nothing_is_done_without_a_good_token(namenode: &Namenode) {
     // The first ones change what the others read.
     for operation in Operation::ALL.iter().rev() {
         let (subject, rights) = (operation.subject(), operation.rights());
-        // A write uses up its generation, so it is tried with one right only.
-        for right in rights.iter().filter(|right| **right != Right::WriteParity) {
+        for right in rights {
             assert_eq!(operation.refused(&node, sign(1, &subject, *right, later, &[id])).await, None, "{operation:?}");
         }
     }
@@ -264,4 +263,16 @@ async fn keys_come_and_go_with_heartbeats() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn parity_token_permits_only_the_write_of_its_block() {
+    let namenode = Namenode::start().await;
+    let node = Node::start(&namenode).await;
+    let signer = proto::token_key(&key(1)).expect("a key");
+    let later = NOW.saturating_add(Duration::from_secs(3600));
+    let token = |operation: Operation| signer.sign(&ParitySubject(operation.subject()), Right::Write, later);
+    assert_eq!(Operation::Read.refused(&node, token(Operation::Read)).await, Some(Code::Denied));
+    assert_eq!(Operation::Begin.refused(&node, token(Operation::Read)).await, Some(Code::Denied));
+    assert_eq!(Operation::Begin.refused(&node, token(Operation::Begin)).await, None);
 }

@@ -31,6 +31,7 @@ const VERSION: u8 = 1;
 const HEAD: usize = 14;
 /// What the code is made over begins with this: the same key made for something else never fits.
 const DOMAIN: &[u8; 24] = b"ashlar block token 1\0\0\0\0";
+const PARITY_DOMAIN: &[u8; 24] = b"ashlar parity token 1\0\0\0";
 const PEER_DOMAIN: &[u8; 24] = b"ashlar peer token 1\0\0\0\0\0";
 const DATANODE_DOMAIN: &[u8; 24] = b"ashlar datanode key 1\0\0\0";
 
@@ -68,19 +69,16 @@ pub enum Right {
     Write,
     /// Read it to make another replica: for datanodes.
     Copy,
-    /// Write parity, which may use the work reserve of a volume: for datanodes, from cluster level 4 on.
-    WriteParity,
 }
 
 impl Right {
-    pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Copy, Self::WriteParity];
+    pub const ALL: [Self; 3] = [Self::Read, Self::Write, Self::Copy];
 
     const fn number(self) -> u8 {
         match self {
             Self::Read => 1,
             Self::Write => 2,
             Self::Copy => 3,
-            Self::WriteParity => 4,
         }
     }
 
@@ -95,7 +93,6 @@ impl fmt::Display for Right {
             Self::Read => "read",
             Self::Write => "write",
             Self::Copy => "copy",
-            Self::WriteParity => "write parity",
         })
     }
 }
@@ -163,6 +160,17 @@ impl TokenSubject for Subject {
         code.update(&block.inode().get().to_le_bytes());
         code.update(&block.number().to_le_bytes());
         code.update(&generation.get().to_le_bytes());
+    }
+}
+
+/// A parity block that a datanode writes, from cluster level 4 on. Unlike a client's block, it may use the work reserve of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ParitySubject(pub Subject);
+
+impl TokenSubject for ParitySubject {
+    fn add_to(&self, code: &mut Hmac<Sha256>) {
+        code.update(PARITY_DOMAIN);
+        self.0.add_to(code);
     }
 }
 
@@ -381,6 +389,14 @@ mod tests {
     }
 
     const GOLDEN: &str = "01020200000000002a36fe9c97175f44a9cca3942c52308087235e6384ebcf7590d0503d49366000ced575dcee95";
+
+    #[test]
+    fn parity_token_has_golden_bytes_and_is_not_a_block_token() {
+        let token = key(2).sign(&ParitySubject(SUBJECT), Right::Write, LATER);
+        let hex: String = token.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(hex, "01020200000000002a36fe9c97179f12dd3f06e2186028c15095f11976ce25a9cf4ac5cb3d7bd9ca457dd4ac99df");
+        assert_eq!(keys().check(&token, &SUBJECT, &[Right::Write], NOW), Err(TokenError::Forged));
+    }
 
     /// Invariant 1.
     #[test]

@@ -58,6 +58,12 @@ impl Datanodes {
         self.tokens.sign((block, generation), right, &audience, now)
     }
 
+    /// Returns a token with which an encoder writes a parity block to a datanode.
+    pub(crate) fn sign_parity(&self, block: (BlockId, GenStamp), node: NodeId, now: Timestamp) -> Option<v1::Token> {
+        let audience = self.known().audience([node]);
+        self.tokens.sign_parity(block, &audience, now)
+    }
+
     /// Locations for the wire, in the order given; one whose node is not known is left out.
     pub(crate) fn locations(&self, locations: &[BlockLocation]) -> Vec<v1::Location> {
         let known = self.known();

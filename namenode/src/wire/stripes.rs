@@ -98,22 +98,25 @@ pub(crate) fn check_order(
 /// Adds the tokens with which a datanode reads all blocks of a stripe.
 pub(crate) fn sign_layout(layout: &mut v1::StripeLayout, datanodes: &Datanodes) {
     for block in layout.data.iter_mut().flat_map(|column| &mut column.blocks).chain(&mut layout.parity) {
-        block.token = sign(block, Right::Copy, &block.sources, datanodes);
+        let sources = block.sources.iter().map(|location| NodeId::new(location.node));
+        block.token = token_subject(block).and_then(|block| datanodes.sign(block, Right::Copy, sources, wall_clock()));
     }
 }
 
 /// Adds the tokens with which a datanode reads the data and writes the parity.
 pub(crate) fn sign_encoding(task: &mut v1::EncodeStripe, datanodes: &Datanodes, level: ClusterLevel) {
-    let right = if level >= margin::SINCE { Right::WriteParity } else { Right::Write };
     let Some(layout) = &mut task.layout else { return };
     sign_layout(layout, datanodes);
     for target in &mut task.targets {
-        let block = layout.parity.get(target.index as usize);
-        target.token = block.and_then(|block| sign(block, right, target.location.as_slice(), datanodes));
+        let block = layout.parity.get(target.index as usize).and_then(token_subject);
+        let node = target.location.as_ref().map(|location| NodeId::new(location.node));
+        target.token = block.zip(node).and_then(|(block, node)| match level >= margin::SINCE {
+            true => datanodes.sign_parity(block, node, wall_clock()),
+            false => datanodes.sign(block, Right::Write, [node], wall_clock()),
+        });
     }
 }
 
-fn sign(block: &v1::StripeBlock, right: Right, at: &[v1::Location], datanodes: &Datanodes) -> Option<v1::Token> {
-    let subject = (proto::block_id(block.block, "StripeBlock.block").ok()?, GenStamp::new(block.generation));
-    datanodes.sign(subject, right, at.iter().map(|location| NodeId::new(location.node)), wall_clock())
+fn token_subject(block: &v1::StripeBlock) -> Option<(BlockId, GenStamp)> {
+    Some((proto::block_id(block.block, "StripeBlock.block").ok()?, GenStamp::new(block.generation)))
 }
