@@ -17,7 +17,7 @@ pub struct StripeSummary {
     pub stripes: Vec<StripeCount>,
     /// The bytes of coded blocks that files or snapshots hold.
     pub live_bytes: u64,
-    /// The bytes of coded blocks in use that were overwritten or truncated.
+    /// The part of `live_bytes` that was overwritten or truncated.
     pub unused_bytes: u64,
     /// The bytes of deleted blocks that remain because their stripes need them.
     pub dead_bytes: u64,
@@ -126,11 +126,16 @@ impl StripeSummary {
         self.count_if(StripeCount::is_degraded)
     }
 
-    /// Returns the bytes on disks for each live byte of coded data, or `None` if there is none.
+    /// Returns the coded bytes that files or snapshots still refer to.
+    pub const fn referenced_bytes(&self) -> u64 {
+        self.live_bytes.saturating_sub(self.unused_bytes)
+    }
+
+    /// Returns the bytes on disks for each referenced byte of coded data, or `None` if there is none.
     pub fn raw_per_live_byte(&self) -> Option<f64> {
-        let raw = [self.live_bytes, self.unused_bytes, self.dead_bytes, self.parity_bytes, self.surplus_bytes]
-            .map(|bytes| bytes as f64);
-        (self.live_bytes > 0).then(|| raw.iter().sum::<f64>() / self.live_bytes as f64)
+        let raw = [self.live_bytes, self.dead_bytes, self.parity_bytes, self.surplus_bytes].map(|bytes| bytes as f64);
+        let referenced = self.referenced_bytes();
+        (referenced > 0).then(|| raw.iter().sum::<f64>() / referenced as f64)
     }
 
     pub(crate) fn count_if(&self, condition: impl Fn(&StripeCount) -> bool) -> u64 {

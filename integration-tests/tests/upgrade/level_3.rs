@@ -119,8 +119,7 @@ fn health(observer: &Observer<'_>) -> Result<Manifest> {
         }
     }
     let status = observer.json(&["admin", "status"])?;
-    // `live_bytes` depends on the leader: version 0.3.0 wrongly includes the overwritten bytes of a block in use.
-    let stripes = select(&status["erasure_coding"], &["dead_bytes", "parity_bytes"]);
+    let stripes = select(&status["erasure_coding"], &["live_bytes", "dead_bytes", "parity_bytes"]);
     insert(&mut found, "space", &"stripes".into(), stripes);
     insert(&mut found, "space", &"snapshots".into(), select(&status["occupancy"], &["snapshots"]));
     for cause in stored_causes(observer)? {

@@ -67,7 +67,7 @@ impl StripeCounts {
         let summary = &mut self.summary;
         let (live, dead) = stripe.live_and_dead_bytes();
         let unused: u64 = stripe.live_members().map(|(_, row)| row.unused_bytes()).sum();
-        summary.live_bytes += live - unused;
+        summary.live_bytes += live;
         summary.unused_bytes += unused;
         summary.dead_bytes += dead;
         summary.parity_bytes += stripe.parity().iter().map(Column::bytes).sum::<u64>();

@@ -80,7 +80,7 @@ impl StripeGauges {
         self.retiring.set(gauge(summary.retiring));
         self.stuck.set(gauge(summary.stuck));
         for (kind, bytes) in [
-            ("live", summary.live_bytes),
+            ("live", summary.live_bytes - summary.unused_bytes),
             ("unused", summary.unused_bytes),
             ("dead", summary.dead_bytes),
             ("parity", summary.parity_bytes),

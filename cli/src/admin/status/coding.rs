@@ -41,7 +41,7 @@ pub(super) fn coded_bytes(summary: &StripeSummary, sizes: Sizes) -> Vec<String> 
         return Vec::new();
     }
     let [live, dead, parity] =
-        [summary.live_bytes, summary.dead_bytes, summary.parity_bytes].map(|bytes| sizes.show(bytes));
+        [summary.referenced_bytes(), summary.dead_bytes, summary.parity_bytes].map(|bytes| sizes.show(bytes));
     let mut line = format!("{live} live, {dead} dead, {parity} parity");
     if summary.unused_bytes > 0 {
         line += &format!(", {} overwritten", sizes.show(summary.unused_bytes));

@@ -44,10 +44,11 @@ impl CodingCard {
             return None;
         }
         let mut numbers = vec![
-            ("live", size(summary.live_bytes)),
+            ("live", size(summary.referenced_bytes())),
             ("dead", size(summary.dead_bytes)),
             ("parity", size(summary.parity_bytes)),
         ];
+        numbers.extend((summary.unused_bytes > 0).then(|| ("overwritten", size(summary.unused_bytes))));
         numbers.extend((summary.surplus_bytes > 0).then(|| ("surplus replicas", size(summary.surplus_bytes))));
         numbers.extend((summary.retiring > 0).then(|| ("retiring stripes", thousands(summary.retiring))));
         numbers.extend((summary.stuck > 0).then(|| ("stuck stripes", thousands(summary.stuck))));

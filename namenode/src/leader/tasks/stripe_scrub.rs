@@ -122,7 +122,7 @@ impl StripeScrub {
         }
         if !self.is_scanned || !self.queued.is_empty() || !self.running.is_empty() {
             let summary = ctx.status.stripes.summary();
-            let total = bytes.max(summary.live_bytes + summary.unused_bytes + summary.dead_bytes);
+            let total = bytes.max(summary.live_bytes + summary.dead_bytes);
             return JobOutcome::Runs(JobProgress { done: bytes, total, note, eta: None });
         }
         let failed = wrong + unchecked > 0;
