@@ -3,10 +3,10 @@
 use anyhow::{Context, Result, ensure};
 use client::ContentOptions;
 use integration_tests::thrasher::check_space;
-use integration_tests::{Cluster, Pattern, SmallDisks, no_disks_here, skipped, until_ok};
+use integration_tests::{Cluster, Pattern, SmallDisks, no_disks_here, skipped, until, until_ok};
 
 use crate::erasure_coding::{BLOCK, Files, options, path, until_metrics, write_coded};
-use crate::operator::{admin, first_stripe, follow};
+use crate::operator::{admin, follow};
 
 const PAGE: usize = 4096;
 
@@ -69,16 +69,17 @@ async fn full_cluster_frees_the_dead_blocks_of_stripes() -> Result<()> {
     }
     let mut cluster = Cluster::start(options(4).with("ASHLAR_DATANODE__RESERVE", "1MiB")).await?;
     let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3", "dn4"], "32m").await?;
-    write_coded(&cluster, 16, "any:2+2").await?;
-    let removed = first_stripe(&cluster)?.0.swap_remove(0);
+    let files = write_coded(&cluster, 16, "any:2+2").await?;
     cluster.ashlar(&["admin", "class", "set", "PLAIN", "any"])?;
     cluster
         .shell("n=0; while head -c 1M /dev/urandom | ashlar fs put --class PLAIN - /fill$n; do n=$((n + 1)); done")?;
-    for path in removed.iter().filter_map(|piece| piece.path.as_deref()) {
-        cluster.ashlar(&["fs", "rm", path])?;
+    let before = used(&cluster)?;
+    for file in files.numbers.step_by(2) {
+        cluster.ashlar(&["fs", "rm", &format!("/f{file}")])?;
     }
     follow(&cluster, "Removed files", &[])?;
     until_metrics(&cluster, "no block is dead", |metrics| metrics.bytes("dead") == 0 && metrics.is_settled()).await?;
+    until("space is freed", async || Ok(used(&cluster)? < before)).await?;
     cluster.finish(&[]).await?;
     drop(disks);
     Ok(())

@@ -14,7 +14,7 @@ use crate::model::{BlockLocation, BlockRow};
 use crate::planning::placement;
 use crate::planning::repair::{self, Facts, Purpose};
 
-/// Short blocks are added to a column up to this length.
+/// Short blocks are added to a column up to this length, or less on small volumes.
 const PACKED_COLUMN: u64 = 128 << 20;
 /// The least share of the data columns that blocks must fill, in percent.
 const MIN_FILL: u64 = 95;
@@ -77,10 +77,11 @@ pub fn group(
 ) -> (Vec<StripePlan>, Vec<CodingCandidate>) {
     let mut pool = Pool::new(&candidates);
     let rack_limit = rack_limit(facts, &goal, code.parity());
+    let packed = packed_length(code, facts);
     let (mut plans, mut left) = (Vec::new(), Vec::new());
     while let Some(&longest) = pool.all.first() {
         let Some(columns) =
-            pool.begin(code, Occupancy::new([], rack_limit), facts, seed).and_then(|first| pool.fill(first))
+            pool.begin(code, Occupancy::new([], rack_limit), facts, seed).and_then(|first| pool.fill(first, packed))
         else {
             pool.remove(longest);
             left.push(candidates[longest.1].clone());
@@ -100,6 +101,17 @@ pub fn group(
         });
     }
     (plans, left)
+}
+
+/// Returns the length up to which columns are packed, such that a full cluster can still retire the stripe.
+///
+/// A retirement makes M copies of at most K columns. If each work reserve holds M + 1 columns, these copies fill fewer than K hosts, and
+/// M others remain for every block. The median ignores single volumes whose reserve is in use.
+fn packed_length(code: ErasureCode, facts: &Facts) -> u64 {
+    let mut reserves: Vec<u64> = facts.reserves.values().copied().filter(|reserve| *reserve > 0).collect();
+    reserves.sort_unstable();
+    let median = reserves.get(reserves.len() / 2);
+    median.map_or(PACKED_COLUMN, |reserve| PACKED_COLUMN.min(reserve / (code.parity() as u64 + 1)))
 }
 
 /// Chooses the volumes for the parity of a stripe.
@@ -204,7 +216,7 @@ impl<'a> Pool<'a> {
 
     /// Extends the shortest column again and again, and returns the last state in which the columns were full enough. The blocks of
     /// that state leave the pool.
-    fn fill(&mut self, mut columns: Vec<ColumnDraft>) -> Option<Vec<ColumnDraft>> {
+    fn fill(&mut self, mut columns: Vec<ColumnDraft>, packed: u64) -> Option<Vec<ColumnDraft>> {
         let is_full = |columns: &[ColumnDraft]| {
             let filled: u64 = columns.iter().map(|column| column.length).sum();
             filled * 100 >= MIN_FILL * longest_of(columns) * columns.len() as u64
@@ -214,8 +226,7 @@ impl<'a> Pool<'a> {
         let mut best = is_full(&columns).then_some(0);
         while columns.len() + extended.len() < MAX_MEMBERS {
             let longest = longest_of(&columns);
-            let limit =
-                if columns.iter().any(|column| column.is_closed) { longest } else { longest.max(PACKED_COLUMN) };
+            let limit = if columns.iter().any(|column| column.is_closed) { longest } else { longest.max(packed) };
             let open = columns.iter_mut().enumerate().filter(|(_, column)| !column.is_closed);
             let Some((index, column)) = open.min_by_key(|(_, column)| column.length) else { break };
             let fitting =

@@ -12,8 +12,9 @@ use crate::model::erasures::Erasures;
 use crate::model::margin::Margin;
 use crate::model::stripe::{Column, Stripe};
 use crate::model::{BlockLocation, BlockRow};
+use crate::planning::availability;
+use crate::planning::placement::{self, Candidate};
 use crate::planning::repair::{self, Facts, Liveness, Purpose, RepairStep, Urgency};
-use crate::planning::{availability, placement};
 
 /// With at least this margin, the rebuild of a lost host is delayed.
 const COMFORTABLE_MARGIN: i8 = 2;
@@ -279,24 +280,39 @@ impl Planner<'_> {
         let purpose = if reason == RetirementReason::DeadData { Purpose::FreeingSpace } else { Purpose::Protection };
         let mut steps = Vec::new();
         let mut needed = 0;
+        let mut short = Vec::new();
         for column in self.stripe.data() {
             for (block, row) in column.blocks.iter().filter(|(_, row)| row.dead_at.is_none()) {
                 let lacking = lacking_replicas(row, self.margin, self.facts);
                 if lacking > 0 {
                     needed += lacking as u64 * row.length.get();
+                    short.push(row);
                     steps.extend(self.add_replica((*block, &released(row)), column, purpose));
                 }
             }
         }
         let room: u64 = homes::available(self.facts).map(|volume| self.facts.room(volume, purpose).get()).sum();
         work.needs_most_space = room / RETIREMENT_HEADROOM < needed;
-        let fits = if purpose == Purpose::FreeingSpace { needed <= room } else { !work.needs_most_space };
+        let fits = match purpose {
+            // A retirement that stopped halfway would keep the reserves from all other work.
+            Purpose::FreeingSpace => needed <= self.room_for_copies(&short),
+            Purpose::Protection => !work.needs_most_space,
+        };
         let steps = match needed {
             0 => vec![StripeStep::Retire],
             _ if fits => steps,
             _ => Vec::new(),
         };
         work.retirement = Some((reason, steps));
+    }
+
+    /// Returns the bytes that further replicas of these blocks could take, including the work reserves. A volume holds one of each at most.
+    fn room_for_copies(&self, rows: &[&BlockRow]) -> u64 {
+        let usable = |volume: &Candidate| {
+            let absent = rows.iter().filter(|row| !row.replicas.contains(&volume.location));
+            self.facts.room(volume, Purpose::FreeingSpace).get().min(absent.map(|row| row.length.get()).sum())
+        };
+        homes::available(self.facts).map(usable).sum()
     }
 
     fn add_replica(&self, (block, row): (BlockId, &BlockRow), column: &Column, purpose: Purpose) -> Option<StripeStep> {

@@ -4,6 +4,7 @@ mod histories;
 mod margins;
 mod replacement;
 mod restores;
+mod space;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
