@@ -14,7 +14,6 @@ use nonpoison::Mutex;
 use proto::v1;
 use types::{BlockId, NodeId, StorageId};
 
-use crate::datanodes::Datanodes;
 use crate::wire;
 
 /// Volumes that a report names.
@@ -90,11 +89,12 @@ impl BlockCounts {
         }
     }
 
-    /// Ends a scan. One that began with an unreconciled state has counted replicas that may not exist.
-    pub(super) fn finish(&mut self, datanodes: &Datanodes, was_reconciling: bool) {
+    /// Ends a scan. One that began with an unreconciled state has counted replicas that may not exist. `absent_path` returns the
+    /// path of a volume that its running datanode does not report.
+    pub(super) fn finish(&mut self, absent_path: impl Fn(BlockLocation) -> Option<Vec<u8>>, was_reconciling: bool) {
         self.margin = self.margin.filter(|_| !was_reconciling);
         let absent = std::mem::take(&mut self.unavailable).into_iter().filter_map(|(storage, (node, replicas))| {
-            let path = datanodes.absent_volume(BlockLocation { node, storage })?;
+            let path = absent_path(BlockLocation { node, storage })?;
             Some(v1::AbsentVolume { node: node.get(), storage: storage.as_bytes().to_vec(), path, replicas })
         });
         self.absent = absent.take(MAX_ABSENT).collect();
@@ -214,6 +214,14 @@ impl Redundancy {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn volumes_of_lost_datanodes_do_not_count_against_the_limit_of_absent_ones() {
+        let volumes = (0..=u8::MAX).map(|id| (StorageId::from_bytes([id; 16]), (NodeId::new(id.into()), 1)));
+        let mut counts = BlockCounts { unavailable: volumes.collect(), ..BlockCounts::default() };
+        counts.finish(|volume| (volume.node.get() >= 100).then(Vec::new), false);
+        assert_eq!((counts.absent.len(), counts.absent[0].node), (MAX_ABSENT, 100));
+    }
 
     #[test]
     fn a_scan_from_before_a_datanode_was_to_leave_does_not_count_for_it() {

@@ -162,3 +162,17 @@ fn a_step_of_a_recovery_is_handed_out_until_it_has_a_result() {
     orders.withdraw(block(2));
     assert!(hand_out().is_empty());
 }
+
+#[test]
+fn description_beyond_the_limit_is_ordered_once_another_has_ended() {
+    let orders = DatanodeOrders::default();
+    let describe = |inode| {
+        orders.describe(block(inode), LOCATION, || v1::task::Kind::DescribeStripe(Default::default()));
+        orders.tasks().orders.contains_key(&(block(inode), LOCATION.storage))
+    };
+    let limit = DESCRIPTIONS as u64;
+    assert!((1..=limit).all(describe));
+    assert!(!describe(limit + 1));
+    orders.ordered(block(1), LOCATION.storage);
+    assert!(describe(limit + 1));
+}

@@ -242,7 +242,7 @@ impl Repair {
         if conditions.outages != self.conditions.outages {
             self.last_resort.clear();
         }
-        self.last_resort.expire(ctx);
+        self.last_resort.begin_scan(ctx.settings.repair.scan_interval);
         self.conditions = conditions.clone();
         let (blocks, stripes, nodes) = Default::default();
         Scan {
@@ -292,7 +292,7 @@ impl Repair {
     /// leave may allocate its block where the first one has been already.
     fn end_scan(&mut self, ctx: &Context, scan: Scan) -> Vec<NodeId> {
         let Scan { started, conditions, mut blocks, nodes, leaving, volumes, .. } = scan;
-        blocks.finish(&ctx.datanodes, conditions.is_reconciling);
+        blocks.finish(|volume| ctx.datanodes.absent_volume(volume), conditions.is_reconciling);
         let is_clear = |node: &NodeId| nodes.tallies.get(node).is_none_or(|tally| tally.left() == 0);
         let clear: BTreeSet<NodeId> = leaving.iter().copied().filter(is_clear).collect();
         let twice = clear.intersection(&self.clear).copied().collect();

@@ -52,17 +52,21 @@ impl OutsideBlocks {
                 None => found.push(finding(PLACE.to_vec(), (block, row), facts)),
             }
         }
-        if next.is_none() || self.preserved.len() >= MAX_PRESERVED {
-            let mut paths = query::paths_in_snapshots(state, &self.preserved.keys().copied().collect())?;
-            for (block, row) in std::mem::take(&mut self.preserved) {
-                found.push(finding(
-                    paths.remove(&block).unwrap_or_else(|| DELETED_SNAPSHOT.to_vec()),
-                    (block, row),
-                    facts,
-                ));
-            }
-        }
+        found.extend(self.name_preserved(state, facts)?);
         Ok(next.is_none())
+    }
+
+    /// Returns the findings for the blocks of snapshots, once the scan has ended or has collected enough of them for a search.
+    fn name_preserved(&mut self, state: &impl View, facts: &Facts) -> Result<Vec<PathFinding>, ViewError> {
+        if self.after.is_some() && self.preserved.len() < MAX_PRESERVED {
+            return Ok(Vec::new());
+        }
+        let mut paths = query::paths_in_snapshots(state, &self.preserved.keys().copied().collect())?;
+        let named = |(block, row)| {
+            let path = paths.remove(&block).unwrap_or_else(|| DELETED_SNAPSHOT.to_vec());
+            finding(path, (block, row), facts)
+        };
+        Ok(std::mem::take(&mut self.preserved).into_iter().map(named).collect())
     }
 }
 
@@ -87,5 +91,28 @@ fn missing(data: ProtectedData, facts: &Facts) -> Vec<(BlockId, BlockRow)> {
             let erasures = Erasures::of(&stripe, facts);
             stripe.live_members().filter(|(block, _)| erasures.is_lost(*block)).cloned().collect()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use namespace::memory::MemoryView;
+    use types::{GenStamp, InodeId};
+
+    use super::*;
+
+    #[test]
+    fn blocks_beyond_the_limit_are_named_by_a_second_search() {
+        let mut outside = OutsideBlocks::default();
+        let facts = Facts::default();
+        let mut searches = Vec::new();
+        for number in 0..=MAX_PRESERVED {
+            let block = BlockId::new(InodeId::ROOT, number as u32);
+            outside.preserved.insert(block, BlockRow::new(GenStamp::FIRST, BlockState::Committed, 1, Vec::new()));
+            outside.after = (number < MAX_PRESERVED).then_some(block);
+            let named = outside.name_preserved(&MemoryView::new(), &facts).expect("readable").len();
+            searches.extend((named > 0).then_some(named));
+        }
+        assert_eq!(searches, [MAX_PRESERVED, 1]);
     }
 }

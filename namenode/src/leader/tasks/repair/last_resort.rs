@@ -1,7 +1,7 @@
 //! Work on blocks that only damaged replicas could restore. It may fail each time, so it is repeated rarely.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use namespace::repair::Facts;
 use namespace::row::BlockRow;
@@ -17,20 +17,30 @@ const MAX_ATTEMPTS: usize = 100_000;
 #[derive(Default)]
 pub(super) struct LastResort {
     attempts: BTreeMap<BlockId, Instant>,
+    /// The first block of this scan for which there was no room.
+    first_refused: Option<BlockId>,
+    /// The same for the previous scan. Earlier blocks wait, or they would take all the room again whenever their attempts expire.
+    resume_at: Option<BlockId>,
 }
 
 impl LastResort {
     /// Returns whether an attempt on a block, or on the stripe with this first parity block, is due, and records it.
     pub(super) fn begin(&mut self, block: BlockId) -> bool {
-        let is_due = self.attempts.len() < MAX_ATTEMPTS && !self.attempts.contains_key(&block);
-        if is_due {
-            self.attempts.insert(block, Instant::now());
+        if Some(block) < self.resume_at || self.attempts.contains_key(&block) {
+            return false;
         }
-        is_due
+        if self.attempts.len() >= MAX_ATTEMPTS {
+            self.first_refused = Some(self.first_refused.map_or(block, |first| first.min(block)));
+            return false;
+        }
+        self.attempts.insert(block, Instant::now());
+        true
     }
 
-    pub(super) fn expire(&mut self, ctx: &Context) {
-        let retry = ctx.settings.repair.scan_interval.saturating_mul(RETRY_SCANS);
+    /// Makes the attempts due that are old enough to be repeated.
+    pub(super) fn begin_scan(&mut self, scan_interval: Duration) {
+        let retry = scan_interval.saturating_mul(RETRY_SCANS);
+        self.resume_at = self.first_refused.take();
         self.attempts.retain(|_, attempt| attempt.elapsed() < retry);
     }
 
@@ -44,5 +54,26 @@ impl LastResort {
 pub(super) fn verify_damaged(ctx: &Context, block: BlockId, row: &BlockRow, facts: &Facts) {
     for location in facts.sources(&row.bad) {
         ctx.status.orders.check(location, block, row.generation, row.length);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::InodeId;
+
+    use super::*;
+
+    #[test]
+    fn blocks_beyond_the_limit_get_their_turn() {
+        let mut last_resort = LastResort::default();
+        let mut scan = |interval| {
+            last_resort.begin_scan(Duration::from_secs(interval));
+            let is_tried = |number: &usize| last_resort.begin(BlockId::new(InodeId::ROOT, *number as u32));
+            (0..=MAX_ATTEMPTS).filter(is_tried).collect::<Vec<_>>()
+        };
+        assert_eq!(scan(3600).len(), MAX_ATTEMPTS);
+        assert!(scan(3600).is_empty());
+        assert_eq!(scan(0), [MAX_ATTEMPTS]);
+        assert_eq!(scan(0).len(), MAX_ATTEMPTS);
     }
 }
