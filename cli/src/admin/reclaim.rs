@@ -12,10 +12,10 @@ use crate::base::exit::{Failure, complain};
 use crate::base::output::{Output, count, local_minutes};
 use crate::cluster::session;
 
-/// Between two looks at how far it is.
-const LOOK: Duration = Duration::from_millis(300);
-/// Datanodes that delete nothing for so long do not answer, or their disks do not.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The time between two queries of the progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The longest wait for datanodes that neither delete nor report.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Compaction turns blocks into dead members of stripes, and their retirement turns these into replicas that wait for deletion.
 const ROUNDS: usize = 3;
 
@@ -84,10 +84,17 @@ async fn used_space(admin: &Admin) -> Result<u64, Failure> {
         let datanodes = admin.report().await?;
         let is_current =
             |datanode: &DatanodeReport| datanode.liveness != Liveness::Alive || datanode.last_heartbeat < waited;
-        if waited > PATIENCE || datanodes.iter().all(is_current) {
+        let late = datanodes.iter().filter(|datanode| !is_current(datanode)).count() as u64;
+        if late == 0 || waited > STALL_TIMEOUT {
+            if late > 0 {
+                let late = count(late, "datanode has", "datanodes have");
+                complain(&format!(
+                    "{late} not reported in time, so the freed space may differ from the printed figure"
+                ));
+            }
             return Ok(datanodes.iter().flat_map(|datanode| &datanode.storages).map(|volume| volume.used.get()).sum());
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -134,11 +141,11 @@ async fn wait(admin: &Admin, mut now: Reclaimed, deadline: Instant) -> Result<()
     }
     let mut moved = Instant::now();
     while now.left > 0 || (now.is_rewriting && Instant::now() < deadline) {
-        if now.left > 0 && moved.elapsed() > PATIENCE + now.pause {
+        if now.left > 0 && moved.elapsed() > STALL_TIMEOUT + now.pause {
             let left = count(now.left, "replica", "replicas");
             return Err(Failure::Failed(format!("{left} are not deleted yet; see ashlar admin doctor")));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let next = admin.reclaim(Some(now)).await?;
         if (next.left, next.deleted) != (now.left, now.deleted) {
             moved = Instant::now();
