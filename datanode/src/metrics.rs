@@ -173,9 +173,8 @@ fn outcome(refused: Option<Code>) -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    use types::StorageId;
-
     use super::*;
+    use crate::store::sample_report;
 
     const DOCS: [&str; 4] = [
         include_str!("../../docs/operations/alerts.yml"),
@@ -190,26 +189,6 @@ mod tests {
         DOCS.iter().flat_map(|text| telemetry::names_in(text, prefix)).filter(|name| !known.contains(name)).collect()
     }
 
-    fn report(free: u64, failed: bool) -> (String, Report) {
-        let storage = StorageId::from_bytes([1; 16]);
-        let (capacity, used, replicas, scrub) = (1000, 10, 1, Default::default());
-        (
-            "/d".to_owned(),
-            Report {
-                storage,
-                capacity,
-                used,
-                free,
-                replicas,
-                failed,
-                work_reserve: 0,
-                obstacle: None,
-                stalled: false,
-                scrub,
-            },
-        )
-    }
-
     #[test]
     fn every_metric_that_rules_and_dashboards_name_exists() {
         let mut registry = Registry::default();
@@ -222,7 +201,7 @@ mod tests {
         metrics.heartbeat(None);
         let task = Some(v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub::default())) });
         metrics.did(&v1::TaskResult { task, ..v1::TaskResult::default() });
-        let (volume, report) = report(1, false);
+        let (volume, report) = sample_report(1, false);
         metrics.show(volume, &report);
         let mut told = telemetry::text(&registry);
         // The queues are those of the disks, and the verdict is that of the HTTP server.

@@ -98,41 +98,24 @@ const LOW_PERCENT: u64 = 5;
 
 #[cfg(test)]
 mod tests {
-    use types::StorageId;
-
     use super::*;
-
-    fn report(free: u64, failed: bool) -> (String, Report) {
-        let storage = StorageId::from_bytes([1; 16]);
-        let (capacity, used, replicas, scrub) = (1000, 10, 1, Default::default());
-        (
-            "/d".to_owned(),
-            Report {
-                storage,
-                capacity,
-                used,
-                free,
-                replicas,
-                failed,
-                work_reserve: 0,
-                obstacle: None,
-                stalled: false,
-                scrub,
-            },
-        )
-    }
+    use crate::store::sample_report;
 
     #[test]
     fn a_datanode_says_what_is_wrong_with_it() {
         let moment = Duration::from_secs(1);
-        assert_eq!(complaints(true, (moment, None), None, &[report(500, false)]), (true, vec![]));
-        let (serves, reasons) =
-            complaints(true, (Duration::from_secs(60), None), None, &[report(5, false), report(500, true)]);
+        assert_eq!(complaints(true, (moment, None), None, &[sample_report(500, false)]), (true, vec![]));
+        let (serves, reasons) = complaints(
+            true,
+            (Duration::from_secs(60), None),
+            None,
+            &[sample_report(5, false), sample_report(500, true)],
+        );
         assert!(serves, "one volume works");
         assert_eq!(reasons, ["no leader has answered for 60 s", "volume /d has only 5B left", "volume /d has failed"]);
-        let refused = complaints(true, (moment, None), Some("a copy".to_owned()), &[report(500, false)]);
+        let refused = complaints(true, (moment, None), Some("a copy".to_owned()), &[sample_report(500, false)]);
         assert_eq!(refused, (true, vec!["the leader refuses this datanode: a copy".to_owned()]));
-        let (serves, reasons) = complaints(false, (moment, None), None, &[report(500, true)]);
+        let (serves, reasons) = complaints(false, (moment, None), None, &[sample_report(500, true)]);
         assert!(!serves);
         assert_eq!(reasons[..2], ["no working volume", "no leader has registered this datanode yet"]);
     }

@@ -43,3 +43,21 @@ pub(crate) use writing::Acked;
 
 #[cfg(test)]
 mod tests;
+
+/// Returns the path and the report of a volume with a capacity of 1,000 bytes.
+#[cfg(test)]
+pub(crate) fn sample_report(free: u64, failed: bool) -> (String, Report) {
+    let report = Report {
+        storage: types::StorageId::from_bytes([1; 16]),
+        capacity: 1000,
+        used: 10,
+        free,
+        work_reserve: 0,
+        replicas: 1,
+        failed,
+        obstacle: None,
+        stalled: false,
+        scrub: Default::default(),
+    };
+    ("/d".to_owned(), report)
+}

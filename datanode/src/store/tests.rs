@@ -407,7 +407,8 @@ fn a_disk_that_fills_up_fails_the_write_and_keeps_what_was_acknowledged() {
     let mut data = [0; 100];
     replica.file.read_exact_at(&mut data, replica.data(0)).expect("reads");
     types::checksum::verify(block(), 0, &data, &words).expect("verifies");
-    assert!(volume.probe().free > 750 << 10, "what was not acknowledged is given back");
+    let report = volume.probe();
+    assert!(report.free + report.work_reserve > 900 << 10, "what was not acknowledged is given back");
     let resume = Some(Resume { from_generation: GenStamp::FIRST, offset: BlockOffset::new(100) });
     volume.begin(&Begin { generation: GenStamp::new(2), resume, ..begin }).expect("resumes");
 }
