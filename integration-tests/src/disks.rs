@@ -1,5 +1,7 @@
-//! Small file systems under the volumes of datanodes. Only root can mount them.
+//! Small and frozen file systems under the volumes of datanodes. Both need root.
 
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -48,5 +50,25 @@ impl Drop for SmallDisks {
         for path in &self.mounted {
             let _ = Command::new("umount").args(["-l", path]).status();
         }
+    }
+}
+
+/// A file system on which all writes hang, until this is dropped.
+#[derive(Debug)]
+pub struct FrozenDisk(PathBuf);
+
+impl FrozenDisk {
+    /// Freezes the volume of a datanode, which must have a disk of its own.
+    pub fn of(cluster: &Cluster, datanode: &str) -> Result<Self> {
+        let frozen = Self(cluster.root().join(datanode));
+        ensure!(frozen.0.metadata()?.dev() != cluster.root().metadata()?.dev(), "{datanode} has no disk of its own");
+        ensure!(Command::new("fsfreeze").arg("--freeze").arg(&frozen.0).status()?.success(), "fsfreeze failed");
+        Ok(frozen)
+    }
+}
+
+impl Drop for FrozenDisk {
+    fn drop(&mut self) {
+        let _ = Command::new("fsfreeze").arg("--unfreeze").arg(&self.0).status();
     }
 }

@@ -32,7 +32,7 @@ mod wire;
 pub use clock::ShiftedClock;
 pub use cluster::{Cluster, Options, binary, host_address};
 pub use content::{Pattern, check_content};
-pub use disks::SmallDisks;
+pub use disks::{FrozenDisk, SmallDisks};
 pub use journal::{SyncedFile, journal_counts};
 pub use loop_disk::{LoopDisk, no_disks_here};
 pub use machine::{Machine, Terminal, no_machine_here};

@@ -114,5 +114,7 @@ async fn fsck_names_the_snapshot_that_has_lost_a_block() -> Result<()> {
         Ok(String::from_utf8_lossy(&cluster.ashlar_raw(&["admin", "fsck"]).stdout).contains("/d/.snapshot/monday/f0"))
     })
     .await?;
+    follow(&cluster, "Lost data in a snapshot", &[("DIR", "/d"), ("NAME", "monday")])?;
+    until("no block is missing", async || Ok(cluster.is_whole())).await?;
     cluster.finish(&[]).await
 }

@@ -1,7 +1,7 @@
 //! The margin that `status` reports is true, background work keeps it, and the remedies of the runbook restore it.
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, until, until_ok};
+use integration_tests::{Cluster, FrozenDisk, Options, no_disks_here, skipped, until, until_ok};
 
 use crate::erasure_coding::{Files, options, until_metrics, write_coded};
 use crate::operator::{admin, first_stripe, follow, items, until_finding, until_margin, until_no_finding};
@@ -79,6 +79,26 @@ async fn parity_is_rebuilt_during_a_maintenance_that_doctor_names() -> Result<()
     follow(&cluster, "Stripes in maintenance", &[("NODE", away)])?;
     until_margin(&cluster, 2, 0).await?;
     check_without(cluster, &files, &[&columns[1][0].host, &parity[1].host]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ok_to_stop_does_not_rely_on_a_hung_disk() -> Result<()> {
+    if skipped("ok_to_stop_does_not_rely_on_a_hung_disk", &[no_disks_here()]) {
+        return Ok(());
+    }
+    // Two hosts remain for writes, so only the stripes can be the reason of a refusal.
+    let cluster = Cluster::start(options(5).with("ASHLAR_DATANODE__HEARTBEAT", "200ms").on_disk("dn1", 4096)).await?;
+    write_coded(&cluster, 12, "any:3+2").await?;
+    cluster.ashlar(&["admin", "job", "pause", "repair"])?;
+    let verdict = || cluster.ashlar_raw(&["admin", "ok-to-stop", "dn2", "dn3"]).status.code();
+    ensure!(verdict() == Some(0));
+    let frozen = FrozenDisk::of(&cluster, "dn1")?;
+    until_finding(&cluster, "stuck-disk").await?;
+    until_margin(&cluster, 1, 0).await?;
+    ensure!(verdict() == Some(3));
+    drop(frozen);
+    until_margin(&cluster, 2, 0).await?;
+    cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Release, binary};
+use integration_tests::{FrozenDisk, Release, binary};
 
 use crate::checks::{any_finding, cure, first_finding, statements_hold};
 use crate::world::World;
@@ -65,26 +65,9 @@ pub(crate) async fn exhaust_inodes(world: &mut World) -> Result<()> {
     Ok(directories.iter().try_for_each(fs::remove_dir_all)?)
 }
 
-/// A file system on which all writes hang, until this is dropped.
-struct FrozenDisk(PathBuf);
-
-impl FrozenDisk {
-    fn of(world: &World, datanode: &str) -> Result<Self> {
-        let frozen = Self(world.cluster.root().join(datanode));
-        ensure!(Command::new("fsfreeze").arg("--freeze").arg(&frozen.0).status()?.success(), "fsfreeze failed");
-        Ok(frozen)
-    }
-}
-
-impl Drop for FrozenDisk {
-    fn drop(&mut self) {
-        let _ = Command::new("fsfreeze").arg("--unfreeze").arg(&self.0).status();
-    }
-}
-
 pub(crate) async fn freeze_disk(world: &mut World) -> Result<()> {
     let datanode = world.any_datanode();
-    let _frozen = FrozenDisk::of(world, datanode)?;
+    let _frozen = FrozenDisk::of(&world.cluster, datanode)?;
     first_finding(world, "stuck-disk", &format!("({datanode})")).await?;
     statements_hold(world).await
 }
@@ -119,7 +102,7 @@ pub(crate) async fn two_faults(world: &mut World) -> Result<()> {
             Fault::LostDatanode => findings.push(("lost-datanode", format!("({node})"))),
             Fault::LostNamenode => findings.push(("lost-namenode", world.cluster.address(node)?)),
             Fault::FrozenDisk => {
-                frozen.push(FrozenDisk::of(world, node)?);
+                frozen.push(FrozenDisk::of(&world.cluster, node)?);
                 findings.push(("stuck-disk", format!("({node})")));
                 continue;
             }
