@@ -10,6 +10,7 @@ import pytest
 from thrasher import trial
 from thrasher.checks import Check
 from thrasher.expected import Row, check_row
+from thrasher.features.writers import align_links
 from thrasher.interfaces import INTERFACES
 from thrasher.interfaces.base import Reader
 from thrasher.interfaces.command_line import CommandLine
@@ -17,6 +18,7 @@ from thrasher.interfaces.python import Python
 from thrasher.operations.names import Chmod
 from thrasher.search import Focus, explore, replay, shrink
 from thrasher.steps import Step, parse_steps
+from thrasher.tree import Entry
 from thrasher.users import MEMBER, ROOT
 from thrasher.world import running_world
 
@@ -174,3 +176,10 @@ def test_steps_survive_printing():
     assert Step.parse(str(step)) == step
     with pytest.raises(ValueError, match="not an operation"):
         Step.parse("root cli exit()")
+
+
+def test_links_of_a_growing_file_may_differ_only_by_new_bytes():
+    seen = {"early": b"abc", "late": b"abcde", "shrunk": b"a", "wrong": b"abx"}
+    tree = {name: Entry(content, 0o644, 0, 0, 1) for name, content in seen.items()}
+    assert align_links(tree, list(tree), known=2) == 5
+    assert {name: entry.content for name, entry in tree.items()} == seen | {"early": b"abcde"}

@@ -2,7 +2,7 @@
 
 import errno
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ..checks import Check, Result, Violation, check_verdict
 from ..dice import Dice, content
@@ -19,6 +19,19 @@ SLOTS = 2
 def reach(path: str) -> str:
     """Returns the path, or its directory if it may be a pattern."""
     return parent(path) if has_wildcards(path) else path
+
+
+def align_links(tree: Tree, names: list[str], known: int) -> int:
+    """Gives the names of a growing file its latest content, and returns that length.
+
+    A scan reads them at different times. A name keeps content that is no prefix of the latest, or lacks some of the `known` bytes.
+    """
+    latest = max((content_at(tree, name) or b"" for name in names), key=len)
+    for name in names:
+        found = content_at(tree, name)
+        if found is not None and len(found) >= known and latest.startswith(found):
+            tree[name] = replace(tree[name], content=latest)
+    return len(latest)
 
 
 @dataclass
@@ -266,8 +279,10 @@ class Writers(Feature):
         for file in self.files.values():
             if file.is_in_transit():
                 expected = self.trial.reference.scan()
-                for name in file.names(expected)[:1]:
-                    file.publish(max(0, len(content_at(actual, name) or b"") - len(expected[name].content)))
+                names = file.names(expected)
+                for name in names[:1]:
+                    known = len(expected[name].content)
+                    file.publish(max(0, align_links(actual, names, known) - known))
 
     def record(self, step: Step, result: Result, before: Tree) -> None:
         for file in step.operation.holders(self.trial) if isinstance(step.operation, RecoverLease) else ():
