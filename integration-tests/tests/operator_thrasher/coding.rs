@@ -1,5 +1,6 @@
 //! Episodes with erasure-coded files, and the pause of coding that other episodes need.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 
@@ -91,6 +92,22 @@ pub(crate) async fn damage_column(world: &mut World) -> Result<()> {
     world.remove(&path)
 }
 
+/// Checks that `fsck` finds nothing. If the running hosts are in too few racks for a stripe, only the margin in hosts must be back.
+fn is_repaired(world: &World) -> Result<()> {
+    let parity = world.replication - 1;
+    let mut hosts: BTreeMap<u8, u64> = BTreeMap::new();
+    for (datanode, rack) in &world.racks {
+        *hosts.entry(*rack).or_default() += u64::from(!world.out.contains(datanode));
+    }
+    let columns: u64 = hosts.values().map(|running| parity.min(*running)).sum();
+    if hosts.len() == 1 || columns >= 2 + parity {
+        return world.cluster.ashlar(&["admin", "fsck"]).map(drop);
+    }
+    let status = world.admin(&["status"])?;
+    ensure!(status["margin"]["hosts"] == parity, "{status}");
+    Ok(())
+}
+
 /// The host of a data column is lost while repair is paused.
 pub(crate) async fn lose_column(world: &mut World) -> Result<()> {
     if !world.is_coded {
@@ -112,7 +129,7 @@ pub(crate) async fn lose_column(world: &mut World) -> Result<()> {
     world.try_read_all().context("check 5: a lost column is decoded")?;
     statements_hold(world).await?;
     world.cluster.ashlar(&["admin", "job", "resume", "repair"])?;
-    settled("check 3: repair restores the redundancy", async || world.cluster.ashlar(&["admin", "fsck"])).await?;
+    settled("check 3: repair restores the redundancy", async || is_repaired(world)).await?;
     world.out.clear();
     world.cluster.spawn(datanode)?;
     resume(world)?;
