@@ -94,7 +94,7 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
 
 /// Returns the value from which a counter continues: the time in microseconds. Counters advance more slowly than that, so two restores of
 /// one backup, or of two, use different ranges. A clock that is far behind is ignored.
-fn skip(counter: u64, now: Timestamp) -> u64 {
+pub fn skip(counter: u64, now: Timestamp) -> u64 {
     let microseconds = now.nanos() / 1000;
     if microseconds > counter.max(SKIPPED) { microseconds } else { counter + SKIPPED }
 }

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Result, ensure};
 use integration_tests::Cluster;
 
-use crate::erasure_coding::{BLOCK, Files, define, options, until_coded};
+use crate::erasure_coding::{BLOCK, Files, define, options, path, until_coded};
 use crate::operator::{admin, first_stripe, follow, until_finding, until_margin, until_no_finding};
 
 /// Returns a cluster whose backup precedes the coding of its files.
@@ -67,6 +67,26 @@ async fn restore_blames_no_disk_and_leaves_no_description() -> Result<()> {
     let descriptions = format!("find {} -path '*/stripes/*'", cluster.root().display());
     integration_tests::until("the descriptions are deleted", async || Ok(cluster.shell(&descriptions)?.is_empty()))
         .await?;
+    files.check(&cluster).await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_datanodes_and_clients_follow_a_second_restore() -> Result<()> {
+    let (mut cluster, files) = coded_after_a_backup().await?;
+    restore(&mut cluster)?;
+    until_margin(&cluster, 2, 0).await?;
+    // Datanodes and a client see a higher term and index than a restore begins with.
+    cluster.kill("nn1")?;
+    cluster.spawn("nn1")?;
+    until_margin(&cluster, 2, 0).await?;
+    cluster.ashlar(&["admin", "safemode", "leave"])?;
+    cluster.shell("ashlar fs mkdir $(seq -f /d%g 200)")?;
+    let client = cluster.client().await?;
+    client.stat(&path(0)).await?;
+    restore(&mut cluster)?;
+    until_margin(&cluster, 2, 0).await?;
+    client.stat(&path(0)).await?;
     files.check(&cluster).await?;
     cluster.finish(&[]).await
 }

@@ -10,7 +10,7 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 
 use consensus::{AppliedState, Group, Manifest, Member};
-use namespace::restore::{self, SKIPPED};
+use namespace::restore;
 use namespace::{Caller, QueryError, query};
 use types::{ByteSize, ClusterLevel, Timestamp};
 
@@ -25,7 +25,7 @@ const VERSION: u32 = 1;
 /// A manifest names each file of a store.
 const MAX_MANIFEST: u32 = 64 << 20;
 const BUFFER: usize = 1 << 20;
-/// Elections between a backup and the loss of the cluster. Datanodes take no orders from an earlier term.
+/// More elections than there are between a backup and the loss of the cluster.
 const SKIPPED_TERMS: u64 = 1_000_000;
 const CACHE: ByteSize = ByteSize::mib(64);
 
@@ -157,14 +157,15 @@ pub fn restore(config: &Config, mut backup: impl Read) -> Result<RestoredBackup,
     let mut removed: Vec<u64> = known.filter(|known| *known != node).collect();
     removed.sort_unstable();
     removed.dedup();
+    let now = wall_clock();
     let applied = AppliedState {
-        index: manifest.index + SKIPPED,
-        term: manifest.term + SKIPPED_TERMS,
+        index: restore::skip(manifest.index, now),
+        term: skip_terms(manifest.term, now),
         group: Group { removed, ..Group::founding(vec![member]) },
         level: ClusterLevel::HIGHEST,
     };
     let store = Store::open(staging.dir(), CACHE)?;
-    let writes = restore::writes(&store, cluster, wall_clock())?;
+    let writes = restore::writes(&store, cluster, now)?;
     let restored = summarize(&store).map_err(|error| RestoreError::Files(error.to_string()))?;
     store.commit(&writes, &applied)?;
     store.flush()?;
@@ -174,4 +175,11 @@ pub fn restore(config: &Config, mut backup: impl Read) -> Result<RestoredBackup,
     raft::install(&home, &Manifest::new(applied, Vec::new()), &*log)?;
     identity::write_founder(dir, cluster, founder)?;
     Ok(restored)
+}
+
+/// Returns the term from which a restored namenode continues: the time in seconds, unless the clock is behind. Datanodes ignore orders
+/// from a lower term than they have seen, which includes the terms after an earlier restore.
+fn skip_terms(term: u64, now: Timestamp) -> u64 {
+    let seconds = now.since(Timestamp::EPOCH).as_secs();
+    if seconds > term.max(SKIPPED_TERMS) { seconds } else { term + SKIPPED_TERMS }
 }
