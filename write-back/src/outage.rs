@@ -1,6 +1,9 @@
 //! Detects that no namenode answers. From the first timeout until a namenode answers again, requests fail at once.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use client::Client;
@@ -37,8 +40,11 @@ impl Outage {
 
     /// Resolves while there is an outage.
     pub async fn declared(&self) {
-        let declared = self.state.subscribe().wait_for(|state| *state == State::Declared).await.map(drop);
-        declared.expect("the sender is in this");
+        let mut state = self.state.subscribe();
+        let mut notified = pin!(state.wait_for(|state| *state == State::Declared));
+        // Waiters are notified one after the other. Once one has resolved, the others must do so at their next poll.
+        poll_fn(|context| if self.is_declared() { Poll::Ready(()) } else { notified.as_mut().poll(context).map(drop) })
+            .await;
     }
 
     /// Starts probing after a request has timed out. Must be called on a runtime.

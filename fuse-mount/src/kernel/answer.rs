@@ -159,6 +159,10 @@ impl Mounted {
                 () = outage.declared() => Errno::EIO,
                 () = signals::ending(thread, !INTERRUPTIBLE.contains(&name)) => Errno::EINTR,
             };
+            // The outage may have begun after the last poll. A write then stops waiting and keeps its data, so it must not fail.
+            if let Some(done) = operation.as_mut().now_or_never() {
+                return finish(&outage, reply, done);
+            }
             debug!(name, ?given_up, "given up");
             reply.refuse(given_up);
             if !is_hopeless {
