@@ -8,6 +8,7 @@ mod content;
 mod lock;
 pub(crate) mod mirror;
 pub(crate) mod progress;
+mod ranges;
 pub(crate) mod restore;
 mod staging;
 mod transfer;

@@ -3,16 +3,18 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use types::{Code, InodeId, Name};
 
 use super::progress::TransferProgress;
+use super::ranges::{ChangedRange, ChangedRanges};
 use crate::client::Client;
 use crate::files::reader::FileReader;
 use crate::model::attributes::Attributes;
 use crate::model::error::Error;
 use crate::model::options::{ContentOptions, CreateOptions};
 
-/// The most bytes of one file that are in memory. Each piece of a changed range becomes a block.
+/// The longest piece of a changed range, which becomes a block. Less than twice as much of one file is in memory.
 const CHUNK: u64 = 8 << 20;
 
 /// The two ends of a copy.
@@ -78,12 +80,11 @@ impl ContentCopier<'_> {
     ) -> Result<Attributes, Error> {
         let writer = self.target.create_sparse(place, options).await?;
         let copied = async {
-            let mut at = 0;
-            while let Some(change) = next_change(None, reader, at).await? {
-                for chunk in chunks(change.range.clone()) {
+            let mut changes = ChangedRanges::new(None, reader).await?;
+            while let Some(batch) = changes.next_batch(CHUNK).await? {
+                for chunk in batch.into_iter().flat_map(|change| chunks(change.range)) {
                     writer.write_at(chunk.start, self.read(reader, chunk).await?).await?;
                 }
-                at = change.range.end;
             }
             Ok(())
         };
@@ -107,13 +108,12 @@ impl ContentCopier<'_> {
         if old.is_none() {
             self.target.truncate(copy, 0, options).await?;
         }
-        let mut at = 0;
-        while let Some(ChangedRange { range, is_hole }) = next_change(old, &new, at).await? {
-            at = range.end;
-            match is_hole {
-                true => drop(self.target.punch(copy, range.start, range.end - range.start, options).await?),
-                false => self.copy_range(&new, range, copy).await?,
-            }
+        let mut changes = ChangedRanges::new(old, &new).await?;
+        // The first range goes alone, since it may convert an inline copy into blocks.
+        let mut batch_bytes = 0;
+        while let Some(batch) = changes.next_batch(batch_bytes).await? {
+            try_join_all(batch.into_iter().map(|change| self.apply(&new, change, copy))).await?;
+            batch_bytes = if self.shares_blocks { 0 } else { CHUNK };
         }
         if old.is_none_or(|old| old.attributes().length.get() != length) {
             self.target.truncate(copy, length, options).await?;
@@ -121,8 +121,13 @@ impl ContentCopier<'_> {
         Ok(())
     }
 
-    async fn copy_range(&self, reader: &FileReader, range: Range<u64>, copy: InodeId) -> Result<(), Error> {
-        let (length, options) = (range.end - range.start, ContentOptions::default());
+    async fn apply(&self, reader: &FileReader, change: ChangedRange, copy: InodeId) -> Result<(), Error> {
+        let ChangedRange { range, is_hole } = change;
+        let length = range.end - range.start;
+        let options = ContentOptions::default();
+        if is_hole {
+            return self.target.punch(copy, range.start, length, options).await.map(drop);
+        }
         if self.shares_blocks {
             match self
                 .target
@@ -155,34 +160,4 @@ fn is_still_written(error: &Error) -> bool {
 fn chunks(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let end = range.end;
     range.step_by(CHUNK as usize).map(move |start| start..end.min(start + CHUNK))
-}
-
-struct ChangedRange {
-    range: Range<u64>,
-    is_hole: bool,
-}
-
-/// Returns the first range from `at` on in which `new` has other extents than `old`. Blocks never change, so equal extents are equal bytes.
-async fn next_change(old: Option<&FileReader>, new: &FileReader, mut at: u64) -> Result<Option<ChangedRange>, Error> {
-    let length = new.attributes().length.get();
-    if new.inline_content().is_some() {
-        return Ok((at < length).then_some(ChangedRange { range: at..length, is_hole: false }));
-    }
-    let mut change: Option<ChangedRange> = None;
-    while at < length {
-        let (storage, mut end) = new.storage_at(at).await?;
-        let mut before = None;
-        if let Some(old) = old.filter(|old| at < old.attributes().length.get()) {
-            let old_end;
-            (before, old_end) = old.storage_at(at).await?;
-            end = end.min(old_end);
-        }
-        match &mut change {
-            Some(change) if storage != before && storage.is_none() == change.is_hole => change.range.end = end,
-            Some(_) => break,
-            None => change = (storage != before).then_some(ChangedRange { range: at..end, is_hole: storage.is_none() }),
-        }
-        at = end;
-    }
-    Ok(change)
 }

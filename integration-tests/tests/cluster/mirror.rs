@@ -130,3 +130,21 @@ async fn a_killed_round_leaves_the_recovery_point_and_is_continued() -> Result<(
     until("the target reports its lag", async || Ok(get(web, "/metrics", &[]).await?.text().contains(lag))).await?;
     sites.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_round_joins_only_ranges_that_lie_close_together() -> Result<()> {
+    let sites = Sites::start().await?;
+    put(&sites.primary, "/data/file", 1, 1 << 20)?;
+    sites.run(ROUND)?;
+
+    let client = sites.primary.client().await?;
+    let near = (0..40).map(|index| index * 10);
+    let far = (1..=40).map(|index| index * 20_000);
+    for offset in near.chain(far) {
+        client.write_at("/data/file", offset, vec![7].into(), client::ContentOptions::default()).await?;
+    }
+    let round = sites.run(ROUND)?;
+    // One range of 391 bytes, and 40 of one byte.
+    ensure!(round.contains(" 431B in") && round.contains("the copy is identical"), "{round}");
+    sites.finish().await
+}
