@@ -7,9 +7,11 @@
 import os
 import socket
 import sys
+import time
 from contextlib import ExitStack
 
-ATTEMPTS = 100
+# Closed connections keep their ports for a minute, and a busy test leaves no consecutive ones between them.
+SEARCH_SECONDS = 90
 
 
 def bind(port: int, stack: ExitStack) -> socket.socket:
@@ -25,7 +27,8 @@ def reserve_ports(count: int = 1, inheritable: bool = False) -> int:
 
     Each refuses connections until a server listens on it. The server must set SO_REUSEADDR.
     """
-    for _ in range(ATTEMPTS):
+    deadline = time.monotonic() + SEARCH_SECONDS
+    while time.monotonic() < deadline:
         with ExitStack() as stack:
             sockets = [bind(0, stack)]
             first: int = sockets[0].getsockname()[1]
@@ -36,7 +39,7 @@ def reserve_ports(count: int = 1, inheritable: bool = False) -> int:
             for bound in sockets:
                 os.set_inheritable(bound.detach(), inheritable)
             return first
-    raise RuntimeError(f"found no {count} consecutive free ports in {ATTEMPTS} attempts")
+    raise RuntimeError(f"found no {count} consecutive free ports in {SEARCH_SECONDS} s")
 
 
 if __name__ == "__main__":
