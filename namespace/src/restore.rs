@@ -9,8 +9,10 @@ use std::collections::BTreeSet;
 use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, StorageId, Timestamp};
 
 use crate::model::incident::{Incident, IncidentKind, IncidentsRow};
-use crate::model::{BlockRow, JournalRow, Policy, PolicyRow, PolicyValue, Rows, View, ViewError, Write, codec, key};
-use crate::rules::inode_numbers;
+use crate::model::{
+    BlockRow, JournalRow, Overlay, Policy, PolicyRow, PolicyValue, Rows, View, ViewError, Write, codec, key,
+};
+use crate::rules::{inode_numbers, replica_index};
 
 /// More of anything than a cluster uses between a backup and its loss.
 pub const SKIPPED: u64 = 1_000_000_000_000;
@@ -89,7 +91,10 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
         let rows = [key, key::journal_of_session(session, block.inode()), key::block(block)];
         writes.extend(rows.map(|key| Write { key, value: None }));
     }
-    Ok(writes)
+    let mut rows = Overlay::new(view);
+    rows.absorb(writes);
+    replica_index::follow_writes(&mut rows, system.replica_index)?;
+    Ok(rows.into_writes())
 }
 
 /// Returns the value from which a counter continues: the time in microseconds. Counters advance more slowly than that, so two restores of

@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 
-use types::{BlockId, ByteSize, InodeId, SnapshotId};
+use types::{BlockId, ByteSize, InodeId, SnapshotId, StorageId};
 
 use crate::model::{
     BlockRow, Body, Data, DirectoryRow, EntryRef, EntryRow, ExtentRow, FileBody, InodeRow, Page, QueryError, Row, Rows,
@@ -71,6 +71,8 @@ pub enum BrokenInvariant {
     Spread { block: BlockId },
     #[error("the stored extent count is {stored}, but {counted} were found")]
     Extents { stored: u64, counted: u64 },
+    #[error("the replica index of volume {storage} differs from the blocks that list that volume")]
+    ReplicaIndex { storage: StorageId },
 }
 
 /// What has been looked at so far.

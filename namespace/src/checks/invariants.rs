@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{BlockId, InodeId, NodeId, SessionId, StorageId, TrashId};
 
 use crate::checks::fsck::{FindingKind, Fsck, PathFinding};
+use crate::checks::replica_index::IndexCheck;
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow, PublicKey, SessionOwner};
 use crate::model::{
     AccessKeyRow, BlockRow, BlockState, Body, Data, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow,
@@ -207,7 +208,7 @@ fn read(state: &MemoryView) -> Rows {
             b'J' => drop(get::<crate::model::job::JobRow>(key, value)),
             b'N' => drop(get::<NodeRow>(key, value)),
             b'Y' => check_token_keys(&get(key, value)),
-            b'C' | b'Z' | b'=' | b'#' | b'O' | b'+' | b'y' | b'%' | b'L' | b'G' | b'1' | b'2' => {}
+            b'C' | b'Z' | b'=' | b'#' | b'O' | b'+' | b'y' | b'%' | b'L' | b'G' | b'0' | b'1' | b'2' | b'9' => {}
             tag => panic!("a row of no known kind: {tag}"),
         }
     }
@@ -260,6 +261,8 @@ fn check_fsck(state: &MemoryView) {
         FindingKind::Block { .. } => {}
     };
     while !fsck.step(state, &Facts::default(), 7, &mut tell).expect("memory does not fail") {}
+    let mut index = IndexCheck::default();
+    while !index.step(state, 7, &mut tell).expect("memory does not fail") {}
     assert_eq!(broken, []);
     let usage = queries::stat(state, Caller::SYSTEM, &root).expect("there is a root").usage.expect("a directory");
     let looked = fsck.looked();

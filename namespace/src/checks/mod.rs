@@ -3,4 +3,5 @@
 pub mod fsck;
 #[cfg(any(test, feature = "invariants"))]
 pub mod invariants;
+pub(crate) mod replica_index;
 pub(crate) mod rows;

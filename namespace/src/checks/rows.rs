@@ -124,6 +124,10 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             key::number_of(key)?;
             rewrite::<StripeRow>
         }
+        Some(b'0') => {
+            key::storage_of(key)?;
+            rewrite::<u64>
+        }
         Some(b'2') => rewrite::<ClassTable>,
         Some(b'%') => rewrite::<LifecycleRow>,
         Some(b'r') if value != EMPTY => {
@@ -139,6 +143,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
                 b'T' => drop(key::trash_of_due(key)?),
                 b'w' => drop(key::session_of_mark(key)?),
                 b'W' | b'3' => drop(key::storage_of(key)?),
+                b'9' => drop(key::indexed_replica_of(key)?),
                 b'+' => drop(key::indexed_key(key)?),
                 b'v' | b'z' => {}
                 _ => return Err(ViewError::Row { key: key::show(key), reason: "unknown row key".to_owned() }),

@@ -4,7 +4,7 @@ use types::{ClusterLevel, NodeId};
 use crate::commands::operation::Operation;
 use crate::model::identity::{NodeKeyRow, PublicKey};
 use crate::model::limits::{MAX_STORAGES, MAX_TEXT};
-use crate::model::{AuditedOperation, Error, NodeRow, Outcome, Reply, View, key, rows};
+use crate::model::{AuditedOperation, Error, NodeRow, Outcome, Reply, Rows, View, key, rows};
 use crate::rules::identities;
 use crate::rules::transaction::Transaction;
 
@@ -36,7 +36,11 @@ impl Operation for RegisterDatanode {
         let registered = owner.as_ref().map(|(_, row)| row.datanode.unwrap_or(UNREGISTERED));
         let node = &NodeRow { id: registered.unwrap_or(self.node.id), ..self.node.clone() };
         check(node)?;
-        let known = rows::nodes(&txn.rows)?;
+        // No other datanode can have the disks of one that only restarts.
+        let known = match txn.rows.row::<NodeRow>(&key::node(node.id))? {
+            Some(row) if row.storages == node.storages => vec![row],
+            Some(_) | None => rows::nodes(&txn.rows)?,
+        };
         let mut owners = known.iter().filter(|row| row.storages.iter().any(|storage| node.storages.contains(storage)));
         let by_id = known.iter().find(|row| row.id == node.id);
         let found = owners.next().or(by_id);

@@ -3,6 +3,7 @@ use types::ClusterLevel;
 
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, Outcome, Reply, View};
+use crate::rules::replica_index;
 use crate::rules::transaction::Transaction;
 
 /// Raises the level of the cluster, which all nodes support. A lower one, or the same again, changes nothing. A member that
@@ -22,6 +23,10 @@ impl Operation for SetLevel {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         txn.caller.check_superuser(|| "the cluster level".to_owned())?;
         txn.raise_level(self.level);
+        // The index of a new cluster is complete from the start.
+        if txn.level() >= replica_index::SINCE && txn.system.blocks == 0 {
+            replica_index::extend(txn, 1)?;
+        }
         Ok(Reply::Done)
     }
 }

@@ -201,6 +201,16 @@ impl BlockRow {
         !self.replicas.is_empty()
     }
 
+    /// Returns the volumes of the good and the damaged replicas.
+    pub fn volumes(&self) -> impl Iterator<Item = StorageId> {
+        self.replicas.iter().chain(&self.bad).map(|location| location.storage)
+    }
+
+    /// Returns the length if it is final, and otherwise zero.
+    pub fn committed_bytes(&self) -> u64 {
+        if self.state == BlockState::Committed { self.length.get() } else { 0 }
+    }
+
     /// Returns all replicas that may be on a disk: good, bad and being deleted.
     pub fn locations(&self) -> impl Iterator<Item = &BlockLocation> {
         self.replicas.iter().chain(&self.bad).chain(&self.leaving)

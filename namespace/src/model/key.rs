@@ -62,10 +62,13 @@
 //! | `1` stripe | [`StripeRow`](crate::model::stripe::StripeRow) |
 //! | `2` | [`ClassTable`](crate::model::class::ClassTable) |
 //! | `3` storage | nothing: a volume that was reconciled with the state after the last restore |
+//! | `9` storage block | nothing: a good or damaged replica |
+//! | `0` storage | the bytes of those replicas whose blocks are committed; absent rather than zero |
 
 mod decode;
 mod journals;
 mod relay;
+mod replica_index;
 mod snapshots;
 mod stripes;
 mod versions;
@@ -80,6 +83,7 @@ use crate::model::view::ViewError;
 pub(crate) use decode::*;
 pub(crate) use journals::*;
 pub(crate) use relay::*;
+pub(crate) use replica_index::*;
 pub(crate) use snapshots::*;
 pub(crate) use stripes::*;
 pub(crate) use versions::*;

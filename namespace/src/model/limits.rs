@@ -19,8 +19,8 @@ pub(crate) const MAX_BLOCKS_CHANGED: u32 = 10_000;
 /// Extents that one change of a storage class visits, or one query of its progress. Tests meet it early.
 pub(crate) const MAX_RECLASSIFIED: usize = if cfg!(test) { 3 } else { 4096 };
 /// Blocks that one command allocates in advance, and that a session may hold so.
-pub(crate) const MAX_ALLOCATED: usize = 64;
-pub(crate) const MAX_PENDING: usize = 1024;
+pub const MAX_ALLOCATED: usize = 64;
+pub const MAX_PENDING: usize = 1024;
 /// Edits of one command, and blocks that they bring.
 pub(crate) const MAX_EDITS: usize = 1024;
 /// Extents that one command joins.

@@ -3,7 +3,7 @@
 use minicbor::{Decode, Encode};
 use types::checksum::{CHUNK, chunks_in};
 use types::storage_class::ErasureCode;
-use types::{BlockId, ByteSize, StripeId};
+use types::{BlockId, ByteSize, StorageId, StripeId};
 
 use crate::model::block::{BlockLocation, BlockRow};
 use crate::model::key;
@@ -56,6 +56,22 @@ pub const fn parity_length(code: ErasureCode, column_length: ByteSize) -> ByteSi
 pub enum ProtectedData {
     Block(BlockId, BlockRow),
     Stripe(Stripe),
+}
+
+impl ProtectedData {
+    /// Returns the block, or all members and parity blocks.
+    pub fn blocks(&self) -> impl Iterator<Item = (BlockId, &BlockRow)> {
+        let (single, stripe) = match self {
+            Self::Block(block, row) => (Some((*block, row)), None),
+            Self::Stripe(stripe) => (None, Some(stripe)),
+        };
+        single.into_iter().chain(stripe.into_iter().flat_map(Stripe::blocks).map(|(block, row)| (*block, row)))
+    }
+
+    /// Returns the volume of each good and damaged replica.
+    pub fn volumes(&self) -> impl Iterator<Item = StorageId> {
+        self.blocks().flat_map(|(_, row)| row.volumes())
+    }
 }
 
 /// A stripe with the rows of all its blocks.

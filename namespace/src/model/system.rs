@@ -1,7 +1,7 @@
 //! The one row of counters.
 
 use minicbor::{Decode, Encode};
-use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Timestamp};
+use types::{BlockId, ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Timestamp};
 
 use crate::model::snapshot::SnapshotTotals;
 
@@ -47,4 +47,23 @@ pub(crate) struct SystemRow {
     /// The number of write journals; absent rather than zero. Needs level 3.
     #[n(14)]
     pub(crate) journals: Option<u64>,
+    /// Absent while no block is indexed. Needs level 4.
+    #[n(15)]
+    pub(crate) replica_index: Option<IndexCoverage>,
+}
+
+/// The blocks that the replica index contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct IndexCoverage {
+    /// The last of them while the index is being built. Absent: all blocks.
+    #[n(0)]
+    pub(crate) until: Option<BlockId>,
+}
+
+impl IndexCoverage {
+    pub(crate) const COMPLETE: Self = Self { until: None };
+
+    pub(crate) fn contains(self, block: BlockId) -> bool {
+        self.until.is_none_or(|until| block <= until)
+    }
 }

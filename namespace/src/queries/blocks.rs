@@ -113,3 +113,12 @@ pub fn removals_with_lengths(
 pub fn garbage_pending(view: &impl View) -> Result<bool, ViewError> {
     Ok(!view.page(&key::all_garbage(), 1)?.is_empty())
 }
+
+/// Returns the first volume after `after` that has replicas to delete at some time.
+pub fn next_volume_with_removals(view: &impl View, after: Option<StorageId>) -> Result<Option<StorageId>, ViewError> {
+    let mut range = key::all_removals();
+    if let Some(after) = after {
+        range.from = key::removals(after).to;
+    }
+    view.page(&range, 1)?.first().map(|(key, _)| key::storage_of_removal(key)).transpose()
+}

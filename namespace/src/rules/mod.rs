@@ -32,6 +32,7 @@ pub(crate) mod open_for_writing;
 pub(crate) mod pending;
 pub(crate) mod protection;
 pub(crate) mod quota;
+pub(crate) mod replica_index;
 pub(crate) mod replicas;
 pub(crate) mod resolve;
 pub(crate) mod results;

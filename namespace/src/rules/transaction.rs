@@ -72,6 +72,7 @@ impl<'a, V: View> Transaction<'a, V> {
             snapshots: None,
             versioned_buckets: None,
             journals: None,
+            replica_index: None,
         });
         let now = system.time.max(time);
         Ok(Self::at(view, system, now, session, principal))

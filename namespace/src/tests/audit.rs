@@ -331,6 +331,7 @@ fn steps() -> Vec<(Command, &'static str)> {
         (ForgetReplica { block, generation, storage: storage(1) }.into(), "ForgetReplica"),
         (AdoptStripe { description: super::golden::stripes::description() }.into(), "AdoptStripe"),
         (ReconcileVolumes { volumes: Vec::new() }.into(), "ReconcileVolumes"),
+        (IndexReplicas { limit: 1 }.into(), "IndexReplicas"),
         (SealObjects { bucket: text("b") }.into(), "SealObjects b:"),
         (ExpireTrash { limit: 1 }.into(), "ExpireTrash"),
         (ExpireUpload { directory: INODE, key: b"k".to_vec(), id: INODE }.into(), "ExpireUpload"),

@@ -172,3 +172,7 @@ pub(crate) fn removal_of(key: &[u8]) -> Result<DeletedReplica, ViewError> {
     let generation = GenStamp::new(reader.u64()?);
     reader.end(DeletedReplica { due, block, generation })
 }
+
+pub(crate) fn storage_of_removal(key: &[u8]) -> Result<StorageId, ViewError> {
+    Reader::new(key).take().map(StorageId::from_bytes)
+}

@@ -1,0 +1,33 @@
+//! The keys of the replica index. The table in the parent module lists them.
+
+use types::{BlockId, StorageId};
+
+use super::decode::Reader;
+use super::{Range, block_part, tagged};
+use crate::model::view::ViewError;
+
+pub(crate) fn indexed_replica(storage: StorageId, block: BlockId) -> Vec<u8> {
+    tagged(b'9', &[storage.as_bytes(), &block_part(block)])
+}
+
+pub(crate) fn indexed_replicas(storage: StorageId) -> Range {
+    Range::under(tagged(b'9', &[storage.as_bytes()]))
+}
+
+pub(crate) fn all_indexed_replicas() -> Range {
+    Range::under(vec![b'9'])
+}
+
+pub(crate) fn indexed_replica_of(key: &[u8]) -> Result<(StorageId, BlockId), ViewError> {
+    let mut reader = Reader::new(key);
+    let replica = (StorageId::from_bytes(reader.take()?), reader.block()?);
+    reader.end(replica)
+}
+
+pub(crate) fn volume_bytes(storage: StorageId) -> Vec<u8> {
+    tagged(b'0', &[storage.as_bytes()])
+}
+
+pub(crate) fn all_volume_bytes() -> Range {
+    Range::under(vec![b'0'])
+}
