@@ -43,7 +43,7 @@ const HDFS_GATEWAY: Layers = &[
 
 const NAMENODE: Layers = &[
     ("member", &[]),
-    ("state", &["member", "clock", "queue", "metrics", "settings"]),
+    ("state", &["member", "clock", "machine", "queue", "metrics", "settings"]),
     ("clients", &["clock", "queue", "state"]),
 ];
 

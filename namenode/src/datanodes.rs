@@ -7,7 +7,9 @@ mod load;
 mod locations;
 mod media;
 pub(crate) mod racks;
+mod report;
 mod targets;
+mod topology;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,17 +18,17 @@ use std::time::{Duration, Instant};
 
 use namespace::balance::foreground::{self, Foreground};
 use namespace::class::ClassTable;
-use namespace::placement::{Candidate, Policy};
+use namespace::placement::Policy;
 use namespace::query::KeyedNode;
 use namespace::repair::Liveness;
-use namespace::repair::drain::Tally;
 use namespace::repair::stability::{Held, Stability};
-use namespace::row::{BlockLocation, NodeRow, Service};
+use namespace::row::{NodeRow, Service};
 use nonpoison::{Mutex, MutexGuard, RwLock};
+use prometheus_client::metrics::counter::Counter;
 use proto::v1;
 use tls::PublicKey;
 use tracing::warn;
-use types::{ByteSize, ClusterId, NodeId, StorageId};
+use types::{ClusterId, NodeId, StorageId};
 
 use crate::clock::{RunningClock, wall_clock};
 use crate::diagnostics::HeartbeatDiagnostics;
@@ -35,6 +37,8 @@ use crate::tokens::Tokens;
 use load::Load;
 use racks::Racks;
 pub(crate) use targets::{NotEnoughDatanodes, PlacementRequest};
+pub(crate) use topology::Topology;
+use topology::TopologyCache;
 
 /// A storage as its datanode describes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,6 +122,14 @@ impl DatanodeEntry {
         self.volumes.iter().find(|volume| volume.storage == storage.as_bytes())
     }
 
+    /// Returns whether a heartbeat reports the same volumes in the same condition.
+    fn has_volumes(&self, storages: &[StorageReport], volumes: &[v1::VolumeDetails]) -> bool {
+        let report = |report: &StorageReport| (report.storage, report.failed);
+        let details = |volume: &v1::VolumeDetails| (volume.stalled, volume.medium);
+        self.storages.iter().map(report).eq(storages.iter().map(report))
+            && self.volumes.iter().map(details).eq(volumes.iter().map(details))
+    }
+
     fn former_volumes(&self, present: &[v1::VolumeDetails]) -> Vec<v1::VolumeDetails> {
         let is_gone = |volume: &&v1::VolumeDetails| present.iter().all(|other| other.storage != volume.storage);
         self.volumes.iter().chain(&self.former_volumes).filter(is_gone).take(MAX_FORMER_VOLUMES).cloned().collect()
@@ -127,6 +139,9 @@ impl DatanodeEntry {
 #[derive(Debug, Default)]
 struct DatanodeTable {
     rows: BTreeMap<NodeId, NodeRow>,
+    /// Derived from the rows.
+    owners: BTreeMap<StorageId, NodeId>,
+    hosts: BTreeSet<(String, NodeId)>,
     /// The keys with which they registered.
     keys: BTreeMap<NodeId, PublicKey>,
     draining_volumes: BTreeSet<StorageId>,
@@ -140,8 +155,32 @@ struct DatanodeTable {
     duplicates: BTreeMap<NodeId, BTreeMap<String, Instant>>,
 }
 
+impl DatanodeTable {
+    fn replace_rows(&mut self, rows: BTreeMap<NodeId, NodeRow>) {
+        for old in self.rows.values().filter(|old| rows.get(&old.id) != Some(old)) {
+            self.hosts.remove(&(old.host.clone(), old.id));
+            for storage in &old.storages {
+                self.owners.remove(storage);
+            }
+        }
+        for new in rows.values().filter(|new| self.rows.get(&new.id) != Some(new)) {
+            self.hosts.insert((new.host.clone(), new.id));
+            self.owners.extend(new.storages.iter().map(|storage| (*storage, new.id)));
+        }
+        self.rows = rows;
+    }
+
+    fn row_of_host(&self, host: &str) -> Option<&NodeRow> {
+        let (_, node) = self.hosts.range((host.to_owned(), NodeId::new(0))..).next()?;
+        self.rows.get(node).filter(|row| row.host == host)
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Datanodes {
+    topology: TopologyCache,
+    /// Placements that have ranked all volumes.
+    pub(crate) searches: Counter,
     known: Mutex<DatanodeTable>,
     classes: RwLock<Arc<ClassTable>>,
     /// The source of all instants in this struct.
@@ -151,6 +190,7 @@ pub(crate) struct Datanodes {
     suspect_after: Duration,
     dead_after: Duration,
     repair_after: Duration,
+    rebuild_delay: Duration,
     pub(crate) tokens: Tokens,
     hold_down: Duration,
     policy: Policy,
@@ -182,11 +222,15 @@ const DUPLICATE: Duration = Duration::from_secs(10);
 /// Duplicates that are remembered of a datanode.
 const MAX_DUPLICATES: usize = 8;
 const MAX_FORMER_VOLUMES: usize = 16;
+/// With up to this many volumes, each heartbeat renews the topology. That is cheap, and few volumes fill up quickly.
+const SMALL_CLUSTER: usize = 64;
 
 impl Datanodes {
     /// Fails with the reason if there is a rack map that cannot be read.
     pub(crate) fn open(cluster: ClusterId, settings: &Settings, clock: Arc<RunningClock>) -> Result<Self, String> {
         Ok(Self {
+            topology: TopologyCache::default(),
+            searches: Counter::default(),
             known: Mutex::default(),
             classes: RwLock::default(),
             started: clock.now(),
@@ -194,6 +238,7 @@ impl Datanodes {
             suspect_after: settings.datanodes.suspect_after,
             dead_after: settings.datanodes.dead_after,
             repair_after: settings.repair.repair_after,
+            rebuild_delay: settings.coding.rebuild_delay.max(settings.repair.repair_after),
             tokens: Tokens::new(cluster, settings),
             hold_down: settings.datanodes.hold_down,
             policy: settings.datanodes.placement.policy(),
@@ -216,7 +261,8 @@ impl Datanodes {
     pub(crate) fn load(&self, rows: Vec<NodeRow>) {
         let (mut known, now) = (self.known(), self.clock.now());
         known.listed = rows.iter().map(|row| (row.id, known.listed.get(&row.id).copied().unwrap_or(now))).collect();
-        known.rows = rows.into_iter().map(|row| (row.id, row)).collect();
+        known.replace_rows(rows.into_iter().map(|row| (row.id, row)).collect());
+        self.topology.invalidate();
     }
 
     /// Takes the public keys of the state.
@@ -228,11 +274,13 @@ impl Datanodes {
     /// Takes the drained volumes of the state.
     pub(crate) fn load_drains(&self, volumes: BTreeSet<StorageId>) {
         self.known().draining_volumes = volumes;
+        self.topology.invalidate();
     }
 
     /// Takes the storage classes of the state.
     pub(crate) fn load_classes(&self, classes: ClassTable) {
         *self.classes.write() = Arc::new(classes);
+        self.topology.invalidate();
     }
 
     pub(crate) fn classes(&self) -> Arc<ClassTable> {
@@ -254,7 +302,7 @@ impl Datanodes {
     }
 
     pub(crate) fn has_volume(&self, storage: StorageId) -> bool {
-        self.known().rows.values().any(|row| row.storages.contains(&storage))
+        self.known().owners.contains_key(&storage)
     }
 
     /// Returns the key with which a datanode registered, if it has one.
@@ -293,7 +341,7 @@ impl Datanodes {
         let mut known = self.known();
         let Heartbeat { node, transfer, key, storages, writers, local, instance, volumes, reads, writes, stopping } =
             heartbeat;
-        let DatanodeTable { rows, heard, heard_any, silence_ended, .. } = &mut *known;
+        let DatanodeTable { rows, owners, heard, heard_any, silence_ended, .. } = &mut *known;
         let Some(row) = rows.get(&node) else { return false };
         let moved = !transfer.is_empty() && transfer != row.transfer;
         if moved || storages.iter().any(|report| !row.storages.contains(&report.storage)) {
@@ -315,6 +363,10 @@ impl Datanodes {
         let was_restarted = before.is_some() && !same;
         // An earlier heartbeat may arrive after the notice.
         let stopped = stopping || same && before.as_ref().is_some_and(|before| before.stopped);
+        let is_unchanged = |before: &DatanodeEntry| self.is_running(before) && before.has_volumes(&storages, &volumes);
+        if !same || stopped || !before.as_ref().is_some_and(is_unchanged) || owners.len() <= SMALL_CLUSTER {
+            self.topology.invalidate();
+        }
         let former_volumes = before.as_ref().map(|before| before.former_volumes(&volumes)).unwrap_or_default();
         let (mut stability, load) = before.map(|before| (before.stability, before.load)).unwrap_or_default();
         // Another process counts anew.
@@ -366,12 +418,6 @@ impl Datanodes {
         }
     }
 
-    /// The same for one volume: one whose writes hang is a target only if there is no other.
-    fn volume_liveness(&self, heard: Option<&DatanodeEntry>, storage: StorageId, dead_after: Duration) -> Liveness {
-        let is_stalled = heard.and_then(|heard| heard.volume(storage)).is_some_and(|volume| volume.stalled);
-        self.liveness(heard, dead_after).max(if is_stalled { Liveness::Held } else { Liveness::Alive })
-    }
-
     /// Returns the datanodes that were heard just now, and those that are silent. One that stops is neither for a while, so that
     /// members differ only if a connection is blocked.
     pub(crate) fn heard_and_silent(&self) -> [Vec<NodeId>; 2] {
@@ -388,12 +434,10 @@ impl Datanodes {
     /// A process that was started again has the address of the old one, or finds it silent.
     pub(crate) fn speaks_elsewhere(&self, registration: &NodeRow) -> Option<(NodeId, String)> {
         let mut known = self.known();
-        let is_same = |row: &&NodeRow| {
-            row.id == registration.id || row.storages.iter().any(|storage| registration.storages.contains(storage))
-        };
+        let owners = registration.storages.iter().filter_map(|storage| known.owners.get(storage));
+        let same = owners.chain([&registration.id]).filter_map(|node| known.rows.get(node));
         let speaks = |row: &&NodeRow| known.heard.get(&row.id).is_some_and(|heard| self.is_running(heard));
-        let elsewhere =
-            known.rows.values().filter(is_same).filter(speaks).find(|row| row.transfer != registration.transfer);
+        let elsewhere = same.filter(speaks).find(|row| row.transfer != registration.transfer);
         let (node, address) = elsewhere.map(|row| (row.id, row.transfer.clone()))?;
         let duplicates = known.duplicates.entry(node).or_default();
         duplicates.retain(|_, asked| self.clock.since(*asked) < DUPLICATE);
@@ -411,30 +455,6 @@ impl Datanodes {
         self.clock.since(heard.map_or(self.started, |heard| heard.at))
     }
 
-    /// The storages that are not failed, by what is known of their nodes.
-    fn members(known: &DatanodeTable) -> impl Iterator<Item = (&NodeRow, Option<&DatanodeEntry>, Candidate)> {
-        known.rows.values().flat_map(|row| {
-            let heard = known.heard.get(&row.id);
-            row.storages.iter().filter_map(move |storage| {
-                let report = heard.and_then(|heard| heard.storages.iter().find(|report| report.storage == *storage));
-                // A datanode that speaks and does not name a storage has lost it.
-                if heard.is_some() && report.is_none_or(|report| report.failed) {
-                    return None;
-                }
-                let candidate = Candidate {
-                    location: BlockLocation { node: row.id, storage: *storage },
-                    host: row.host.clone(),
-                    rack: row.rack.clone(),
-                    medium: media::of_volume(heard.and_then(|heard| heard.volume(*storage))),
-                    capacity: ByteSize::new(report.map_or(0, |report| report.capacity)),
-                    free: ByteSize::new(report.map_or(0, |report| report.free)),
-                    writers: heard.map_or(0, |heard| heard.writers),
-                };
-                Some((row, heard, candidate))
-            })
-        })
-    }
-
     /// The nodes that are to leave, and those whose maintenance has ended, with what they were set to.
     pub(crate) fn services(&self) -> (BTreeSet<NodeId>, Vec<(NodeId, Service)>) {
         let (known, now) = (self.known(), wall_clock());
@@ -444,18 +464,18 @@ impl Datanodes {
         (leaving.collect(), services().filter(|(_, service)| is_over(service)).collect())
     }
 
+    /// Returns the rack of each datanode in service, and its silence if that is suspect.
+    pub(crate) fn silences(&self) -> Vec<(NodeId, String, Option<Duration>)> {
+        let known = self.known();
+        let silence = |node| Some(self.silence(known.heard.get(node))).filter(|silence| *silence > self.suspect_after);
+        let serving = known.rows.values().filter(|row| row.service() == Service::InService);
+        serving.map(|row| (row.id, row.rack.clone(), silence(&row.id))).collect()
+    }
+
     /// Takes a datanode for dead at once: nothing is read from it any more.
     pub(crate) fn give_up(&self, node: NodeId) {
         self.known().heard.remove(&node);
-    }
-
-    /// The storages of the nodes that are not dead.
-    pub(crate) fn live_storages(&self) -> Vec<BlockLocation> {
-        let known = self.known();
-        Self::members(&known)
-            .filter(|(_, heard, _)| heard.is_some() && self.silence(*heard) <= self.dead_after)
-            .map(|(_, _, candidate)| candidate.location)
-            .collect()
+        self.topology.invalidate();
     }
 
     /// Every datanode that ever registered.
@@ -500,73 +520,6 @@ impl Datanodes {
         }
         scrubbed.ended &= scrubbed.waiting.is_empty();
         scrubbed
-    }
-
-    /// What is known of each; `tally` is what the leader's last scan counted. The drains of volumes have no progress yet.
-    pub(crate) fn report(&self, tally: impl Fn(NodeId) -> Option<Tally>) -> Vec<v1::DatanodeReport> {
-        let known = self.known();
-        let volume = |volume: &v1::VolumeDetails| {
-            let is_draining = known.draining_volumes.iter().any(|storage| volume.storage == storage.as_bytes());
-            v1::VolumeDetails { drain: is_draining.then(v1::VolumeDrain::default), ..volume.clone() }
-        };
-        let report = |row: &NodeRow| {
-            let heard = known.heard.get(&row.id);
-            let silence = self.silence(heard);
-            let held = heard.and_then(|heard| self.held(heard));
-            let (service, until) = match row.service() {
-                Service::InService => (v1::Service::InService, 0),
-                Service::Decommissioning => (v1::Service::Decommissioning, 0),
-                Service::Decommissioned => (v1::Service::Decommissioned, 0),
-                Service::Maintenance { until } => (v1::Service::Maintenance, until.nanos()),
-            };
-            v1::DatanodeReport {
-                node: row.id.get(),
-                host: row.host.clone(),
-                rack: row.rack.clone(),
-                transfer: row.transfer.clone(),
-                liveness: match self.liveness(heard, self.dead_after) {
-                    Liveness::Alive | Liveness::Held => v1::Liveness::Alive,
-                    Liveness::Suspect => v1::Liveness::Suspect,
-                    Liveness::Dead => v1::Liveness::Dead,
-                } as i32,
-                last_heartbeat_ms: u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
-                storages: heard.map_or_else(Vec::new, |heard| heard.storages.iter().map(storage_state).collect()),
-                writers: heard.map_or(0, |heard| heard.writers),
-                service: service.into(),
-                maintenance_until: until,
-                tally: tally(row.id).map(wire_tally),
-                held_ms: held.map_or(0, |held| u64::try_from(held.left.as_millis()).unwrap_or(u64::MAX)),
-                returns: held.map_or(0, |held| u32::try_from(held.returns).unwrap_or(u32::MAX)),
-                volumes: heard.map_or_else(Vec::new, |heard| heard.volumes.iter().map(volume).collect()),
-                duplicates: known.duplicates.get(&row.id).map_or_else(Vec::new, |duplicates| {
-                    let lately = duplicates
-                        .iter()
-                        .filter(|(address, asked)| self.clock.since(**asked) < DUPLICATE && **address != row.transfer);
-                    lately.map(|(address, _)| address.clone()).collect()
-                }),
-                stopped: heard.is_some_and(|heard| heard.stopped),
-                refusal: String::new(),
-            }
-        };
-        known.rows.values().map(report).collect()
-    }
-}
-
-fn wire_tally(tally: Tally) -> v1::Tally {
-    let Tally { replicas, last, written, waiting, no_target, no_source } = tally;
-    v1::Tally { replicas, last, written, waiting, no_target, no_source }
-}
-
-fn storage_state(report: &StorageReport) -> v1::StorageState {
-    v1::StorageState {
-        storage: report.storage.as_bytes().to_vec(),
-        capacity: report.capacity,
-        used: report.used,
-        free: report.free,
-        replicas: report.replicas,
-        failed: report.failed,
-        oldest_unverified_ms: report.oldest_unverified_ms,
-        scrub: report.scrub.map(Into::into),
     }
 }
 

@@ -22,6 +22,7 @@ mod config_check;
 mod datanodes;
 mod diagnostics;
 mod leader;
+mod machine;
 mod member;
 mod metrics;
 mod probe;

@@ -2,6 +2,7 @@
 //! brought up to date by [`Probe::observe`].
 
 mod journals;
+mod leader;
 mod observed;
 mod snapshots;
 mod stripes;
@@ -22,6 +23,7 @@ use proto::v1;
 use telemetry::{Queue, Queues};
 use types::Code;
 
+use self::leader::LeaderMetrics;
 use self::observed::ObservedGauges;
 use crate::member::progress::Counters;
 
@@ -72,6 +74,7 @@ pub(crate) struct Metrics {
     pub(crate) streams: Gauge,
     requests: RequestMetrics,
     tasks: TaskCounters,
+    pub(crate) leader: LeaderMetrics,
     pub(crate) observed: ObservedGauges,
 }
 
@@ -165,6 +168,7 @@ impl Metrics {
         to.register("audit_lost_lines", "Lines that could not be written to the audit log", self.audit.lost.clone());
         to.register("tasks_handed_out", "Tasks sent to datanodes, including retries", self.tasks.handed.clone());
         to.register("tasks_failed", "Tasks that failed on datanodes", self.tasks.failed.clone());
+        self.leader.register(to);
         self.observed.register(to);
         let mut queues = Queues::default();
         let ThreadQueues { raft, log, apply, readers, duties, locks } = &self.queues;
@@ -252,6 +256,9 @@ mod tests {
         metrics.refuse(Refusal::Busy, 1);
         metrics.hand_out(&[v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub::default())) }]);
         metrics.task_failed("copy");
+        metrics.leader.add_round("bulk", Duration::ZERO);
+        metrics.leader.add_step("repair", Duration::ZERO);
+        metrics.leader.add_scanned("audit", 0);
         metrics.observed.snapshots.add_example();
         let redundancy = Some(v1::Redundancy { margin: Some(v1::Margin::default()), ..Default::default() });
         metrics.observed.set(&v1::StatusReply { redundancy, ..Default::default() }, 0, false, &[("copy", 0)]);

@@ -23,6 +23,7 @@ impl Probe {
         let reader = Arc::clone(&service);
         let observe = move || {
             let (observed, state) = (&reader.metrics.observed, reader.state.store.state());
+            reader.metrics.leader.index_complete.set(namespace::replica_index::is_complete(&state.snapshot())?.into());
             observed.journals.observe(&state.snapshot())?;
             observed.snapshots.observe(&state.snapshot(), wall_clock())
         };

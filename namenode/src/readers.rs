@@ -18,9 +18,9 @@ use crate::member::progress::Progress;
 use crate::queries::{Context, Query};
 use crate::queue::{self, Receiver, Sender};
 use crate::state::store::{Recent, Store};
-use crate::wire;
+use crate::{machine, wire};
 
-const THREADS: usize = 2;
+const MAX_THREADS: usize = 32;
 
 /// What the threads do.
 pub(crate) enum Job {
@@ -75,7 +75,7 @@ impl Readers {
             let reader = Reader { jobs: jobs.clone(), store, progress, datanodes, watches };
             failures.thread("reader", move || reader.run())
         };
-        let threads = (0..THREADS).map(|_| start()).collect::<Result<_, _>>()?;
+        let threads = (0..machine::threads(MAX_THREADS)).map(|_| start()).collect::<Result<_, _>>()?;
         Ok((Self { threads }, sender))
     }
 

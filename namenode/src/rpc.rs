@@ -78,6 +78,7 @@ pub(crate) struct Service {
     pub(crate) leader: Arc<LeaderStatus>,
     /// For the leader's tasks.
     pub(crate) events: Sender<Event>,
+    pub(crate) urgent_events: Sender<Event>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) lifetime: Lifetime,
 }

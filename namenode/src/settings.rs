@@ -166,6 +166,8 @@ section! {
             copy_bytes_per_node: ByteSize = ByteSize::mib(512),
             /// A copy without a result for so long is given up, and planned again.
             copy_timeout: Duration = Duration::from_secs(300),
+            /// The percentage of the datanodes whose simultaneous silence can limit repair to last replicas; zero: none does.
+            mass_failure_share: u8 = MASS_FAILURE_SHARE,
         }
 
         /// When removed, expired and abandoned data goes.
@@ -234,6 +236,8 @@ section! {
     }
 }
 
+const MASS_FAILURE_SHARE: u8 = 10;
+
 /// Settings that differ between members: where they are, and what their machines can do.
 const LOCAL: [&str; 11] = [
     "node",
@@ -263,7 +267,11 @@ impl Settings {
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let rack_map = self.datanodes.rack_map.as_ref().map(absolute);
         let settings = self.clone().but(|settings| settings.datanodes.rack_map = rack_map);
-        let table = toml::Table::try_from(&settings).expect("settings are plain values");
+        let mut table = toml::Table::try_from(&settings).expect("settings are plain values");
+        // Members before 0.4.0 lack it, which is no difference that an operator should correct.
+        if self.repair.mass_failure_share == MASS_FAILURE_SHARE {
+            table.remove("mass_failure_share");
+        }
         let shared = table.into_iter().filter(|(name, _)| !LOCAL.contains(&name.as_str()));
         shared.map(|(name, value)| (name, value.to_string())).collect()
     }
@@ -331,6 +339,9 @@ impl Config {
         }
         if !(1..=100).contains(&self.settings.coding.stripe_dead_share) {
             return Err("stripe_dead_share must be from 1 to 100".to_owned());
+        }
+        if self.settings.repair.mass_failure_share > 100 {
+            return Err("mass_failure_share must be from 0 to 100".to_owned());
         }
         if log.tick.is_zero() {
             return Err("tick must not be zero".to_owned());

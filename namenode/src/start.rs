@@ -17,7 +17,7 @@ use crate::clients::sessions::Sessions;
 use crate::clients::watches::Watches;
 use crate::clock::RunningClock;
 use crate::datanodes::Datanodes;
-use crate::leader::{self, ApplyObserver, Event, Leader, LeaderStatus};
+use crate::leader::{self, ApplyObserver, Event, Lane, Leader, LeaderStatus};
 use crate::member::failure::Failures;
 use crate::member::identity::{self, Identity};
 use crate::member::progress::Progress;
@@ -40,7 +40,7 @@ pub(crate) struct Threads {
     pub(crate) raft: Raft,
     service: Arc<Service>,
     readers: Readers,
-    leader: JoinHandle<()>,
+    leader: [JoinHandle<()>; 2],
     snapshots: JoinHandle<()>,
     locks: JoinHandle<()>,
     audit: JoinHandle<()>,
@@ -54,7 +54,8 @@ impl Threads {
         raft.stop();
         // The thread has ended already if nobody receives.
         let _ = service.events.send(Event::Stop);
-        let _ = leader.join();
+        let _ = service.urgent_events.send(Event::Stop);
+        let _ = leader.map(JoinHandle::join);
         let _ = snapshots.join();
         service.clients.locks.stop();
         let _ = locks.join();
@@ -83,7 +84,9 @@ pub(crate) fn open(
     let access = Arc::new(AccessControl::new(&config, Arc::clone(&store)).map_err(StartError::Config)?);
     let clock = Arc::new(RunningClock::default());
     runtime.spawn(RunningClock::run(Arc::downgrade(&clock)));
-    let datanodes = Arc::new(open_datanodes(&config, &store, clock.clone())?);
+    let mut datanodes = open_datanodes(&config, &store, clock.clone())?;
+    datanodes.searches = metrics.leader.placement_searches.clone();
+    let datanodes = Arc::new(datanodes);
     let member = open_member(config, &identity, &store, failures)?;
 
     let progress = Arc::new(Progress::counting(metrics.log.clone()));
@@ -140,8 +143,12 @@ pub(crate) fn open(
         member.settings.clone(),
         status.clone(),
     );
-    let leader = Leader { events: received, context };
-    let leader = failures.thread("leader", move || leader.run())?;
+    let (urgent_events, urgent_received) = leader::channel(&metrics.queues.duties);
+    let bulk = Leader { lane: Lane::Bulk, events: received, context: context.clone(), tenure: Arc::default() };
+    let urgent = Leader { lane: Lane::Urgent, events: urgent_received, context, tenure: bulk.tenure.clone() };
+    let leader =
+        [failures.thread("leader", move || bulk.run())?, failures.thread("leader-urgent", move || urgent.run())?];
+    runtime.spawn(leader::forward_leadership(raft.handle().watch(), urgent_events.clone()));
     runtime.spawn(leader::forward_leadership(raft.handle().watch(), events.clone()));
 
     let audit = Arc::new(audit);
@@ -162,6 +169,7 @@ pub(crate) fn open(
         datanodes,
         leader: status,
         events,
+        urgent_events,
         metrics,
         lifetime,
     });

@@ -100,6 +100,7 @@ pub(crate) enum ClientRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Targets {
     pub(crate) exclude: Vec<u64>,
+    pub(crate) only_node: Option<types::NodeId>,
     pub(crate) client_host: String,
     /// How the blocks are to be spread, where the command does not say it.
     pub(crate) spread: Option<placement::Policy>,
@@ -157,6 +158,7 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         Kind::Create(create) => {
             let targets = Targets {
                 exclude: few(create.exclude, "Create.exclude")?,
+                only_node: None,
                 client_host: create.client_host,
                 spread: None,
                 class: None,
@@ -172,6 +174,7 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         Kind::AddBlock(add) => {
             let targets = Targets {
                 exclude: few(add.exclude, "AddBlock.exclude")?,
+                only_node: None,
                 client_host: add.client_host,
                 spread: None,
                 class: None,

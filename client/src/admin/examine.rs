@@ -101,11 +101,17 @@ pub(crate) struct Examination {
 /// Returns the datanodes to which this machine cannot connect.
 #[boxed]
 pub(crate) async fn links_from_here(datanodes: &[SocketAddr]) -> Vec<BrokenLink> {
-    let attempts = datanodes.iter().map(|address| async move {
-        let reason = tls::reachability::check(*address).await.err()?.to_string();
-        Some(BrokenLink::new(None, *address, reason))
-    });
-    join_all(attempts).await.into_iter().flatten().collect()
+    /// Half of the usual limit of open files.
+    const CONNECTIONS: usize = 512;
+    let mut links = Vec::new();
+    for addresses in datanodes.chunks(CONNECTIONS) {
+        let attempts = addresses.iter().map(|address| async move {
+            let reason = tls::reachability::check(*address).await.err()?.to_string();
+            Some(BrokenLink::new(None, *address, reason))
+        });
+        links.extend(join_all(attempts).await.into_iter().flatten());
+    }
+    links
 }
 
 fn links(wire: Vec<v1::BrokenLink>) -> Vec<BrokenLink> {

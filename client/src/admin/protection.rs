@@ -41,6 +41,10 @@ impl fmt::Display for Margin {
 pub(crate) struct Protection {
     pub(crate) margin: Option<Margin>,
     pub(crate) unreconciled_volumes: u64,
+    /// Set while the counts do not include the latest loss.
+    pub(crate) is_counting: bool,
+    /// The silent datanodes because of which only last replicas are copied.
+    pub(crate) mass_failure: u32,
     pub(crate) absent_volumes: Vec<AbsentVolume>,
 }
 
@@ -69,6 +73,8 @@ pub(crate) fn read(wire: &v1::Redundancy) -> Protection {
     Protection {
         margin: wire.margin.map(margin),
         unreconciled_volumes: wire.unreconciled_volumes,
+        is_counting: wire.counting,
+        mass_failure: wire.mass_failure,
         absent_volumes: wire.absent_volumes.iter().filter_map(absent).collect(),
     }
 }

@@ -55,10 +55,23 @@ impl Admin {
 
     #[boxed]
     pub(crate) async fn report_with_details(&self) -> Result<DetailedReport, Fault> {
-        let asked = |mut member: AdminClient<_>| async move { member.report(v1::ReportRequest {}).await };
         let mut report = DetailedReport::default();
-        let v1::ReportReply { datanodes, removed } = self.ask_leader_first(asked).await?.into_inner();
-        report.removed = removed.map(space::removed);
+        let mut datanodes: Vec<v1::DatanodeReport> = Vec::new();
+        loop {
+            let after = datanodes.last().map_or(0, |last| last.node);
+            let request = |mut member: AdminClient<_>| async move {
+                member.report(v1::ReportRequest { after: Some(after) }).await
+            };
+            let mut page = self.ask_leader_first(request).await?.into_inner();
+            report.removed = report.removed.or(page.removed.map(space::removed));
+            // An older namenode returns all datanodes.
+            page.datanodes.retain(|datanode| datanode.node > after);
+            let is_last = !page.more || page.datanodes.is_empty();
+            datanodes.append(&mut page.datanodes);
+            if is_last {
+                break;
+            }
+        }
         for mut datanode in datanodes {
             for volume in std::mem::take(&mut datanode.volumes) {
                 report.volumes.push(volumes::details(datanode.node, volume)?);

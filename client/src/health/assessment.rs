@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use proto::v1;
 use types::storage_class::StorageClass;
-use types::{Code, NodeId, Rejection};
+use types::{Code, NodeId, Rejection, StorageId};
 
 use super::{Answer, Facts, Overview, Space, leader_first};
 use crate::admin::Admin;
@@ -82,6 +82,8 @@ pub struct Assessment {
     /// The source of the namenode addresses.
     pub origin: AddressOrigin,
     pub(super) protection: Protection,
+    /// The position of each of `volumes`, as they were reported.
+    pub(super) volume_positions: BTreeMap<StorageId, usize>,
     pub(super) absences: BTreeMap<NodeId, Absence>,
     pub(super) tasks: Vec<BackgroundTask>,
     /// The storage classes, which are queried only if some blocks do not follow theirs.
@@ -114,6 +116,7 @@ impl From<Facts> for Assessment {
             stripes: None,
             origin: AddressOrigin::default(),
             protection: Protection::default(),
+            volume_positions: BTreeMap::new(),
             absences: BTreeMap::new(),
             tasks: Vec::new(),
             classes: Vec::new(),
@@ -156,6 +159,8 @@ impl Assessment {
         match report {
             Ok(DetailedReport { datanodes, volumes, duplicates, absences, removed }) => {
                 (cluster.facts.datanodes, cluster.removed) = (Ok(datanodes), removed);
+                cluster.volume_positions =
+                    volumes.iter().zip(0..).filter_map(|(volume, at)| Some((volume.storage?, at))).collect();
                 (cluster.volumes, cluster.duplicates, cluster.absences) = (volumes, duplicates, absences);
             }
             Err(fault) => {

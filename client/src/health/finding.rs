@@ -4,6 +4,10 @@ use serde::Serialize;
 
 use super::Health;
 
+/// The most findings or names of one kind that are listed in full. Of more, only examples are.
+pub(super) const MAX_SEPARATE: usize = 6;
+pub(super) const EXAMPLES: usize = 2;
+
 /// The stable code of a [`HealthFinding`]. Causes are ordered before their possible consequences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -107,6 +111,8 @@ pub enum Cause {
     WaitingBlocks,
     /// A mount or an NBD server has accepted data that the cluster refuses for now, and has the only copy of it.
     KeptWrites,
+    /// So many datanodes are silent at once that repair copies only last replicas.
+    MassFailure,
 }
 
 impl Cause {
@@ -161,6 +167,7 @@ impl Cause {
             Self::UnavailableMedium => "unavailable medium",
             Self::WaitingBlocks => "waiting blocks",
             Self::KeptWrites => "kept writes",
+            Self::MassFailure => "mass failure",
         }
     }
 }
@@ -224,6 +231,23 @@ pub enum CommandKind {
 }
 
 impl HealthFinding {
+    /// Returns findings for a screen: a long run with one cause and severity becomes a few examples, and a count of the others.
+    pub fn abridge(findings: &[Self]) -> Vec<Self> {
+        let abridged = |run: &[Self]| {
+            if run.len() <= MAX_SEPARATE {
+                return run.to_vec();
+            }
+            let Self { cause, severity, .. } = run[0];
+            let what = format!("{} more findings of the kind \"{}\"", run.len() - EXAMPLES, cause.name());
+            let others = Self { severity, ..Self::notice(cause, what, "ashlar admin doctor --json lists all of them") };
+            [&run[..EXAMPLES], &[others]].concat()
+        };
+        findings
+            .chunk_by(|one, other| (one.cause, one.severity) == (other.cause, other.severity))
+            .flat_map(abridged)
+            .collect()
+    }
+
     /// Returns the commands with their kinds, so that the caller can add the options that select the cluster.
     pub fn commands_mut(&mut self) -> impl Iterator<Item = (CommandKind, &mut String)> {
         self.command_kinds.iter().copied().zip(&mut self.commands)

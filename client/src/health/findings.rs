@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use types::NodeId;
 
+use super::finding::{EXAMPLES, MAX_SEPARATE};
 use super::{Assessment, Cause, CommandKind, Health, HealthFinding, Severity, moment};
 use crate::admin::examine::{DatanodeSigns, Examined};
 use crate::admin::network::NetworkReport;
@@ -34,10 +35,11 @@ const LOW_PERCENT: u64 = 5;
 impl Assessment {
     /// Returns the health and the evidence of all findings above a notice, most severe first.
     ///
-    /// The most severe finding determines the health.
+    /// The most severe finding determines the health. Many findings of one cause are [abridged](HealthFinding::abridge).
     pub fn health(&self) -> (Health, Vec<String>) {
         let mut found = self.causes_and_symptoms();
         found.retain(|finding| finding.severity > Severity::Notice);
+        let mut found = HealthFinding::abridge(&found);
         found.sort_by_key(|finding| Reverse(finding.severity));
         let worst = found.first().map_or(Health::Healthy, |finding| finding.severity.into());
         (worst, found.into_iter().map(|finding| finding.what).collect())
@@ -76,9 +78,7 @@ impl Assessment {
         self.check_clocks(&mut found);
         self.check_versions(&mut found);
         self.check_settings(&mut found);
-        for datanode in self.datanodes() {
-            self.check_datanode(datanode, &mut found);
-        }
+        self.check_datanodes(&mut found);
         self.check_number_of_datanodes(&mut found);
         self.check_refused_hosts(&mut found);
         self.check_links(&mut found);
@@ -117,7 +117,9 @@ impl Assessment {
     }
 
     fn signs(&self, node: NodeId) -> Option<&DatanodeSigns> {
-        self.observer()?.datanodes.iter().find(|signs| signs.node == node)
+        // Namenodes report them in the order of their ids.
+        let all = &self.observer()?.datanodes;
+        all.binary_search_by_key(&node, |signs| signs.node).ok().map(|at| &all[at])
     }
 
     fn is_paused(&self, task: &str) -> bool {
@@ -167,6 +169,14 @@ impl Assessment {
 
 fn name(datanode: &DatanodeReport) -> String {
     format!("datanode {} ({})", datanode.node.get(), datanode.host)
+}
+
+/// Joins names, or the first of many.
+fn list(names: &[String]) -> String {
+    match names.len() {
+        ..=MAX_SEPARATE => names.join(", "),
+        all => format!("{} and {} more", names[..EXAMPLES].join(", "), all - EXAMPLES),
+    }
 }
 
 fn seconds(time: Duration) -> humantime::FormattedDuration {

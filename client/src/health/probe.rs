@@ -1,5 +1,6 @@
 //! Active tests from this machine: connections to all nodes, and a write to each datanode.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
@@ -41,11 +42,14 @@ impl Assessment {
     async fn probe_writes(&mut self, config: Config) {
         let all: Vec<NodeId> = self.datanodes().map(|datanode| datanode.node).collect();
         // A failure that another finding explains is not worth its timeout.
-        let is_unreachable =
-            |address: &str| self.links.iter().any(|link| link.from.is_none() && link.to.to_string() == address);
-        let is_stalled = |node: NodeId| self.volumes.iter().any(|volume| volume.node == node && volume.stalled);
-        let targets = self.datanodes().filter(|datanode| is_serving(datanode) && !is_unreachable(&datanode.transfer));
-        let targets: Vec<NodeId> = targets.map(|datanode| datanode.node).filter(|node| !is_stalled(*node)).collect();
+        let unreachable: BTreeSet<_> =
+            self.links.iter().filter(|link| link.from.is_none()).map(|link| link.to.to_string()).collect();
+        let stalled: BTreeSet<_> =
+            self.volumes.iter().filter(|volume| volume.stalled).map(|volume| volume.node).collect();
+        let targets =
+            self.datanodes().filter(|datanode| is_serving(datanode) && !unreachable.contains(&datanode.transfer));
+        let targets: Vec<NodeId> =
+            targets.map(|datanode| datanode.node).filter(|node| !stalled.contains(node)).collect();
         let client = match Client::connect(config).await {
             Ok(client) => client,
             Err(error) => {
@@ -55,7 +59,7 @@ impl Assessment {
         };
         let write = async |node: NodeId| {
             let others: Vec<NodeId> = all.iter().copied().filter(|other| *other != node).collect();
-            match tokio::time::timeout(WRITE_DEADLINE, writer::probe(&client, &others)).await {
+            match tokio::time::timeout(WRITE_DEADLINE, writer::probe(&client, node, &others)).await {
                 Ok(written) => written.err().map(|reason| (node, reason)),
                 Err(_) => {
                     Some((node, Rejection::new(Code::TimedOut, format!("it took longer than {WRITE_DEADLINE:?}"))))

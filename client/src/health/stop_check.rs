@@ -9,7 +9,7 @@ use crate::admin::status::{Liveness, Service};
 use crate::model::config::Config;
 use crate::model::error::{Error, Fault};
 
-/// The leader reads all blocks.
+/// A leader without a complete replica index reads all blocks.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(600);
 
 impl Assessment {

@@ -1,74 +1,88 @@
 //! The facts about the volumes from which the leader plans, and the outages that its background steps carry.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use namespace::availability::is_dependable;
+use namespace::availability::is_dependable_node;
 use namespace::class::ClassTable;
 use namespace::margin::Outages;
-use namespace::placement::Policy;
+use namespace::placement::{Candidate, Policy};
 use namespace::repair::{Availability, Facts, Liveness, Member};
-use namespace::row::BlockLocation;
-use types::{ByteSize, StorageId};
+use namespace::row::{BlockLocation, NodeRow};
+use proto::v1;
+use types::{ByteSize, NodeId, StorageId};
 
-use super::Datanodes;
+use super::topology::Topology;
+use super::{DatanodeEntry, Datanodes, media};
 use crate::clock::wall_clock;
 
 impl Datanodes {
+    pub(crate) fn topology(&self) -> Arc<Topology> {
+        self.topology.get(|version| self.build_topology(version))
+    }
+
     /// What the repair planner works from: a node is lost when it has been silent for `repair_after`.
-    pub(crate) fn repair_facts(&self) -> Facts {
-        self.facts(self.repair_after)
+    pub(crate) fn repair_facts(&self) -> Arc<Facts> {
+        self.topology().repair.clone()
     }
 
     /// What redundancy is counted from: a node does not count when it has been silent for `dead_after`.
-    pub(crate) fn health_facts(&self) -> Facts {
-        self.facts(self.dead_after)
+    pub(crate) fn health_facts(&self) -> Arc<Facts> {
+        self.topology().health.clone()
     }
 
     /// Returns the facts for a plan of moves, given the bytes that blocks list on each volume. The last report of a volume may be older than
     /// the last moves to it, so bytes that it does not include yet are subtracted from the free space.
     pub(crate) fn balance_facts(&self, listed: &BTreeMap<StorageId, u64>) -> Facts {
-        let (mut facts, known) = (self.repair_facts(), self.known());
-        let reports = || known.heard.values().flat_map(|heard| &heard.storages);
-        let unreported = reports()
-            .filter_map(|report| Some((report.storage, listed.get(&report.storage)?.saturating_sub(report.used))));
-        let unreported: BTreeMap<StorageId, u64> = unreported.collect();
-        for report in reports() {
-            let taken: u64 =
-                facts.volumes_on_disk_of(report.storage).filter_map(|storage| unreported.get(&storage)).sum();
-            if let Some(member) = facts.members.get_mut(&report.storage) {
-                member.candidate.free = ByteSize::new(report.free.saturating_sub(taken));
+        let shared = self.repair_facts();
+        let reports: BTreeMap<_, _> = self
+            .known()
+            .heard
+            .values()
+            .flat_map(|heard| &heard.storages)
+            .map(|report| (report.storage, *report))
+            .collect();
+        let unreported = shared.sum_by_disk(|storage| {
+            listed
+                .get(&storage)
+                .zip(reports.get(&storage))
+                .map_or(0, |(listed, report)| listed.saturating_sub(report.used))
+        });
+        let mut facts = Facts::clone(&shared);
+        for (storage, report) in &reports {
+            if let Some(member) = facts.members.get_mut(storage) {
+                member.candidate.free = ByteSize::new(report.free.saturating_sub(unreported(*storage)));
             }
         }
-        facts
+        facts.frozen()
     }
 
-    /// Returns the facts in which a node is dead when it has been silent for this long.
-    pub(crate) fn facts(&self, dead_after: Duration) -> Facts {
+    fn build_topology(&self, version: u64) -> Topology {
+        let classes = ClassTable::clone(&self.classes());
+        let mut facts = Facts { policy: self.policy, classes, now: wall_clock(), ..Facts::default() };
+        let mut volumes = VolumeLists::default();
+        let mut silences = BTreeMap::new();
         let known = self.known();
-        let members = Self::members(&known).map(|(_, heard, candidate)| {
-            let liveness = self.volume_liveness(heard, candidate.location.storage, dead_after);
-            (candidate.location.storage, Member { candidate, liveness })
-        });
-        let now = wall_clock();
-        let standings = known.rows.values().map(|row| (row.id, row.service().standing(now)));
-        let standings = standings.filter(|(_, standing)| *standing != Availability::InService).collect();
-        let volumes = || {
-            known.heard.values().flat_map(|heard| {
-                heard.storages.iter().filter_map(|report| Some((report.storage, heard.volume(report.storage)?)))
-            })
-        };
-        Facts {
-            disks: volumes().map(|(storage, volume)| (storage, volume.disk)).filter(|(_, disk)| *disk != 0).collect(),
-            hung_volumes: volumes().filter(|(_, volume)| volume.stalled).map(|(storage, _)| storage).collect(),
-            reserves: volumes().map(|(storage, volume)| (storage, volume.work_reserve)).collect(),
-            members: members.collect(),
-            standings,
-            draining_volumes: known.draining_volumes.clone(),
-            policy: self.policy,
-            classes: ClassTable::clone(&self.classes()),
-            now,
+        for row in known.rows.values() {
+            let heard = known.heard.get(&row.id);
+            let standing = row.service().standing(facts.now);
+            facts.standings.extend((standing != Availability::InService).then_some((row.id, standing)));
+            silences.insert(row.id, self.silence(heard));
+            volumes.add_node(row, heard, self.liveness(heard, Duration::MAX), standing);
         }
+        facts.draining_volumes = known.draining_volumes.clone();
+        // Heartbeats do not wait for the sorting.
+        drop(known);
+        facts.members = volumes.members.into_iter().collect();
+        facts.disks = volumes.disks.into_iter().collect();
+        facts.reserves = volumes.reserves.into_iter().collect();
+        facts.hung_volumes = volumes.hung.into_iter().collect();
+        let [health, repair, delayed] =
+            views(facts, &silences, [self.dead_after, self.repair_after, self.rebuild_delay]);
+        let mut outages = volumes.outages;
+        outages.nodes.extend(silences.iter().filter(|(_, silence)| **silence > self.dead_after).map(|(node, _)| node));
+        Topology { health, repair, delayed, outages, version }
     }
 
     /// Returns the rack rule of blocks that have none of their own.
@@ -76,21 +90,16 @@ impl Datanodes {
         self.policy
     }
 
-    /// Returns the datanodes and volumes that do not count in any margin.
-    pub(crate) fn outages(&self) -> Outages {
-        let facts = self.health_facts();
-        let mut outages = Outages::default();
-        for row in self.known().rows.values() {
-            let is_out =
-                |storage: &StorageId| !is_dependable(&BlockLocation { node: row.id, storage: *storage }, &facts);
-            let volumes: Vec<StorageId> = row.storages.iter().copied().filter(is_out).collect();
-            if volumes.len() == row.storages.len() {
-                outages.nodes.insert(row.id);
-            } else {
-                outages.volumes.extend(volumes);
-            }
-        }
-        outages
+    /// Returns the location of a volume that has been reported as working, unless its datanode is dead.
+    pub(crate) fn live_volume(&self, storage: StorageId) -> Option<BlockLocation> {
+        let known = self.known();
+        let node = *known.owners.get(&storage)?;
+        let heard = known.heard.get(&node).filter(|heard| self.silence(Some(heard)) <= self.dead_after)?;
+        heard
+            .storages
+            .iter()
+            .any(|report| report.storage == storage && !report.failed)
+            .then_some(BlockLocation { node, storage })
     }
 
     /// Returns the last known path of a volume that its running datanode does not report, or `None` if the volume is not absent in that way.
@@ -105,4 +114,71 @@ impl Datanodes {
         let former = heard.former_volumes.iter().find(|volume| volume.storage == storage.as_bytes());
         (!is_reported).then(|| former.map(|volume| volume.path.clone()).unwrap_or_default())
     }
+}
+
+/// The entries of [`Facts`], in the order of the datanodes.
+#[derive(Default)]
+struct VolumeLists {
+    members: Vec<(StorageId, Member)>,
+    disks: Vec<(StorageId, u64)>,
+    reserves: Vec<(StorageId, u64)>,
+    hung: Vec<StorageId>,
+    outages: Outages,
+}
+
+impl VolumeLists {
+    fn add_node(&mut self, row: &NodeRow, heard: Option<&DatanodeEntry>, liveness: Liveness, standing: Availability) {
+        let mut unusable = Vec::new();
+        for &storage in &row.storages {
+            let report = heard.and_then(|heard| heard.storages.iter().find(|report| report.storage == storage));
+            let details = heard.and_then(|heard| heard.volume(storage));
+            details.filter(|_| report.is_some()).into_iter().for_each(|details| self.add_details(storage, details));
+            // A running datanode that does not report a volume has lost it.
+            if heard.is_some() && report.is_none_or(|report| report.failed) {
+                unusable.push(storage);
+                continue;
+            }
+            let is_hung = details.is_some_and(|details| details.stalled);
+            unusable.extend(is_hung.then_some(storage));
+            let candidate = Candidate {
+                location: BlockLocation { node: row.id, storage },
+                host: row.host.clone(),
+                rack: row.rack.clone(),
+                medium: media::of_volume(details),
+                capacity: ByteSize::new(report.map_or(0, |report| report.capacity)),
+                free: ByteSize::new(report.map_or(0, |report| report.free)),
+                writers: heard.map_or(0, |heard| heard.writers),
+            };
+            // A hung volume is a target only if there is no other.
+            let liveness = if is_hung { liveness.max(Liveness::Held) } else { liveness };
+            self.members.push((storage, Member { candidate, liveness }));
+        }
+        if !is_dependable_node(liveness, standing) || unusable.len() == row.storages.len() {
+            self.outages.nodes.insert(row.id);
+        } else {
+            self.outages.volumes.extend(unusable);
+        }
+    }
+
+    fn add_details(&mut self, storage: StorageId, details: &v1::VolumeDetails) {
+        self.disks.extend((details.disk != 0).then_some((storage, details.disk)));
+        self.reserves.push((storage, details.work_reserve));
+        self.hung.extend(details.stalled.then_some(storage));
+    }
+}
+
+/// Returns the facts in which datanodes are dead after each of these silences. Equal views are shared.
+fn views(facts: Facts, silences: &BTreeMap<NodeId, Duration>, limits: [Duration; 3]) -> [Arc<Facts>; 3] {
+    let with_dead = |mut facts: Facts, limit: Duration| {
+        let silent = facts.members.values_mut().filter(|member| silences[&member.candidate.location.node] > limit);
+        silent.for_each(|member| member.liveness = Liveness::Dead);
+        Arc::new(facts.frozen())
+    };
+    let count_dead = |limit: Duration| silences.values().filter(|silence| **silence > limit).count();
+    let longest = limits.into_iter().max().unwrap_or_default();
+    let most_patient = with_dead(facts, longest);
+    let mut views = BTreeMap::from([(count_dead(longest), most_patient.clone())]);
+    limits.map(|limit| {
+        views.entry(count_dead(limit)).or_insert_with(|| with_dead(Facts::clone(&most_patient), limit)).clone()
+    })
 }

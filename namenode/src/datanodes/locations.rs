@@ -108,10 +108,7 @@ impl Datanodes {
     /// Returns the datanodes that registered these storages.
     pub(crate) fn located(&self, storages: &[StorageId]) -> Vec<BlockLocation> {
         let known = self.known();
-        let locate = |storage: &StorageId| {
-            let row = known.rows.values().find(|row| row.storages.contains(storage))?;
-            Some(BlockLocation { node: row.id, storage: *storage })
-        };
+        let locate = |storage: &StorageId| Some(BlockLocation { node: *known.owners.get(storage)?, storage: *storage });
         storages.iter().filter_map(locate).collect()
     }
 
@@ -120,7 +117,7 @@ impl Datanodes {
     pub(crate) fn for_reader(&self, locations: &[BlockLocation], reader: &v1::Reader) -> Vec<v1::Location> {
         let known = self.known();
         let v1::Reader { host, boot } = reader;
-        let neighbour = known.rows.values().find(|row| row.host == *host).map(|row| row.rack.clone());
+        let neighbour = known.row_of_host(host).map(|row| row.rack.clone());
         let rack = neighbour.or_else(|| self.racks.of(host, None));
         let mut ranked: Vec<(Liveness, v1::Location)> = locations
             .iter()

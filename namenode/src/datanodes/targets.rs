@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use namespace::placement::{Candidate, Policy};
-use namespace::repair::{Availability, Liveness, Purpose};
+use namespace::placement::{self, Candidate, Policy};
+use namespace::repair::{Availability, Facts, Liveness, Purpose};
 use namespace::row::BlockLocation;
 use namespace::space::{self, VolumeSpace};
 use namespace::stripes;
 use proto::v1;
-use types::ByteSize;
 use types::storage_class::Medium;
+use types::{ByteSize, NodeId};
 
 use super::{Datanodes, media};
-use crate::clock::wall_clock;
 
 /// A request for the targets of a block.
 #[derive(Debug, Clone, Copy)]
@@ -21,12 +20,21 @@ pub(crate) struct PlacementRequest<'a> {
     pub(crate) least: u8,
     pub(crate) block_size: ByteSize,
     pub(crate) exclude: &'a [u64],
+    /// Excludes all other datanodes.
+    pub(crate) only_node: Option<NodeId>,
     pub(crate) writer_host: Option<&'a str>,
     /// How they are spread over racks; absent: as the configuration says.
     pub(crate) spread: Option<Policy>,
     /// The preferred medium. Others are used where it is full or missing.
     pub(crate) medium: Option<Medium>,
     pub(crate) seed: u64,
+}
+
+impl PlacementRequest<'_> {
+    fn allows(&self, volume: &Candidate) -> bool {
+        let node = volume.location.node;
+        !self.exclude.contains(&node.get()) && self.only_node.is_none_or(|only| only == node)
+    }
 }
 
 /// The longest pipeline that clients and datanodes accept. Repair adds the other replicas of a block that wants more.
@@ -43,14 +51,6 @@ pub(crate) struct NotEnoughDatanodes {
     pub(crate) least: u8,
     pub(crate) want: u8,
     pub(crate) block_size: ByteSize,
-}
-
-/// A volume of a datanode in service.
-struct ServingVolume {
-    candidate: Candidate,
-    liveness: Liveness,
-    disk: Option<u64>,
-    reserve: u64,
 }
 
 impl Datanodes {
@@ -88,13 +88,10 @@ impl Datanodes {
 
     /// Returns the length of the files that the volumes in service would hold if they were empty, and of those that still fit.
     pub(crate) fn writable(&self, request: &PlacementRequest<'_>) -> [ByteSize; 2] {
-        let volumes = self.serving_volumes(Liveness::Held, request.exclude);
+        let facts = self.health_facts();
         let total = |bytes: &dyn Fn(&Candidate) -> u64| {
-            let spaces = volumes.iter().map(|volume| VolumeSpace {
-                host: &volume.candidate.host,
-                disk: volume.disk,
-                bytes: ByteSize::new(bytes(&volume.candidate)),
-            });
+            let volumes = serving_volumes(&facts, Liveness::Held).filter(|volume| request.allows(volume));
+            let spaces = volumes.map(|volume| space_of(&facts, volume, ByteSize::new(bytes(volume))));
             space::writable(&spaces.collect::<Vec<_>>(), request.replicas, request.least)
         };
         // A volume is chosen only while a whole block fits.
@@ -105,15 +102,10 @@ impl Datanodes {
     /// Returns the length of the files that still fit in the last stage of the default class, if its blocks can be coded.
     pub(crate) fn writable_when_coded(&self) -> Option<ByteSize> {
         let goal = self.classes().goal_at(None, Duration::MAX);
-        let code = stripes::choose_code(goal.stage.code?, &goal, &self.health_facts()).ok()?;
-        let volumes = self.serving_volumes(Liveness::Held, &[]);
-        let spaces =
-            volumes.iter().filter(|volume| goal.stage.medium.is_none_or(|medium| volume.candidate.medium == medium));
-        let spaces = spaces.map(|volume| VolumeSpace {
-            host: &volume.candidate.host,
-            disk: volume.disk,
-            bytes: volume.candidate.free,
-        });
+        let facts = self.health_facts();
+        let code = stripes::choose_code(goal.stage.code?, &goal, &facts).ok()?;
+        let volumes = serving_volumes(&facts, Liveness::Held).filter(|volume| volume.has_medium(goal.stage.medium));
+        let spaces = volumes.map(|volume| space_of(&facts, volume, volume.free));
         Some(space::coded(&spaces.collect::<Vec<_>>(), code))
     }
 
@@ -128,19 +120,25 @@ impl Datanodes {
         request: &PlacementRequest<'_>,
         worst: Liveness,
     ) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
-        let with_room = |ServingVolume { candidate, reserve, .. }| match purpose {
-            Purpose::Protection => candidate,
-            Purpose::FreeingSpace => {
-                Candidate { free: ByteSize::new(candidate.free.get().saturating_add(reserve)), ..candidate }
-            }
-        };
-        let PlacementRequest { replicas, least, block_size, exclude, writer_host, spread, medium, seed } = *request;
+        let PlacementRequest { replicas, least, block_size, writer_host, spread, medium, seed, .. } = *request;
+        let facts = self.health_facts();
+        let rule = spread.unwrap_or(self.policy);
+        let wanted = (replicas.into(), medium);
+        let only_host = request.only_node.and_then(|node| Some(self.known().rows.get(&node)?.host.clone()));
+        let writer_host = only_host.as_deref().or(writer_host);
+        let fits = |volume: &Candidate| request.allows(volume) && facts.room(volume, purpose) >= block_size;
+        if let Some(targets) =
+            placement::sample(&facts, wanted, writer_host, rule, seed, fits).filter(|_| replicas >= least)
+        {
+            return Ok(targets);
+        }
+        self.searches.inc();
+        let with_room = |volume: &Candidate| Candidate { free: facts.room(volume, purpose), ..volume.clone() };
         let mut have = 0;
         for liveness in [Liveness::Alive, worst] {
-            let volumes = self.serving_volumes(liveness, exclude).into_iter().map(with_room);
-            let candidates: Vec<Candidate> = volumes.filter(|candidate| candidate.free >= block_size).collect();
-            let targets =
-                media::place(&candidates, (replicas.into(), medium), writer_host, spread.unwrap_or(self.policy), seed);
+            let candidates: Vec<_> =
+                serving_volumes(&facts, liveness).filter(|volume| fits(volume)).map(with_room).collect();
+            let targets = media::place(&candidates, wanted, writer_host, rule, seed);
             have = targets.len();
             if have >= usize::from(least) {
                 return Ok(targets);
@@ -148,19 +146,14 @@ impl Datanodes {
         }
         Err(NotEnoughDatanodes { have, least, want: replicas, block_size })
     }
+}
 
-    fn serving_volumes(&self, worst: Liveness, exclude: &[u64]) -> Vec<ServingVolume> {
-        let (known, now) = (self.known(), wall_clock());
-        let volumes = Self::members(&known).filter_map(|(row, heard, candidate)| {
-            let details = heard?.volume(candidate.location.storage);
-            let disk = details.map(|volume| volume.disk).filter(|disk| *disk != 0);
-            let reserve = details.map_or(0, |volume| volume.work_reserve);
-            let liveness = self.volume_liveness(heard, candidate.location.storage, self.dead_after);
-            let serves = row.service().standing(now) == Availability::InService
-                && !exclude.contains(&row.id.get())
-                && !known.draining_volumes.contains(&candidate.location.storage);
-            serves.then_some(ServingVolume { candidate, liveness, disk, reserve })
-        });
-        volumes.filter(|volume| volume.liveness <= worst).collect()
-    }
+/// Returns the volumes in service. Those of a datanode that has not reported yet are suspect, and have no space.
+fn serving_volumes(facts: &Facts, worst: Liveness) -> impl Iterator<Item = &Candidate> {
+    let running = facts.members.values().filter(move |member| member.liveness <= worst).map(|member| &member.candidate);
+    running.filter(|volume| facts.availability(volume.location) == Availability::InService)
+}
+
+fn space_of<'a>(facts: &Facts, volume: &'a Candidate, bytes: ByteSize) -> VolumeSpace<'a> {
+    VolumeSpace { host: &volume.host, disk: facts.disks.get(&volume.location.storage).copied(), bytes }
 }

@@ -1,4 +1,5 @@
-use types::Timestamp;
+use namespace::row::BlockLocation;
+use types::{ByteSize, Timestamp};
 
 use super::locations::{ELSEWHERE, ON_HOST};
 use super::*;
@@ -60,6 +61,7 @@ fn wish(replicas: u8, exclude: &[u64]) -> PlacementRequest<'_> {
         least: 2,
         block_size: ByteSize::new(100),
         exclude,
+        only_node: None,
         writer_host: None,
         spread: None,
         medium: None,

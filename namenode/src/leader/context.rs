@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::bounded;
 use namespace::background_task::{self, BackgroundTask};
 use namespace::command::{Command, Origin, Reply, Request};
+use namespace::repair::Urgency;
 use namespace::stripes::StripeFacts;
 use namespace::view::ViewError;
 use namespace::{StripeError, margin, query};
@@ -26,9 +27,11 @@ use crate::state::store::Store;
 
 /// How long a proposal may take before its task tries again later.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Commands in one proposal of a long list.
+const BATCH: usize = 512;
 
 /// The parts of the namenode that tasks use, and the conditions of the round.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Context {
     pub(super) raft: Handle,
     pub(super) store: Arc<Store>,
@@ -101,9 +104,9 @@ impl Context {
         !self.safe_mode && !self.status.restore.is_reconciling() && self.status.grace.pause(Instant::now()).is_zero()
     }
 
-    /// Whether another copy may be ordered.
-    pub(super) fn may_copy(&self) -> bool {
-        !self.safe_mode && self.status.orders.has_room()
+    /// Whether another copy of this urgency may be ordered.
+    pub(super) fn may_copy(&self, urgency: Urgency) -> bool {
+        !self.safe_mode && self.status.orders.room(urgency) > 0
     }
 
     pub(super) fn stripe_facts(&self) -> StripeFacts {
@@ -120,7 +123,13 @@ impl Context {
         self.propose_as(None, commands)
     }
 
-    /// The same as an operation of a session.
+    /// Proposes any number of commands, and returns the results up to the first batch that has none.
+    pub(super) fn propose_in_batches(&self, commands: &[Command]) -> Vec<Result<Reply, namespace::Error>> {
+        let batches = commands.chunks(BATCH).map(|batch| self.propose(batch.to_vec()));
+        batches.take_while(|results| !results.is_empty()).flatten().collect()
+    }
+
+    /// The same as [`Self::propose`], as an operation of a session.
     ///
     /// All proposals of tasks pass through here, so none can give up redundancy without the check of the margins (invariant 6).
     pub(super) fn propose_as(
@@ -133,9 +142,9 @@ impl Context {
         }
         let (sender, receiver) = bounded(1);
         let time = wall_clock();
-        let outages = LazyCell::new(|| self.datanodes.outages());
+        let topology = LazyCell::new(|| self.datanodes.topology());
         let checked = |command: Command| match self.level >= margin::SINCE {
-            true => command.keeping_margin(self.datanodes.spread_rule(), || outages.clone()),
+            true => command.keeping_margin(self.datanodes.spread_rule(), || topology.outages.clone()),
             false => command,
         };
         let requests = commands

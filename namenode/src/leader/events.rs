@@ -19,7 +19,7 @@ use crate::wire::{DescriptionPage, JournalTail, Offered, Replica, StripeFailure,
 /// Events that wait; more are lost, and found again by the tasks.
 const EVENTS: usize = 1 << 16;
 /// Events taken in before the tasks have their turn.
-const MAX_TAKEN: usize = 512;
+const MAX_TAKEN: usize = 2048;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Event {
@@ -50,6 +50,13 @@ pub(crate) enum Event {
     /// The term or the leader has changed.
     LeadershipChanged,
     Stop,
+}
+
+impl Event {
+    /// Returns whether it belongs to a task of the urgent lane.
+    pub(crate) const fn is_urgent(&self) -> bool {
+        matches!(self, Self::Result { outcome: TaskOutcome::Offered { .. } | TaskOutcome::Ended { .. }, .. })
+    }
 }
 
 pub(crate) fn channel(waiting: &Arc<telemetry::Queue>) -> (Sender<Event>, Receiver<Event>) {
@@ -83,8 +90,9 @@ pub(super) struct Events {
     pub(super) moved: Vec<MovedReplica>,
     pub(super) stripes: Vec<StripeResult>,
     pub(super) descriptions: Vec<(StorageId, Result<DescriptionPage, String>)>,
-    /// Blocks that have gained or lost a replica on a disk. If they are in a stripe, its next step may be due.
+    /// Blocks that have gained or lost a replica on a disk, so that their next step may be due.
     pub(super) changed: BTreeSet<BlockId>,
+    pub(super) failed_copies: Vec<BlockId>,
 }
 
 impl Events {

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use namespace::inventory::Page;
-use namespace::row::BlockLocation;
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use types::inventory::{Bucket, Digest, ReplicaChange};
@@ -20,6 +19,8 @@ use crate::wire::Deltas;
 const ASK_AGAIN: Duration = Duration::from_secs(5);
 /// Pages that one answer to a heartbeat asks for.
 const PAGES: usize = 16;
+/// The volumes of one comparison. The digests of each take 24 KiB during it.
+const MAX_READY: usize = 4096;
 
 /// One bucket of one storage.
 pub(super) type InventoryBucket = (StorageId, Bucket);
@@ -32,12 +33,10 @@ struct StorageInventory {
     next: u64,
     /// To be compared as a whole.
     due: bool,
-    digests: Option<Vec<Digest>>,
 }
 
 #[derive(Debug)]
 struct PendingPage {
-    node: NodeId,
     after: Option<BlockId>,
     asked: Option<Instant>,
 }
@@ -45,7 +44,10 @@ struct PendingPage {
 #[derive(Debug, Default)]
 struct InventoryState {
     storages: BTreeMap<StorageId, StorageInventory>,
-    pages: BTreeMap<InventoryBucket, PendingPage>,
+    volumes_of_nodes: BTreeMap<NodeId, BTreeSet<StorageId>>,
+    /// The digests of volumes that are due.
+    ready: BTreeMap<StorageId, Vec<Digest>>,
+    pages: BTreeMap<StorageId, BTreeMap<Bucket, PendingPage>>,
     /// Set while the task has storages that it has taken and not compared to the end.
     is_comparing: bool,
 }
@@ -67,9 +69,13 @@ impl Inventories {
     /// that was not taken (invariant 1).
     pub(crate) fn changed(&self, node: NodeId, news: &Deltas, mut take: impl FnMut(ReplicaChange) -> bool) -> u64 {
         let Deltas { storage, instance, first, deltas } = news;
-        let mut known = self.known();
-        let fresh = || StorageInventory { instance: *instance, node, next: *first, due: true, digests: None };
-        let told = known.storages.entry(*storage).or_insert_with(fresh);
+        let known = &mut *self.known();
+        let mut fresh = || {
+            known.volumes_of_nodes.entry(node).or_default().insert(*storage);
+            known.ready.remove(storage);
+            StorageInventory { instance: *instance, node, next: *first, due: true }
+        };
+        let told = known.storages.entry(*storage).or_insert_with(&mut fresh);
         if (told.instance, told.node) != (*instance, node) || told.next < *first {
             *told = fresh();
         }
@@ -85,36 +91,42 @@ impl Inventories {
 
     /// The digests of a storage that were asked for.
     pub(crate) fn summed(&self, storage: StorageId, digests: Vec<Digest>) {
-        if let Some(told) = self.known().storages.get_mut(&storage) {
-            told.digests = Some(digests);
+        let mut known = self.known();
+        if known.ready.len() < MAX_READY && known.storages.get(&storage).is_some_and(|volume| volume.due) {
+            known.ready.insert(storage, digests);
         }
     }
 
     /// What a node is to tell: the digests of storages that are due, and pages.
     pub(crate) fn wanted(&self, node: NodeId) -> (Vec<Vec<u8>>, Vec<v1::PageRequest>) {
-        let mut known = self.known();
-        let digests = known.storages.iter().filter(|(_, told)| told.node == node && told.due && told.digests.is_none());
-        let digests = digests.map(|(storage, _)| storage.as_bytes().to_vec()).collect();
+        let known = &mut *self.known();
         let now = Instant::now();
-        let is_open = |ask: &PendingPage| ask.asked.is_none_or(|asked| now - asked >= ASK_AGAIN);
-        let asks = known.pages.iter_mut().filter(|(_, ask)| ask.node == node && is_open(ask)).take(PAGES);
-        let pages = asks.map(|((storage, bucket), ask)| {
-            ask.asked = Some(now);
-            v1::PageRequest {
-                storage: storage.as_bytes().to_vec(),
-                bucket: bucket.number(),
-                after: ask.after.map(Into::into),
+        let mut digests = Vec::new();
+        let mut pages = Vec::new();
+        for storage in known.volumes_of_nodes.get(&node).into_iter().flatten() {
+            let Some(volume) = known.storages.get(storage).filter(|volume| volume.node == node) else { continue };
+            if volume.due && known.ready.len() < MAX_READY && !known.ready.contains_key(storage) {
+                digests.push(storage.as_bytes().to_vec());
             }
-        });
-        (digests, pages.collect())
+            let pending = known.pages.get_mut(storage).into_iter().flatten();
+            let open = pending.filter(|(_, page)| page.asked.is_none_or(|asked| now - asked >= ASK_AGAIN));
+            for (bucket, page) in open.take(PAGES - pages.len()) {
+                page.asked = Some(now);
+                pages.push(v1::PageRequest {
+                    storage: storage.as_bytes().to_vec(),
+                    bucket: bucket.number(),
+                    after: page.after.map(Into::into),
+                });
+            }
+        }
+        (digests, pages)
     }
 
     /// Every storage that has told something is due.
     pub(super) fn all_due(&self) {
-        for told in self.known().storages.values_mut() {
-            told.due = true;
-            told.digests = None;
-        }
+        let mut known = self.known();
+        known.storages.values_mut().for_each(|volume| volume.due = true);
+        known.ready.clear();
     }
 
     /// Records that the task has compared all storages that it has taken, and has ordered everything that follows from that.
@@ -130,20 +142,18 @@ impl Inventories {
 
     /// Whether a storage is due and its digests are there.
     pub(super) fn any_ready(&self) -> bool {
-        self.known().storages.values().any(|told| told.due && told.digests.is_some())
+        !self.known().ready.is_empty()
     }
 
     /// The storages that are due and whose digests are there; they are not due any more.
-    pub(super) fn take_due(&self) -> Vec<(BlockLocation, Vec<Digest>)> {
+    pub(super) fn take_due(&self) -> BTreeMap<StorageId, Vec<Digest>> {
         let mut known = self.known();
         known.is_comparing = true;
-        let due = known.storages.iter_mut().filter(|(_, told)| told.due);
-        due.filter_map(|(storage, told)| {
-            let digests = told.digests.take()?;
-            told.due = false;
-            Some((BlockLocation { node: told.node, storage: *storage }, digests))
-        })
-        .collect()
+        let ready = std::mem::take(&mut known.ready);
+        for storage in ready.keys() {
+            known.storages.entry(*storage).and_modify(|volume| volume.due = false);
+        }
+        ready
     }
 
     /// The node that speaks for a storage.
@@ -152,20 +162,21 @@ impl Inventories {
     }
 
     /// Asks for the part of a bucket behind a block.
-    pub(super) fn ask(&self, (storage, bucket): InventoryBucket, node: NodeId, after: Option<BlockId>) {
-        self.known().pages.insert((storage, bucket), PendingPage { node, after, asked: None });
+    pub(super) fn ask(&self, (storage, bucket): InventoryBucket, after: Option<BlockId>) {
+        self.known().pages.entry(storage).or_default().insert(bucket, PendingPage { after, asked: None });
     }
 
     pub(super) fn ask_no_more(&self, place: &InventoryBucket) {
-        self.known().pages.remove(place);
+        self.known().pages.entry(place.0).or_default().remove(&place.1);
     }
 
     /// Whether a page is the one that was asked for; it is not asked for any more.
     pub(super) fn is_answered(&self, place: &InventoryBucket, page: &Page) -> bool {
         let mut known = self.known();
-        let answers = known.pages.get(place).is_some_and(|ask| ask.after == page.after);
+        let pages = known.pages.entry(place.0).or_default();
+        let answers = pages.get(&place.1).is_some_and(|ask| ask.after == page.after);
         if answers {
-            known.pages.remove(place);
+            pages.remove(&place.1);
         }
         answers
     }
@@ -230,7 +241,7 @@ mod tests {
         tell(&inventories, 9, &news(7, 0, &[]));
         let place = (STORAGE, Bucket::new(3).expect("a bucket"));
         let block = |inode| Some(BlockId::new(InodeId::new(inode), 0));
-        inventories.ask(place, NODE, block(1));
+        inventories.ask(place, block(1));
         let request = v1::PageRequest { storage: vec![1; 16], bucket: 3, after: block(1).map(Into::into) };
         assert_eq!(inventories.wanted(NODE), (vec![], vec![request]));
         assert_eq!(inventories.wanted(NODE), (vec![], vec![]), "it has been asked just now");

@@ -10,6 +10,7 @@
 //! 5. A replica is damaged when its own datanode reports it: what others cannot use may have been damaged on its way to them.
 //! 6. Every step that gives up redundancy carries the outages, and `apply` refuses it if it would lower a margin.
 
+mod brake;
 mod context;
 mod counters;
 mod events;
@@ -27,9 +28,11 @@ mod stripe_status;
 mod successions;
 mod tasks;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use namespace::view::ViewError;
+use nonpoison::RwLock;
 use tracing::info;
 
 use crate::queue::Receiver;
@@ -41,66 +44,93 @@ pub(crate) use grace::{Waiting, time};
 pub(crate) use observer::ApplyObserver;
 pub(crate) use orders::{CopyBudget, Verified};
 pub(crate) use status::LeaderStatus;
-pub(crate) use tasks::balance::{plan_page, weigh_page};
+pub(crate) use tasks::Lane;
+pub(crate) use tasks::balance::MovePlanner;
 
 use events::Events;
-use tasks::{Next, Task};
+use tasks::{NamedTask, Next};
 
 /// How long the thread waits for an event when no task has work left.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The thread that runs the tasks.
+/// A thread that runs the tasks of one lane.
 #[derive(Debug)]
 pub(crate) struct Leader {
+    pub(crate) lane: Lane,
     pub(crate) events: Receiver<Event>,
     pub(crate) context: Context,
+    /// Shared by the lanes. Each round holds the read lock, so no task of an old term changes the status of a new one.
+    pub(crate) tenure: Arc<RwLock<Tenure>>,
 }
 
-/// The tasks of one term.
-struct Term {
+/// The period to which the leader's status belongs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Tenure {
+    /// `None` while this member does not lead.
+    term: Option<u64>,
+    /// Counts the changes, of which one lane may miss some.
     number: u64,
-    tasks: Vec<Box<dyn Task>>,
-    busy: bool,
 }
 
 impl Leader {
     /// Runs until it is stopped.
     pub(crate) fn run(mut self) -> Result<(), String> {
-        let mut term: Option<Term> = None;
-        loop {
-            // A member that does not lead sleeps until `Event::LeadershipChanged`.
-            let pause =
-                term.as_ref().map(|term| if term.busy && !self.context.safe_mode { Duration::ZERO } else { PAUSE });
-            let Some(mut events) = Events::gather(&self.events, pause) else { return Ok(()) };
-            let leadership = self.context.raft.leadership();
-            if !leadership.serving {
-                if term.take().is_some() {
-                    self.context.status.clear();
-                }
-                continue;
+        let shared = self.tenure.clone();
+        let mut known = Tenure::default();
+        let mut tasks = Vec::new();
+        // A member that does not lead sleeps until `Event::LeadershipChanged`.
+        let mut pause = None;
+        while let Some(mut events) = Events::gather(&self.events, pause) {
+            self.follow_leadership();
+            let tenure = shared.read();
+            if *tenure != known {
+                known = *tenure;
+                tasks = known.term.map(|_| self.lane.tasks(Instant::now(), &self.context.settings)).unwrap_or_default();
             }
-            let term = match &mut term {
-                Some(term) if term.number == leadership.term => term,
-                other => other.insert(self.begin(leadership.term)),
-            };
-            self.round(term, &mut events).map_err(|error| error.to_string())?;
-        }
-    }
-
-    fn begin(&mut self, number: u64) -> Term {
-        info!(term = number, "became leader; starting background tasks");
-        self.context.begin_term();
-        Term { number, tasks: tasks::all(Instant::now(), &self.context.settings), busy: true }
-    }
-
-    fn round(&mut self, term: &mut Term, events: &mut Events) -> Result<(), ViewError> {
-        self.context.begin_round()?;
-        term.busy = false;
-        for task in &mut term.tasks {
-            if !self.context.is_held(task.kind()) || task.runs_while_held() {
-                term.busy |= task.step(&self.context, events)? == Next::Now;
+            pause = None;
+            if known.term.is_some() {
+                let is_busy = self.round(&mut tasks, &mut events).map_err(|error| error.to_string())?;
+                pause = Some(if is_busy && !self.context.safe_mode { Duration::ZERO } else { PAUSE });
             }
         }
         Ok(())
+    }
+
+    /// Resets the status if leadership has changed, and the other lane has not done so.
+    fn follow_leadership(&self) {
+        let current_term = || Some(self.context.raft.leadership()).filter(|raft| raft.serving).map(|raft| raft.term);
+        if self.tenure.read().term == current_term() {
+            return;
+        }
+        let mut tenure = self.tenure.write();
+        let term = current_term();
+        if tenure.term == term {
+            return;
+        }
+        *tenure = Tenure { term, number: tenure.number + 1 };
+        match term {
+            Some(term) => {
+                info!(term, "became leader; starting background tasks");
+                self.context.begin_term();
+            }
+            None => self.context.status.clear(),
+        }
+    }
+
+    /// Returns whether a task has more work at once.
+    fn round(&mut self, tasks: &mut [NamedTask], events: &mut Events) -> Result<bool, ViewError> {
+        let started = Instant::now();
+        self.context.begin_round()?;
+        let metrics = &self.context.metrics.leader;
+        let mut is_busy = false;
+        for (name, task) in tasks {
+            if !self.context.is_held(task.kind()) || task.runs_while_held() {
+                let step_started = Instant::now();
+                is_busy |= task.step(&self.context, events)? == Next::Now;
+                metrics.add_step(name, step_started.elapsed());
+            }
+        }
+        metrics.add_round(self.lane.name(), started.elapsed());
+        Ok(is_busy)
     }
 }

@@ -1,4 +1,7 @@
-//! How redundant the blocks are, as the last whole scan found them.
+//! How redundant the blocks are, as the last scans found them.
+//!
+//! In a large cluster the counts are the sum of two scans: the survey counts the data of the volumes that are in trouble, and the audit
+//! all other data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -7,7 +10,7 @@ use namespace::margin::Margin;
 use namespace::repair::drain::{Counts, Tally};
 use namespace::repair::{self, Facts};
 use namespace::row::{BlockLocation, BlockRow, BlockState};
-use namespace::stripe::Stripe;
+use namespace::stripe::{ProtectedData, Stripe};
 use namespace::stripes::{self, Erasures};
 use namespace::{availability, compaction};
 use nonpoison::Mutex;
@@ -72,9 +75,36 @@ impl BlockCounts {
         stripe.live_members().for_each(|(_, row)| self.add_margin(availability::margin(row, facts).most(coded)));
     }
 
+    /// Counts data as if it had its full protection, because the survey counts what it lacks.
+    pub(super) fn add_as_intact(&mut self, data: &ProtectedData, facts: &Facts) {
+        data.blocks().for_each(|(_, row)| self.add_space(row));
+        match data {
+            ProtectedData::Block(_, row) if row.state == BlockState::Committed => {
+                let Margin { hosts, racks } = facts.wanted_margin(row);
+                self.add_margin(Margin { hosts, racks: facts.racks().saturating_sub(1).min(racks as usize) as i8 });
+            }
+            ProtectedData::Block(..) => {}
+            ProtectedData::Stripe(stripe) => self.add_margin(stripes::full_margin(stripe, facts)),
+        }
+    }
+
+    fn add_survey(&mut self, survey: &Self) {
+        self.under_replicated += survey.under_replicated;
+        self.corrupt_replicas += survey.corrupt_replicas;
+        self.missing += survey.missing;
+        self.crowded += survey.crowded;
+        self.exposed += survey.exposed;
+        self.margin = self.margin.map(|margin| margin.least(survey.margin.unwrap_or(margin)));
+        self.absent.clone_from(&survey.absent);
+    }
+
     fn add_row(&mut self, row: &BlockRow) {
-        self.blocks += 1;
+        self.add_space(row);
         self.corrupt_replicas += row.bad.len() as u64;
+    }
+
+    fn add_space(&mut self, row: &BlockRow) {
+        self.blocks += 1;
         self.overwritten += row.unused_bytes() * row.replicas.len() as u64;
         self.has_sparse_blocks |= compaction::is_sparse(row);
     }
@@ -102,110 +132,150 @@ impl BlockCounts {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Redundancy(Mutex<Option<ScanResult>>);
+pub(crate) struct Redundancy(Mutex<ScanResults>);
 
-#[derive(Debug, Clone)]
-struct ScanResult {
-    counted: BlockCounts,
-    counts: Counts,
+#[derive(Debug, Default)]
+struct ScanResults {
+    audit: Option<(BlockCounts, Instant)>,
+    tallies: BTreeMap<NodeId, Tally>,
+    survey: Option<(BlockCounts, Instant)>,
+    /// Set while the survey of a new loss is incomplete.
+    is_counting: bool,
     copies: usize,
-    /// Datanodes that were to leave when the scan began. What needs the others was not counted.
-    leaving: BTreeSet<NodeId>,
-    /// Volumes that were drained during the whole scan, with the number of scans in a row that no block has needed them.
+    drains: Counts,
+    /// The datanodes and the volumes that were drained during the whole last scan, each with the number of scans in a row that no block
+    /// has needed it.
+    leaving: BTreeMap<NodeId, u32>,
     volumes: BTreeMap<StorageId, u32>,
-    at: Instant,
+}
+
+/// A drain is complete after two clear scans: a writer that got its targets earlier may allocate a block behind the first one.
+const CLEAR_SCANS: u32 = 2;
+
+impl ScanResults {
+    /// Returns the counts and their time. Before the first audit of a term, it returns them only if a survey has found a loss.
+    fn counts(&self) -> Option<(BlockCounts, Instant)> {
+        let loss = self.survey.as_ref().filter(|(survey, _)| survey.blocks > 0);
+        let (mut counts, at) = self.audit.clone().or_else(|| loss.map(|(_, at)| (BlockCounts::default(), *at)))?;
+        self.survey.iter().for_each(|(survey, _)| counts.add_survey(survey));
+        Some((counts, at))
+    }
+}
+
+fn count_clear_scans<K: Ord + Copy>(
+    drained: &BTreeSet<K>,
+    before: &BTreeMap<K, u32>,
+    tallies: &BTreeMap<K, Tally>,
+) -> BTreeMap<K, u32> {
+    let count = |key: &K| match tallies.get(key).is_none_or(|tally| tally.left() == 0) {
+        true => before.get(key).map_or(1, |scans| scans.saturating_add(1)),
+        false => 0,
+    };
+    drained.iter().map(|key| (*key, count(key))).collect()
 }
 
 impl Redundancy {
     pub(super) fn clear(&self) {
-        *self.0.lock() = None;
+        *self.0.lock() = ScanResults::default();
     }
 
-    pub(super) fn set(
+    /// Records an audit. One that `is_whole` has left nothing to the survey.
+    pub(super) fn set_audit(
         &self,
-        counted: BlockCounts,
-        counts: Counts,
+        counts: BlockCounts,
+        tallies: BTreeMap<NodeId, Tally>,
+        is_whole: bool,
         copies: usize,
-        (leaving, volumes): (BTreeSet<NodeId>, BTreeSet<StorageId>),
     ) {
-        let mut last = self.0.lock();
-        let clear_scans = |volume| {
-            let before = last.as_ref().and_then(|last| last.volumes.get(&volume)).copied().unwrap_or(0);
-            let is_clear = counts.volumes.get(&volume).is_none_or(|tally| tally.left() == 0);
-            (volume, if is_clear { before.saturating_add(1) } else { 0 })
-        };
-        let volumes = volumes.into_iter().map(clear_scans).collect();
-        *last = Some(ScanResult { counted, counts, copies, leaving, volumes, at: Instant::now() });
+        let mut results = self.0.lock();
+        results.audit = Some((counts, Instant::now()));
+        results.tallies = tallies;
+        results.survey.take_if(|_| is_whole);
+        results.copies = copies;
+    }
+
+    pub(super) fn set_survey(&self, counts: BlockCounts, copies: usize) {
+        let mut results = self.0.lock();
+        results.survey = Some((counts, Instant::now()));
+        results.copies = copies;
+    }
+
+    pub(super) fn set_counting(&self, is_counting: bool) {
+        self.0.lock().is_counting = is_counting;
+    }
+
+    /// Records a scan of all blocks of these datanodes and volumes. Returns the datanodes whose drain is complete.
+    pub(super) fn set_drains(
+        &self,
+        counts: Counts,
+        leaving: &BTreeSet<NodeId>,
+        volumes: &BTreeSet<StorageId>,
+    ) -> Vec<NodeId> {
+        let mut results = self.0.lock();
+        results.leaving = count_clear_scans(leaving, &results.leaving, &counts.tallies);
+        results.volumes = count_clear_scans(volumes, &results.volumes, &counts.volumes);
+        results.drains = counts;
+        results.leaving.iter().filter(|(_, scans)| **scans >= CLEAR_SCANS).map(|(node, _)| *node).collect()
     }
 
     /// Discards the progress of a drain that has ended.
     pub(crate) fn forget_drain(&self, volume: StorageId) {
-        if let Some(found) = self.0.lock().as_mut() {
-            found.volumes.remove(&volume);
-        }
+        self.0.lock().volumes.remove(&volume);
     }
 
-    /// Returns the progress of a drain. It is complete after two clear scans: a writer that got its targets earlier may allocate a block
-    /// behind the first one.
+    /// Returns the progress of a drain.
     pub(crate) fn drain(&self, volume: StorageId) -> Option<v1::VolumeDrain> {
-        let found = self.0.lock();
-        let (found, clear_scans) = found.as_ref().and_then(|found| Some((found, *found.volumes.get(&volume)?)))?;
-        let tally = found.counts.volumes.get(&volume).copied().unwrap_or_default();
-        Some(v1::VolumeDrain {
-            left: Some(tally.left()),
-            stuck: tally.no_target + tally.no_source,
-            complete: clear_scans >= 2,
-        })
+        let results = self.0.lock();
+        let complete = *results.volumes.get(&volume)? >= CLEAR_SCANS;
+        let tally = results.drains.volumes.get(&volume).copied().unwrap_or_default();
+        Some(v1::VolumeDrain { left: Some(tally.left()), stuck: tally.no_target + tally.no_source, complete })
     }
 
-    /// What was counted of a node, if a whole scan was made in this term.
+    /// Returns the counts of a datanode, if an audit was completed in this term.
     pub(crate) fn tally(&self, node: NodeId) -> Option<Tally> {
-        let found = self.0.lock();
-        Some(found.as_ref()?.counts.tallies.get(&node).copied().unwrap_or_default())
+        let results = self.0.lock();
+        results.audit.as_ref().map(|_| results.tallies.get(&node).copied().unwrap_or_default())
     }
 
-    /// The same of a node that is to leave, if a whole scan was made since then.
+    /// Returns the counts of a datanode that is to leave, if its blocks were scanned since then.
     pub(crate) fn drain_tally(&self, node: NodeId) -> Option<Tally> {
-        let is_counted = |found: &ScanResult| found.leaving.contains(&node);
-        let counted = self.0.lock().as_ref().is_some_and(is_counted);
-        if counted { self.tally(node) } else { None }
+        let results = self.0.lock();
+        results.leaving.get(&node).map(|_| results.drains.tallies.get(&node).copied().unwrap_or_default())
     }
 
     /// Some of the blocks that held back a node that is to leave, what does not end by itself first.
     pub(crate) fn held(&self, node: NodeId) -> Vec<BlockId> {
-        let found = self.0.lock();
-        let held = found.as_ref().and_then(|found| found.counts.held.get(&node));
-        held.into_iter().flatten().map(|held| held.block).collect()
+        self.0.lock().drains.held.get(&node).into_iter().flatten().map(|held| held.block).collect()
     }
 
     /// Returns the numbers of blocks that are in too few racks, and that maintenance has exposed. Both are 0 before the first scan.
     pub(crate) fn crowded_and_exposed(&self) -> [u64; 2] {
-        let found = self.0.lock();
-        found.as_ref().map_or([0; 2], |found| [found.counted.crowded, found.counted.exposed])
+        self.0.lock().counts().map_or([0; 2], |(counts, _)| [counts.crowded, counts.exposed])
     }
 
     /// Returns the bytes of replicas that no file refers to, in blocks that are in use.
     pub(crate) fn overwritten_bytes(&self) -> u64 {
-        self.0.lock().as_ref().map_or(0, |found| found.counted.overwritten)
+        self.0.lock().audit.as_ref().map_or(0, |(counts, _)| counts.overwritten)
     }
 
-    /// Returns whether the last scan has found blocks that compaction can free.
+    /// Returns whether the last audit has found blocks that compaction can free.
     pub(super) fn has_sparse_blocks(&self) -> bool {
-        self.0.lock().as_ref().is_some_and(|found| found.counted.has_sparse_blocks)
+        self.0.lock().audit.as_ref().is_some_and(|(counts, _)| counts.has_sparse_blocks)
     }
 
     pub(crate) fn wire(&self) -> Option<v1::Redundancy> {
-        let found = self.0.lock();
-        let found = found.as_ref()?;
+        let results = self.0.lock();
+        let (counts, at) = results.counts()?;
         Some(v1::Redundancy {
-            scanned_blocks: found.counted.blocks,
-            under_replicated: found.counted.under_replicated,
-            corrupt_replicas: found.counted.corrupt_replicas,
-            missing: found.counted.missing,
-            pending_copies: found.copies as u64,
-            scan_age_ms: u64::try_from(found.at.elapsed().as_millis()).unwrap_or(u64::MAX),
-            margin: found.counted.margin.map(wire::margin),
-            absent_volumes: found.counted.absent.clone(),
+            scanned_blocks: counts.blocks,
+            under_replicated: counts.under_replicated,
+            corrupt_replicas: counts.corrupt_replicas,
+            missing: counts.missing,
+            pending_copies: results.copies as u64,
+            scan_age_ms: u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX),
+            margin: counts.margin.filter(|_| !results.is_counting).map(wire::margin),
+            absent_volumes: counts.absent,
+            counting: results.is_counting,
             ..v1::Redundancy::default()
         })
     }
@@ -229,11 +299,32 @@ mod tests {
         assert_eq!((scanned.tally(node), scanned.drain_tally(node)), (None, None));
         let counts =
             || Counts { tallies: [(node, Tally { replicas: 59, ..Tally::default() })].into(), ..Counts::default() };
-        scanned.set(BlockCounts::default(), counts(), 0, Default::default());
+        scanned.set_audit(BlockCounts::default(), counts().tallies, true, 0);
+        scanned.set_drains(counts(), &BTreeSet::new(), &BTreeSet::new());
         assert_eq!(scanned.tally(node).map(|tally| tally.replicas), Some(59));
         assert_eq!(scanned.drain_tally(node), None);
-        scanned.set(BlockCounts::default(), counts(), 0, ([node].into(), BTreeSet::new()));
+        scanned.set_drains(counts(), &[node].into(), &BTreeSet::new());
         assert_eq!(scanned.drain_tally(node).map(|tally| tally.left()), Some(0));
+    }
+
+    #[test]
+    fn survey_adds_to_an_audit_until_a_whole_one_replaces_both() {
+        let scanned = Redundancy::default();
+        let counts = |under_replicated, hosts| BlockCounts {
+            blocks: 9,
+            under_replicated,
+            margin: Some(Margin { hosts, racks: 0 }),
+            ..BlockCounts::default()
+        };
+        let reported = || scanned.wire().map(|wire| (wire.under_replicated, wire.margin.map(|margin| margin.hosts)));
+        scanned.set_survey(counts(5, 0), 0);
+        assert_eq!(reported(), Some((5, None)));
+        scanned.set_audit(counts(2, 1), BTreeMap::new(), false, 0);
+        assert_eq!(reported(), Some((7, Some(0))));
+        scanned.set_audit(counts(0, 2), BTreeMap::new(), true, 0);
+        assert_eq!(reported(), Some((0, Some(2))));
+        scanned.set_counting(true);
+        assert_eq!(reported(), Some((0, None)));
     }
 
     #[test]
@@ -242,7 +333,7 @@ mod tests {
         let complete_after_scan = |waiting| {
             let counts =
                 Counts { volumes: [(volume, Tally { waiting, ..Tally::default() })].into(), ..Counts::default() };
-            scanned.set(BlockCounts::default(), counts, 0, (BTreeSet::new(), [volume].into()));
+            scanned.set_drains(counts, &BTreeSet::new(), &[volume].into());
             scanned.drain(volume).expect("it was scanned").complete
         };
         assert_eq!([0, 1, 0, 0].map(complete_after_scan), [false, false, false, true]);

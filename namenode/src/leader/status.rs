@@ -9,6 +9,7 @@ use nonpoison::Mutex;
 use proto::v1;
 use types::{ClusterLevel, InodeId};
 
+use super::brake::RepairBrake;
 use super::counters::TaskCounters;
 use super::grace::Grace;
 use super::inventories::Inventories;
@@ -26,6 +27,7 @@ use crate::settings::Settings;
 #[derive(Debug, Default)]
 pub(crate) struct LeaderStatus {
     pub(crate) orders: DatanodeOrders,
+    pub(crate) brake: RepairBrake,
     pub(crate) inventories: Inventories,
     pub(crate) redundancy: Redundancy,
     pub(crate) stripes: StripeStatus,
@@ -43,20 +45,27 @@ impl LeaderStatus {
         Self { recalls: Recalls::new(watches), ..Self::default() }
     }
 
-    /// Returns the counts of the last complete scan of this term.
+    /// Returns the counts of the last complete scans of this term.
     pub(crate) fn redundancy(&self) -> Option<v1::Redundancy> {
         let counts = self.redundancy.wire()?;
         let unreconciled_volumes = self.restore.pending() as u64;
         let margin = counts.margin.filter(|_| unreconciled_volumes == 0);
-        Some(v1::Redundancy { stripes: Some(self.stripes.summary()), margin, unreconciled_volumes, ..counts })
+        Some(v1::Redundancy {
+            stripes: Some(self.stripes.summary()),
+            margin,
+            unreconciled_volumes,
+            mass_failure: self.brake.silent_datanodes(),
+            ..counts
+        })
     }
 
     /// Returns the facts from which the work for stripes is planned.
     pub(crate) fn stripe_facts(&self, datanodes: &Datanodes, settings: &Settings, level: ClusterLevel) -> StripeFacts {
         let coding = &settings.coding;
+        let topology = datanodes.topology();
         StripeFacts {
-            facts: datanodes.repair_facts(),
-            delayed: datanodes.facts(coding.rebuild_delay.max(settings.repair.repair_after)),
+            facts: topology.repair.clone(),
+            delayed: topology.delayed.clone(),
             limits: RetirementLimits {
                 dead_share: coding.stripe_dead_share,
                 dead_age: coding.stripe_dead_age,
@@ -78,6 +87,7 @@ impl LeaderStatus {
     /// This member does not lead.
     pub(super) fn clear(&self) {
         self.orders.clear();
+        self.brake.clear();
         self.inventories.clear();
         self.redundancy.clear();
         self.stripes.clear();

@@ -40,7 +40,7 @@ impl BlockTotal {
 /// The blocks that one pass of the coding task has left with their replicas.
 pub(super) type Obstacles = BTreeMap<(ClassId, CodingObstacle), BlockTotal>;
 
-/// The counts of one scan of all blocks.
+/// The counts of one scan.
 #[derive(Debug, Clone, Default)]
 pub(super) struct StripeCounts {
     margins: BTreeMap<(ErasureCode, i8), u64>,
@@ -63,7 +63,7 @@ impl StripeCounts {
         self.summary.misplaced_bytes += row.length.get() * facts.misplaced(row, goal.stage.medium).count() as u64;
     }
 
-    pub(super) fn add_stripe(&mut self, stripe: &Stripe, work: &StripeWork, facts: &Facts) {
+    fn add_space(&mut self, stripe: &Stripe, work: &StripeWork, facts: &Facts) {
         let summary = &mut self.summary;
         let (live, dead) = stripe.live_and_dead_bytes();
         let unused: u64 = stripe.live_members().map(|(_, row)| row.unused_bytes()).sum();
@@ -72,9 +72,6 @@ impl StripeCounts {
         summary.dead_bytes += dead;
         summary.parity_bytes += stripe.parity().iter().map(Column::bytes).sum::<u64>();
         summary.retiring += u64::from(work.retirement.is_some());
-        summary.stuck += u64::from(work.stuck.is_some());
-        summary.stuck_lost += u64::from(work.stuck == Some(StuckReason::LostData));
-        summary.stuck_hosts += u64::from(work.stuck == Some(StuckReason::TooFewHosts));
         self.freeing += u64::from(dead > 0 && work.retirement.is_some() && work.stuck.is_none());
         summary.undescribed += u64::from(live > 0 && stripe.undescribed().next().is_some());
         let medium = stripes::goal(stripe, facts).stage.medium;
@@ -82,8 +79,41 @@ impl StripeCounts {
             summary.surplus_bytes += row.length.get() * row.surplus() as u64;
             summary.misplaced_bytes += row.length.get() * facts.misplaced(row, medium).count() as u64;
         }
+    }
+
+    /// Counts a stripe as if it had its full margin, because the survey counts what it lacks.
+    pub(super) fn add_as_intact(&mut self, stripe: &Stripe, work: &StripeWork, facts: &Facts) {
+        self.add_space(stripe, work, facts);
+        if stripe.live_members().next().is_some() {
+            *self.margins.entry((stripe.code, stripe.code.parity() as i8)).or_default() += 1;
+        }
+    }
+
+    fn add_survey(&mut self, survey: &Self) {
+        for (&(code, margin), count) in
+            survey.margins.iter().filter(|((code, margin), _)| *margin < code.parity() as i8)
+        {
+            self.margins
+                .entry((code, code.parity() as i8))
+                .and_modify(|intact| *intact = intact.saturating_sub(*count));
+            *self.margins.entry((code, margin)).or_default() += count;
+        }
+        self.margins.retain(|_, count| *count > 0);
+        self.summary.stuck += survey.summary.stuck;
+        self.summary.stuck_lost += survey.summary.stuck_lost;
+        self.summary.stuck_hosts += survey.summary.stuck_hosts;
+        self.summary.crowded += survey.summary.crowded;
+        self.summary.in_maintenance += survey.summary.in_maintenance;
+    }
+
+    pub(super) fn add_stripe(&mut self, stripe: &Stripe, work: &StripeWork, facts: &Facts) {
+        self.add_space(stripe, work, facts);
+        let summary = &mut self.summary;
+        summary.stuck += u64::from(work.stuck.is_some());
+        summary.stuck_lost += u64::from(work.stuck == Some(StuckReason::LostData));
+        summary.stuck_hosts += u64::from(work.stuck == Some(StuckReason::TooFewHosts));
         // A stripe without live members protects nothing.
-        if live > 0 {
+        if stripe.live_members().next().is_some() {
             let margin = stripes::margin(stripe, facts);
             let full = stripes::full_margin(stripe, facts);
             *self.margins.entry((stripe.code, margin.hosts)).or_default() += 1;
@@ -100,6 +130,7 @@ pub(crate) struct StripeStatus(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     counts: StripeCounts,
+    survey: StripeCounts,
     classes: ClassTable,
     obstacles: Obstacles,
     mismatches: u64,
@@ -119,6 +150,10 @@ impl StripeStatus {
     pub(super) fn set_counts(&self, counts: StripeCounts, classes: ClassTable) {
         let mut state = self.state();
         (state.counts, state.classes) = (counts, classes);
+    }
+
+    pub(super) fn set_survey(&self, counts: StripeCounts) {
+        self.state().survey = counts;
     }
 
     pub(super) fn set_obstacles(&self, obstacles: Obstacles) {
@@ -164,11 +199,13 @@ impl StripeStatus {
             margin: (*margin).into(),
             count: *count,
         };
+        let mut counts = state.counts.clone();
+        counts.add_survey(&state.survey);
         v1::StripeSummary {
-            stripes: state.counts.margins.iter().map(count).collect(),
+            stripes: counts.margins.iter().map(count).collect(),
             waiting: state.counts.due.iter().flat_map(|(class, due)| state.backlog(*class, *due)).collect(),
             mismatches: state.mismatches,
-            ..state.counts.summary.clone()
+            ..counts.summary
         }
     }
 }

@@ -56,6 +56,7 @@ struct LeaderGauges {
     missing: Gauge,
     margin: Family<Kind, Gauge>,
     unreconciled: Gauge,
+    mass_failure: Gauge,
     pending_copies: Gauge,
     scan_age: Gauge<f64, std::sync::atomic::AtomicU64>,
     tasks: Family<Kind, Gauge>,
@@ -103,6 +104,8 @@ impl ObservedGauges {
         to.register("margin", help, self.leader.margin.clone());
         let help = "Running volumes that are still being compared with a restored state (leader)";
         to.register("unreconciled_volumes", help, self.leader.unreconciled.clone());
+        let help = "Silent datanodes because of which repair copies only last replicas (leader)";
+        to.register("mass_failure_datanodes", help, self.leader.mass_failure.clone());
         to.register("pending_copies", "Planned or running replica copies (leader)", self.leader.pending_copies.clone());
         to.register(
             "scan_age_seconds",
@@ -148,6 +151,7 @@ impl ObservedGauges {
             self.leader.margin.get_or_create(&Kind { kind }).set(margin.into());
         }
         self.leader.unreconciled.set(gauge(redundancy.unreconciled_volumes));
+        self.leader.mass_failure.set(redundancy.mass_failure.into());
         self.leader.pending_copies.set(gauge(redundancy.pending_copies));
         self.leader.scan_age.set(redundancy.scan_age_ms as f64 / 1000.0);
         for (kind, number) in tasks {

@@ -31,6 +31,8 @@ use crate::wire;
 const TRANSFER: Duration = Duration::from_secs(3);
 /// Sessions counted; more are told as this many.
 const MAX_SESSIONS: usize = 100_000;
+/// The bytes after which a page of the report on the datanodes ends.
+const REPORT_PAGE: usize = 256 << 10;
 
 pub(super) struct Admin(pub(super) Arc<Service>);
 
@@ -294,7 +296,7 @@ impl v1::admin_server::Admin for Admin {
         self.0.audit_operator(from, by, "ControlJob", what, done).await.map(Response::new)
     }
 
-    async fn report(&self, _: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
+    async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
         let (serves, (leaving, _)) = (self.0.state.raft.leadership().serving, self.0.datanodes.services());
         let scanned = &self.0.leader.redundancy;
         let tally = |node| match leaving.contains(&node) {
@@ -302,8 +304,9 @@ impl v1::admin_server::Admin for Admin {
             true => scanned.drain_tally(node),
             false => scanned.tally(node),
         };
-        let removed = super::space::removed(&self.0).await?;
-        let mut datanodes = self.0.datanodes.report(tally);
+        let (after, bytes) = request.into_inner().after.map_or((0, usize::MAX), |after| (after, REPORT_PAGE));
+        let removed = if after == 0 { super::space::removed(&self.0).await? } else { None };
+        let (mut datanodes, more) = self.0.datanodes.report_page(NodeId::new(after), bytes, tally);
         for datanode in datanodes.iter_mut().filter(|datanode| datanode.liveness() != v1::Liveness::Alive) {
             let (node, host) =
                 (NodeId::new(datanode.node), datanode.transfer.parse::<SocketAddr>().ok().map(|address| address.ip()));
@@ -313,7 +316,7 @@ impl v1::admin_server::Admin for Admin {
         if serves {
             super::volumes::add_progress(&self.0, &mut datanodes);
         }
-        Ok(Response::new(v1::ReportReply { datanodes, removed }))
+        Ok(Response::new(v1::ReportReply { datanodes, removed, more }))
     }
 
     async fn reclaim(&self, request: Request<v1::ReclaimRequest>) -> Result<Response<v1::ReclaimReply>, Status> {
@@ -503,15 +506,7 @@ pub(crate) async fn status(service: &Service) -> Result<v1::StatusReply, Status>
         matched,
         voter: raft.group.votes(node),
     });
-    let report = service.datanodes.report(|_| None);
-    // One that has left is missed by nobody.
-    let counts = |node: &&v1::DatanodeReport| {
-        node.service() != v1::Service::Decommissioned || node.liveness() == v1::Liveness::Alive
-    };
-    let alive = |liveness: v1::Liveness| {
-        let found = report.iter().filter(counts).filter(|node| node.liveness() == liveness).count();
-        u32::try_from(found).unwrap_or(u32::MAX)
-    };
+    let [datanodes_alive, datanodes_suspect, datanodes_dead] = service.datanodes.count_by_liveness();
     let counters = &service.state.progress.counters;
     let leads = service.state.raft.leadership().serving;
     Ok(v1::StatusReply {
@@ -536,9 +531,9 @@ pub(crate) async fn status(service: &Service) -> Result<v1::StatusReply, Status>
             commands: counters.commands.get(),
             bytes: counters.bytes.get(),
         }),
-        datanodes_alive: alive(v1::Liveness::Alive),
-        datanodes_suspect: alive(v1::Liveness::Suspect),
-        datanodes_dead: alive(v1::Liveness::Dead),
+        datanodes_alive,
+        datanodes_suspect,
+        datanodes_dead,
         disk: service.member.roster.own().disk.map_or_else(Vec::new, |disk| disk.as_bytes().to_vec()),
         founders: service.member.founders.iter().map(founder).collect(),
         removed: raft.group.removed,

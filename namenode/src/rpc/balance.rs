@@ -1,19 +1,22 @@
 //! Balancing, as operators ask for it: what would be done, or the job that does it.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use namespace::balance::{Move, Plan};
 use namespace::command::{Command, Job, Reply};
 use namespace::job::{JobOrder, JobPlan};
-use namespace::repair::Facts;
 use namespace::view::ViewError;
 use proto::v1;
 use tonic::Status;
-use types::{ByteSize, NodeId, StorageId};
+use types::{ByteSize, NodeId};
 
 use super::{Service, jobs};
-use crate::leader::{plan_page, weigh_page};
+use crate::datanodes::Datanodes;
+use crate::leader::MovePlanner;
 use crate::state::store::Store;
+
+/// The time after which a dry run estimates the moves that it has not found yet.
+const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Result<v1::BalanceReply, Status> {
     let v1::BalanceRequest { threshold_permille, bandwidth, dry_run, by, token } = request;
@@ -29,9 +32,10 @@ pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Res
                 "another check of all blocks is in progress; try again when it has finished",
             ));
         };
-        let (store, facts) = (service.state.store.clone(), service.datanodes.repair_facts());
+        let store = service.state.store.clone();
+        let datanodes = service.datanodes.clone();
         let planned = tokio::task::spawn_blocking(move || {
-            let planned = outline(&store, &facts, threshold_permille, bandwidth);
+            let planned = outline(&store, &datanodes, threshold_permille, bandwidth);
             drop(permit);
             planned
         });
@@ -49,30 +53,32 @@ pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Res
     }
 }
 
-/// What a balance would do now.
+/// Returns what a balance would do now. Beyond its first batch, that is an estimate from the bytes of the volumes.
 fn outline(
     store: &Store,
-    facts: &Facts,
+    datanodes: &Datanodes,
     threshold_permille: u32,
     bandwidth: u64,
 ) -> Result<v1::BalanceOutline, ViewError> {
-    let mut used: BTreeMap<StorageId, u64> = BTreeMap::new();
-    let mut after = None;
-    // Each page from a state of its own: nothing is held for long.
-    while !weigh_page(&store.state().snapshot(), &mut after, &mut used)? {}
-    let mut plan = Plan::new(facts, &used, threshold_permille);
-    let mean = plan.mean();
-    let (mut after, mut moves, mut bytes) = (None, 0, 0);
-    let mut of_node: BTreeMap<(bool, NodeId), u64> = BTreeMap::new();
-    let mut take = |step: Move| {
-        moves += 1;
-        bytes += step.length.get();
-        for key in [(false, step.source.node), (true, step.target.node)] {
-            *of_node.entry(key).or_default() += step.length.get();
+    let deadline = Instant::now() + SEARCH_TIME;
+    let mut planner = MovePlanner::default();
+    let batch = loop {
+        // Each page from a state of its own: nothing is held for long.
+        let complete = planner.step(&store.state().snapshot(), datanodes, threshold_permille)?;
+        if let Some(batch) = complete.or_else(|| if Instant::now() >= deadline { planner.finish() } else { None }) {
+            break batch;
         }
     };
-    while !plan_page(&store.state().snapshot(), &mut after, &mut plan, facts, &mut take)? {}
-    let busiest = of_node.values().max().copied().unwrap_or(0);
+    let plan = &batch.plan;
+    let planned_bytes: u64 = batch.moves.iter().map(|step| step.length.get()).sum();
+    let bytes = planned_bytes + batch.later_bytes;
+    let moves = (batch.moves.len() as u128 * u128::from(bytes)).checked_div(planned_bytes.into()).unwrap_or(0) as u64;
+    let mut traffic: BTreeMap<(bool, NodeId), u64> = BTreeMap::new();
+    for volume in plan.volumes() {
+        *traffic.entry((volume.used > volume.used_before, volume.location.node)).or_default() +=
+            volume.used.abs_diff(volume.used_before);
+    }
+    let busiest = traffic.values().max().copied().unwrap_or(0);
     let volume = |volume: &namespace::balance::Volume| v1::BalanceVolume {
         node: volume.location.node.get(),
         storage: volume.location.storage.as_bytes().to_vec(),
@@ -85,7 +91,7 @@ fn outline(
         moves,
         bytes,
         eta_ms: u64::try_from(u128::from(busiest) * 1000 / u128::from(bandwidth)).unwrap_or(u64::MAX),
-        mean_millionths: mean,
+        mean_millionths: plan.mean(),
         volumes: plan.volumes().map(volume).collect(),
     })
 }

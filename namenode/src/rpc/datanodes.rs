@@ -283,11 +283,13 @@ impl Datanodes {
         if leader {
             let is_foreign = |outcome: &wire::TaskOutcome| matches!(outcome, wire::TaskOutcome::Checked { replica, .. } if !own(&replica.storage));
             let results = results.into_iter().filter(|outcome| !is_foreign(outcome));
+            let results = results.inspect(|outcome| self.0.leader.orders.free_slot(node, outcome));
             let results = results.map(|outcome| Event::Result { node, outcome });
             let bad = bad.into_iter().filter(|replica| own(&replica.storage)).map(Event::Bad);
             for event in results.chain(bad).chain(suspects.into_iter().map(Event::Doubted)) {
                 // Without room it is lost, and the leader's tasks find it again.
-                if self.0.events.try_send(event).is_err() {
+                let queue = if event.is_urgent() { &self.0.urgent_events } else { &self.0.events };
+                if queue.try_send(event).is_err() {
                     self.0.metrics.losses.events.inc();
                 }
             }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use namespace::command::Where;
 use namespace::fsck::{FindingKind, Fsck, FsckProgress, PathFinding};
+use namespace::replica_index::IndexCheck;
 use namespace::row::BlockState;
 use namespace::{Caller, QueryError};
 use proto::v1;
@@ -89,12 +90,16 @@ fn walk(
     let mut last = Instant::now();
     let mut readings = Readings::new();
     let mut outside = request.path.iter().all(|byte| *byte == b'/').then(OutsideBlocks::default);
+    let mut index = IndexCheck::default();
     let mut is_tree_done = false;
     let mut protections = Protections::new(&state, &facts);
     loop {
         let mut found = Vec::new();
         let done = match &mut outside {
-            Some(outside) if is_tree_done => outside.step(&state, &facts, ROWS, &mut found).map_err(damaged)?,
+            Some(outside) if is_tree_done => {
+                index.step(&state, ROWS, &mut |one| found.push(one)).map_err(damaged)?
+                    && outside.step(&state, &facts, ROWS, &mut found).map_err(damaged)?
+            }
             outside => {
                 is_tree_done =
                     fsck.step(&state, &facts, ROWS, &mut |one: PathFinding| found.push(one)).map_err(damaged)?;

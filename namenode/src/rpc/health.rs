@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use namespace::replica_index::{self, BlockCursor};
 use namespace::stripe::ProtectedData;
 use namespace::view::ViewError;
-use namespace::{availability, query, stripes};
+use namespace::{availability, stripes};
 use proto::v1;
 use tonic::Status;
 use types::{ByteSize, NodeId};
@@ -22,7 +23,17 @@ fn placement<'a>(service: &Service, replication: Option<u8>, exclude: &'a [u64])
     let settings = service.member.settings.now();
     let replicas = replication.unwrap_or(settings.files.replication);
     let (least, block_size) = (settings.min_replicas_of(replicas), settings.files.block_size);
-    PlacementRequest { replicas, least, block_size, exclude, writer_host: None, spread: None, medium: None, seed: 0 }
+    PlacementRequest {
+        replicas,
+        least,
+        block_size,
+        exclude,
+        only_node: None,
+        writer_host: None,
+        spread: None,
+        medium: None,
+        seed: 0,
+    }
 }
 
 pub(super) fn writable(service: &Service, request: v1::WritableRequest) -> Result<v1::WritableReply, Status> {
@@ -54,26 +65,40 @@ pub(super) async fn check_stop(
     Ok(v1::CheckStopReply { unreadable_blocks, refusal })
 }
 
-/// Reads all blocks: the scan in the background may be older than the last write or the last stop.
+/// Reads their blocks: the scan in the background may be older than the last write or the last stop.
 fn count_unreadable(service: &Service, stopping: &BTreeSet<NodeId>) -> Result<u64, ViewError> {
     let facts = service.datanodes.health_facts();
-    sum_over_data(service, |data| match data {
+    sum_over_data(service, stopping, |data| match data {
         ProtectedData::Block(_, row) => availability::becomes_unreadable(row, &facts, stopping).into(),
         ProtectedData::Stripe(stripe) => stripes::unreadable_after_stop(stripe, &facts, stopping),
     })
 }
 
-/// Adds up a number for each replicated block and each stripe.
-pub(super) fn sum_over_data(service: &Service, count: impl Fn(&ProtectedData) -> u64) -> Result<u64, ViewError> {
+/// Adds up a number for each replicated block and each stripe of some datanodes. `count` may also be called for other data.
+pub(super) fn sum_over_data(
+    service: &Service,
+    nodes: &BTreeSet<NodeId>,
+    count: impl Fn(&ProtectedData) -> u64,
+) -> Result<u64, ViewError> {
+    let facts = service.datanodes.health_facts();
     let held = service.state.store.state();
-    let state = held.snapshot();
-    let (mut sum, mut after) = (0, None);
-    loop {
-        let (page, next) = query::protected_data(&state, after, PAGE)?;
+    let state = held.snapshot_for_scan();
+    let locations = facts.members.values().map(|member| member.candidate.location);
+    let mut volumes: Vec<_> =
+        locations.filter(|location| nodes.contains(&location.node)).map(|location| location.storage).collect();
+    // The facts do not name the datanode of a failed or absent volume.
+    volumes.extend(
+        replica_index::volume_bytes(&state)?
+            .unwrap_or_default()
+            .into_keys()
+            .filter(|storage| !facts.members.contains_key(storage)),
+    );
+    let mut cursor = BlockCursor::on_volumes(&state, volumes)?;
+    let mut sum = 0;
+    while !cursor.is_finished() {
+        let page = cursor.next_data(&state, PAGE)?;
+        service.metrics.leader.add_scanned("request", page.len());
         sum += page.iter().map(&count).sum::<u64>();
-        after = next;
-        if after.is_none() {
-            return Ok(sum);
-        }
     }
+    Ok(sum)
 }

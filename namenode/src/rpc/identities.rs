@@ -111,7 +111,7 @@ fn find(service: &Service, name: &str) -> Result<Option<KeyedNode>, ViewError> {
 /// Counts the blocks that are lost without a datanode. Unlike the scan in the background, it misses none that was written just now.
 fn last_replicas(service: &Service, datanode: NodeId) -> Result<u64, ViewError> {
     let facts = service.datanodes.repair_facts();
-    super::health::sum_over_data(service, |data| match data {
+    super::health::sum_over_data(service, &[datanode].into(), |data| match data {
         ProtectedData::Block(_, row) => drain::depends_on(row, &facts, datanode).into(),
         ProtectedData::Stripe(stripe) => stripes::lost_without(stripe, &facts, datanode),
     })

@@ -253,6 +253,9 @@ async fn control_task(service: &Service, name: &str, action: v1::JobAction, by: 
     };
     info!(name, paused, by, "background task control request applied");
     order(service, PauseTask { task, paused, by }.into()).await?;
+    if task == BackgroundTask::Repair && !paused {
+        service.leader.brake.release();
+    }
     Ok(())
 }
 

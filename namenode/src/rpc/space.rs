@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use namespace::background_task::{self, BackgroundTask};
 use namespace::backup::BackupsRow;
 use namespace::query;
-use namespace::view::ViewError;
+use namespace::view::{View, ViewError};
 use proto::v1;
 use tonic::Status;
 use tracing::info;
-use types::Timestamp;
+use types::{StorageId, Timestamp};
 
 use super::Service;
 use crate::leader::{self, Waiting};
@@ -68,8 +68,8 @@ pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<
     service.leader.grace.reclaim(period, until);
     let due = service.leader.grace.due(period, time, BackupsRow::load(&state).map_err(failed)?, Instant::now());
     let mut left = u64::from(query::garbage_pending(&state).map_err(failed)?);
-    for location in service.datanodes.live_storages() {
-        left += due.replicas(&state, location.storage, COUNTED).map_err(failed)?.len() as u64;
+    for storage in volumes_with_removals(service, &state).map_err(failed)? {
+        left += due.replicas(&state, storage, COUNTED).map_err(failed)?.len() as u64;
     }
     info!(left, "reclaiming the space of removed files");
     let wait_ms = service.leader.grace.pause(Instant::now()).as_millis() as u64;
@@ -126,8 +126,18 @@ fn count(service: &Service) -> Result<Waiting, ViewError> {
     if !service.leader.stripes.summary().stripes.is_empty() {
         waiting.trash_correction = query::coded_trash_correction(&state, TRASH_ROWS)?;
     }
-    for location in service.datanodes.live_storages() {
-        waiting.add(&state, location.storage, due)?;
+    for storage in volumes_with_removals(service, &state)? {
+        waiting.add(&state, storage, due)?;
     }
     Ok(waiting)
+}
+
+/// Returns the live volumes that have replicas to delete at some time.
+fn volumes_with_removals(service: &Service, state: &impl View) -> Result<Vec<StorageId>, ViewError> {
+    let mut volumes = Vec::new();
+    while let Some(next) = query::next_volume_with_removals(state, volumes.last().copied())? {
+        volumes.push(next);
+    }
+    volumes.retain(|storage| service.datanodes.live_volume(*storage).is_some());
+    Ok(volumes)
 }

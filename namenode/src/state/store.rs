@@ -27,6 +27,7 @@ use rocksdb::{
 };
 use types::ByteSize;
 
+use crate::machine;
 pub(crate) use recent::Recent;
 pub(crate) use view::Snapshot;
 
@@ -38,6 +39,7 @@ const APPLIED: &[u8] = b"applied";
 /// Memory for writes that are not flushed yet, of which there may be [`WRITE_BUFFERS`] on their way to disk.
 const WRITE_BUFFER: usize = 64 << 20;
 const WRITE_BUFFERS: i32 = 3;
+const MAX_BACKGROUND_JOBS: usize = 8;
 /// The share of a write buffer for its Bloom filter. Most rows that a command looks up are not in the buffer, and searching it is slow.
 const WRITE_BUFFER_FILTER: f64 = 0.02;
 /// A part of an index or of a filter, which the cache takes in by itself.
@@ -70,7 +72,12 @@ pub(crate) struct State<'a>(RwLockReadGuard<'a, Option<DB>>);
 impl State<'_> {
     /// The state as of now, unchanged by later commits.
     pub(crate) fn snapshot(&self) -> Snapshot<'_> {
-        Snapshot::new(self.db().snapshot())
+        Snapshot { rows: self.db().snapshot(), caches_ranges: true }
+    }
+
+    /// Returns the same for a background scan, whose pages must not evict the rows that clients use.
+    pub(crate) fn snapshot_for_scan(&self) -> Snapshot<'_> {
+        Snapshot { caches_ranges: false, ..self.snapshot() }
     }
 
     fn db(&self) -> &DB {
@@ -170,7 +177,7 @@ fn open(dir: &Path, cache: &Cache) -> Result<DB, StoreError> {
     options.create_missing_column_families(true);
     // Invariant 2.
     options.set_atomic_flush(true);
-    options.set_max_background_jobs(2);
+    options.set_max_background_jobs(machine::threads(MAX_BACKGROUND_JOBS) as i32);
     options.set_keep_log_file_num(4);
     options.set_max_total_wal_size(0);
     let families = [ROWS, RAFT].map(|name| ColumnFamilyDescriptor::new(name, family_options(cache)));

@@ -110,7 +110,7 @@ async fn an_invited_datanode_reports_on_itself_until_it_is_expelled() {
         v1::RegisterRequest { node: 0, transfer: "127.0.0.1:2".to_owned(), storages: vec![vec![2; 16]], ..register };
     let refused = datanode.register(copy).await.expect("an answer").into_inner().result;
     assert!(matches!(&refused, Some(Registered::Error(error)) if error.message.contains("disk or key")), "{refused:?}");
-    let report = keyed.admin().await.report(v1::ReportRequest {}).await.expect("a report").into_inner();
+    let report = keyed.admin().await.report(v1::ReportRequest::default()).await.expect("a report").into_inner();
     assert_eq!(report.datanodes[0].duplicates, ["127.0.0.1:2"], "the doctor names it");
     let status = AdminClient::new(keyed.channel(&own).await).status(v1::StatusRequest {}).await;
     assert_eq!(status.expect_err("it is no user").code(), tonic::Code::PermissionDenied);

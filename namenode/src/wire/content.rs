@@ -5,7 +5,7 @@ use namespace::command::{
     WriteExtents,
 };
 use proto::{WireError, v1};
-use types::{BlockOffset, ByteSize, Code, Timestamp};
+use types::{BlockOffset, ByteSize, Code, NodeId, Timestamp};
 
 use super::{
     ClientRequest, Refused, Targets, block_done, destination, few, layout, ownership, place, replication, spread_rule,
@@ -30,7 +30,13 @@ pub(super) fn allocate(allocate: v1::AllocateBlocks, settings: &Settings) -> Res
     let command = Command::AllocateBlocks(AllocateBlocks { wanted, targets: vec![Vec::new(); count] });
     Ok(ClientRequest::Command(
         command,
-        Some(Targets { exclude, client_host: allocate.client_host, spread, class: None }),
+        Some(Targets {
+            exclude,
+            only_node: allocate.only_node.map(NodeId::new),
+            client_host: allocate.client_host,
+            spread,
+            class: None,
+        }),
     ))
 }
 

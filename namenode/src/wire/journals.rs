@@ -22,7 +22,7 @@ pub(super) fn open(wire: v1::OpenJournal) -> Result<ClientRequest, WireError> {
     let command = OpenJournal { inode: inode(wire.inode, "OpenJournal.inode")?, targets: Vec::new() };
     Ok(ClientRequest::Command(
         command.into(),
-        Some(Targets { exclude, client_host: wire.client_host, spread: None, class: None }),
+        Some(Targets { exclude, only_node: None, client_host: wire.client_host, spread: None, class: None }),
     ))
 }
 

@@ -13,9 +13,15 @@ pub(super) fn is_running(location: &BlockLocation, facts: &Facts) -> bool {
         && !facts.hung_volumes.contains(&location.storage)
 }
 
-/// Returns whether readers can rely on a replica. A datanode in maintenance may stop at any time.
+/// Returns whether readers can rely on the working volumes of a datanode. One in maintenance may stop at any time.
+pub fn is_dependable_node(liveness: Liveness, standing: Availability) -> bool {
+    liveness <= Liveness::Held && standing != Availability::Maintenance
+}
+
+/// Returns whether readers can rely on a replica.
 pub fn is_dependable(location: &BlockLocation, facts: &Facts) -> bool {
-    is_running(location, facts) && facts.standing(location.node) != Availability::Maintenance
+    let member = facts.members.get(&location.storage).filter(|_| !facts.hung_volumes.contains(&location.storage));
+    member.is_some_and(|member| is_dependable_node(member.liveness, facts.standing(location.node)))
 }
 
 /// Returns the host and the rack of a replica that readers can rely on.

@@ -11,6 +11,7 @@
 //! 5. No move leaves less than a tenth of a disk free, whatever else is on it. Volumes on one disk share the rest equally.
 //! 6. No move changes the medium of a replica. The blocks of a stripe move as whole columns.
 
+mod estimate;
 pub mod foreground;
 
 use std::cmp::Reverse;
@@ -28,6 +29,8 @@ use crate::planning::stripes;
 
 /// The share of a disk that moves leave free (invariant 5).
 const HEADROOM_PERCENT: u64 = 10;
+/// The targets that are tried for one replica, the emptiest first. It exceeds the volumes of a rack, which the rules may all exclude.
+const MAX_TRIED: usize = 1024;
 
 /// One replica to be moved, or a column of a stripe under the name of its first block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,6 +77,14 @@ impl Volume {
         millionths(self.used.abs_diff(self.share), self.capacity)
     }
 
+    fn can_take(&self, length: u64) -> bool {
+        self.deficit().min(self.room) >= length
+    }
+
+    fn rank_as_target(&self) -> Option<(u64, StorageId)> {
+        self.can_take(1).then(|| (self.distance(), self.location.storage))
+    }
+
     /// Parts of a million of its capacity that it is full, with what is planned.
     pub fn fullness(&self) -> u64 {
         millionths(self.used, self.capacity)
@@ -88,15 +99,15 @@ fn millionths(part: u64, whole: u64) -> u64 {
 #[derive(Debug, Clone)]
 pub struct Plan {
     volumes: BTreeMap<StorageId, Volume>,
+    /// The volumes below their share, by medium and distance.
+    targets: BTreeMap<Medium, BTreeSet<(u64, StorageId)>>,
     threshold_permille: u32,
     mean: u64,
 }
 
 /// Whether a volume takes part: what is suspect or leaves neither gives nor takes.
 pub(super) fn takes_part(member: &Member, facts: &Facts) -> bool {
-    member.liveness == Liveness::Alive
-        && facts.availability(member.candidate.location) == Availability::InService
-        && member.candidate.capacity > ByteSize::ZERO
+    facts.is_available(member) && member.candidate.capacity > ByteSize::ZERO
 }
 
 /// Returns the bytes that moves may add to a disk (invariant 5).
@@ -120,8 +131,8 @@ pub fn awaited(facts: &Facts) -> BTreeSet<NodeId> {
 
 /// Adds what a block takes on each volume.
 pub fn weigh(row: &BlockRow, used: &mut BTreeMap<StorageId, u64>) {
-    for location in row.replicas.iter().chain(&row.bad) {
-        *used.entry(location.storage).or_default() += row.length.get();
+    for storage in row.volumes() {
+        *used.entry(storage).or_default() += row.committed_bytes();
     }
 }
 
@@ -139,6 +150,7 @@ impl Plan {
             )
         };
         let media: BTreeMap<Medium, (u128, u128)> = Medium::ALL.map(|medium| (medium, totals(Some(medium)))).into();
+        let sharers = facts.sum_by_disk(|_| 1);
         let volume = |(storage, member): (&StorageId, &Member)| {
             let capacity = member.candidate.capacity.get();
             let (all_used, all) = media[&member.candidate.medium];
@@ -149,14 +161,19 @@ impl Plan {
                 capacity,
                 used: of(storage),
                 used_before: of(storage),
-                room: room(&member.candidate) / facts.volumes_on_disk_of(*storage).count() as u64,
+                room: room(&member.candidate) / sharers(*storage),
                 share: u64::try_from(share).unwrap_or(u64::MAX),
             };
             (*storage, volume)
         };
         let (all_used, all) = totals(None);
         let mean = u64::try_from(all_used * 1_000_000 / all.max(1)).unwrap_or(u64::MAX);
-        Self { volumes: parts().map(volume).collect(), threshold_permille, mean }
+        let volumes: BTreeMap<StorageId, Volume> = parts().map(volume).collect();
+        let mut targets: BTreeMap<Medium, BTreeSet<_>> = BTreeMap::new();
+        for volume in volumes.values() {
+            targets.entry(volume.medium).or_default().extend(volume.rank_as_target());
+        }
+        Self { volumes, targets, threshold_permille, mean }
     }
 
     /// How full all are together, in parts of a million.
@@ -176,6 +193,21 @@ impl Plan {
     /// Whether no volume is.
     pub fn is_even(&self) -> bool {
         !self.volumes().any(|volume| self.is_outside(volume))
+    }
+
+    pub fn volume(&self, storage: StorageId) -> Option<&Volume> {
+        self.volumes.get(&storage)
+    }
+
+    /// Returns whether a move from a volume could still bring some volume closer to the threshold.
+    pub fn is_source(&self, volume: &Volume) -> bool {
+        volume.surplus() > 0 && self.targets_for(volume).next().is_some()
+    }
+
+    /// Returns the volumes that may receive from a source, the emptiest first. One of the two must be outside the threshold.
+    fn targets_for<'a>(&'a self, source: &'a Volume) -> impl Iterator<Item = &'a Volume> {
+        let targets = self.targets[&source.medium].iter().rev().map(|(_, storage)| &self.volumes[storage]);
+        targets.take_while(|target| self.is_outside(source) || self.is_outside(target)).take(MAX_TRIED)
     }
 
     /// What to move of a block, if anything; the plan counts on it from then on.
@@ -214,25 +246,28 @@ impl Plan {
         is_allowed: impl Fn(BlockLocation, BlockLocation) -> bool,
     ) -> Option<(BlockLocation, BlockLocation)> {
         let sources = sources.iter().filter_map(|location| self.volumes.get(&location.storage));
-        let targets = || self.volumes().filter(|volume| volume.deficit() >= length && volume.room >= length);
         let (source, target) = sources
             .filter(|source| source.surplus() >= length)
-            .flat_map(|source| targets().map(move |target| (source, target)))
-            .filter(|(source, target)| {
-                source.medium == target.medium && (self.is_outside(source) || self.is_outside(target))
+            .filter_map(|source| {
+                let fits = |target: &&Volume| target.can_take(length) && is_allowed(source.location, target.location);
+                Some((source, self.targets_for(source).find(fits)?))
             })
-            .filter(|(source, target)| is_allowed(source.location, target.location))
             .max_by_key(|(source, target)| (source.distance(), target.distance()))
             .map(|(source, target)| (source.location, target.location))?;
-        let mut change = |location: BlockLocation, change: &dyn Fn(&mut Volume)| {
-            change(self.volumes.get_mut(&location.storage).expect("both were found among the volumes"));
-        };
-        change(source, &|volume| volume.used -= length);
-        change(target, &|volume| {
+        self.change(source.storage, |volume| volume.used -= length);
+        self.change(target.storage, |volume| {
             volume.used += length;
             volume.room -= length;
         });
         Some((source, target))
+    }
+
+    fn change(&mut self, storage: StorageId, change: impl FnOnce(&mut Volume)) {
+        let volume = self.volumes.get_mut(&storage).expect("it was found among the volumes");
+        let targets = self.targets.entry(volume.medium).or_default();
+        targets.remove(&(volume.distance(), storage));
+        change(volume);
+        targets.extend(volume.rank_as_target());
     }
 }
 
@@ -256,9 +291,8 @@ pub(super) fn keeps_the_rules(row: &BlockRow, source: BlockLocation, target: Blo
         return false;
     }
     let others = || row.replicas.iter().filter(|location| **location != source).filter_map(member);
-    let rack = |member: &'_ Member| member.candidate.rack.clone();
-    let before: BTreeSet<String> = row.replicas.iter().filter_map(member).map(rack).collect();
-    let after: BTreeSet<String> = others().chain([new]).map(rack).collect();
+    let before: BTreeSet<_> = row.replicas.iter().filter_map(member).map(|member| &member.candidate.rack).collect();
+    let after: BTreeSet<_> = others().chain([new]).map(|member| &member.candidate.rack).collect();
     others().all(|other| other.candidate.host != new.candidate.host) && after.len() >= before.len()
 }
 

@@ -1,6 +1,9 @@
 //! The leader's knowledge of the volumes, from which all plans are made.
 
+mod summaries;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use types::storage_class::Medium;
 use types::{ByteSize, NodeId, StorageId, Timestamp};
@@ -9,6 +12,7 @@ use crate::model::class::{ClassTable, StorageGoal};
 use crate::model::margin::Margin;
 use crate::model::{BlockLocation, BlockRow, Service, SpreadRule};
 use crate::planning::placement::Candidate;
+pub use summaries::VolumeSummaries;
 
 /// What is known of a storage right now.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,14 +77,27 @@ pub struct Facts {
     pub classes: ClassTable,
     /// The time from which the ages of blocks are counted.
     pub now: Timestamp,
+    /// Set by [`Self::frozen`].
+    pub summaries: Option<Arc<VolumeSummaries>>,
 }
 
 impl Facts {
-    /// Returns the volumes on the file system of a volume, including that one.
-    pub fn volumes_on_disk_of(&self, storage: StorageId) -> impl Iterator<Item = StorageId> {
-        let disk = self.disks.get(&storage);
-        let others = self.disks.iter().filter(move |(other, of)| **other != storage && Some(*of) == disk);
-        others.map(|(other, _)| *other).chain([storage])
+    /// Returns a function that sums a value over the volumes on the file system of a volume, including that one.
+    pub fn sum_by_disk(&self, value: impl Fn(StorageId) -> u64) -> impl Fn(StorageId) -> u64 {
+        let mut sums: BTreeMap<u64, u64> = BTreeMap::new();
+        for (storage, disk) in &self.disks {
+            *sums.entry(*disk).or_default() += value(*storage);
+        }
+        move |storage| self.disks.get(&storage).map_or_else(|| value(storage), |disk| sums[disk])
+    }
+
+    /// Returns whether a volume is alive and in service, and thus a target of the first choice.
+    pub(super) fn is_available(&self, member: &Member) -> bool {
+        member.liveness == Liveness::Alive && self.availability(member.candidate.location) == Availability::InService
+    }
+
+    pub(super) fn available(&self) -> impl Iterator<Item = &Candidate> {
+        self.members.values().filter(|member| self.is_available(member)).map(|member| &member.candidate)
     }
 
     /// Returns the replicas that can be copied, best first.

@@ -4,8 +4,9 @@ use types::BlockId;
 
 use crate::model::BlockRow;
 use crate::planning::balance::{self, Move};
-use crate::planning::placement;
+use crate::planning::placement::{self, Candidate};
 use crate::planning::repair::{self, Facts};
+use crate::planning::sampler::SampleScope;
 
 /// Returns the next move for a healthy replicated block, if it needs one and a volume has room. It obeys the rules of a balance.
 pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<Move> {
@@ -13,17 +14,26 @@ pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<
     if !balance::is_well(row, facts) {
         return None;
     }
-    let volumes =
-        || facts.members.values().filter(|member| balance::takes_part(member, facts)).map(|member| &member.candidate);
-    let sources = volumes().filter(|volume| volume.medium != medium && row.replicas.contains(&volume.location));
-    let targets = || volumes().filter(|volume| volume.medium == medium && balance::room(volume) >= row.length.get());
-    let (source, target) = sources
-        .flat_map(|source| targets().map(move |target| (source, target)))
-        .filter(|(source, target)| balance::keeps_the_rules(row, source.location, target.location, facts))
-        // A move within a host needs no network.
-        .min_by_key(|(source, target)| {
-            (source.host != target.host, placement::draw(target, repair::turns(block, seed)))
-        })?;
+    let seed = repair::turns(block, seed);
+    let target_for = |source: &Candidate| {
+        let fits = |target: &Candidate| {
+            target.medium == medium
+                && balance::room(target) >= row.length.get()
+                && balance::keeps_the_rules(row, source.location, target.location, facts)
+        };
+        // A move is not urgent enough for a search of a large cluster. The next scan draws again.
+        match facts.sampler(None) {
+            Some(_) => [SampleScope::Host(&source.host), SampleScope::ANYWHERE]
+                .iter()
+                .find_map(|scope| facts.sample(Some(medium), scope, seed ^ facts.now.nanos(), fits)),
+            None => facts.available().filter(|target| fits(target)).min_by_key(|target| cost(source, target, seed)),
+        }
+    };
+    let (source, target) = facts
+        .misplaced(row, Some(medium))
+        .filter_map(|location| facts.live(location).filter(|member| balance::takes_part(member, facts)))
+        .filter_map(|member| Some((&member.candidate, target_for(&member.candidate)?)))
+        .min_by_key(|(source, target)| cost(source, target, seed))?;
     Some(Move {
         block,
         generation: row.generation,
@@ -31,4 +41,9 @@ pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<
         source: source.location,
         target: target.location,
     })
+}
+
+/// A move within a host needs no network.
+fn cost(source: &Candidate, target: &Candidate, seed: u64) -> (bool, u64) {
+    (source.host != target.host, placement::draw(target, seed))
 }

@@ -9,5 +9,7 @@ pub mod media;
 pub(crate) mod placement;
 pub mod recovery;
 pub mod repair;
+pub(crate) mod sampled_placement;
+mod sampler;
 pub mod space;
 pub mod stripes;

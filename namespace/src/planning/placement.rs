@@ -68,7 +68,7 @@ pub fn extend(
         let dominant = dominant_host(unused(), left);
         let best = unused().min_by_key(|candidate| Score {
             away_from_writer: neighbours.is_empty() && writer_host.is_some_and(|host| host != candidate.host),
-            rack: rack_penalty(&candidate.rack, &neighbours, policy),
+            rack: rack_penalty(Some(&candidate.rack), &neighbours, policy),
             off_dominant_host: dominant != Some(&candidate.host),
             draw: draw(candidate, seed),
             id: (candidate.location.node, candidate.location.storage),
@@ -112,11 +112,11 @@ pub(super) fn draw(candidate: &Candidate, seed: u64) -> u64 {
     (uniform.ln().abs() / weight).to_bits()
 }
 
-/// How unwelcome a rack is next to the replicas there are: 0 is best.
-fn rack_penalty(rack: &str, neighbours: &[Neighbour<'_>], policy: SpreadRule) -> usize {
-    let here = neighbours.iter().filter(|other| other.rack == rack).count();
+/// How unwelcome a rack is next to the replicas there are: 0 is best. `None` stands for a rack without any of them.
+pub(super) fn rack_penalty(rack: Option<&str>, neighbours: &[Neighbour<'_>], policy: SpreadRule) -> usize {
+    let here = neighbours.iter().filter(|other| Some(other.rack) == rack).count();
     match (policy, neighbours) {
-        (SpreadRule::TwoRacks, [first, second]) if first.rack != second.rack => usize::from(rack != second.rack),
+        (SpreadRule::TwoRacks, [first, second]) if first.rack != second.rack => usize::from(rack != Some(second.rack)),
         _ => here,
     }
 }
@@ -127,6 +127,11 @@ pub(super) fn turn(location: BlockLocation, seed: u64) -> u64 {
     let bytes = bytes.chain(*location.storage.as_bytes());
     let hash = bytes
         .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
+    mix(hash)
+}
+
+/// Returns a number of which each bit depends on every bit of the input.
+pub(super) const fn mix(hash: u64) -> u64 {
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
     hash ^ (hash >> 33)

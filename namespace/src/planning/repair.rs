@@ -16,12 +16,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use types::BlockId;
+use types::storage_class::Medium;
 
 use crate::model::margin::Margin;
 use crate::model::{BlockLocation, BlockRow, BlockState, SpreadRule};
 use crate::planning::availability;
-pub use crate::planning::facts::{Availability, Facts, Liveness, Member, Purpose};
+pub use crate::planning::facts::{Availability, Facts, Liveness, Member, Purpose, VolumeSummaries};
 use crate::planning::placement::{self, Candidate, Neighbour};
+use crate::planning::sampler::SampleScope;
 
 /// One thing to do for a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,11 +94,7 @@ pub fn is_crowded(row: &BlockRow, facts: &Facts) -> bool {
     let counted = || row.replicas.iter().filter_map(|location| facts.counted(location));
     let racks: BTreeSet<&str> = counted().map(|member| member.candidate.rack.as_str()).collect();
     let is_default = row.spread.is_none() && facts.rule(row) == SpreadRule::default();
-    let has_other_rack = || {
-        let is_elsewhere = |member: &&Member| !racks.contains(member.candidate.rack.as_str());
-        let mut others = facts.members.values().filter(is_elsewhere);
-        others.any(|member| facts.availability(member.candidate.location) != Availability::Draining)
-    };
+    let has_other_rack = || facts.rack_census(None).staying.keys().any(|rack| !racks.contains(rack.as_str()));
     hosts(counted()) >= facts.copies(row) && racks.len() < wanted_racks(row, facts) && (!is_default || has_other_rack())
 }
 
@@ -129,7 +127,7 @@ pub(super) fn plan_for(
     let wanted = facts.copies(row);
     let urgency = |tidying| Urgency { tidying, ..Urgency::of(availability::margin(row, facts)) };
     let counted: Vec<&Member> = row.replicas.iter().filter_map(|location| facts.counted(location)).collect();
-    let copier = Copier { block, row, facts, counted: &counted, purpose, seed };
+    let copier = Copier { row, facts, counted: &counted, purpose, seed: turns(block, seed) };
     if hosts(counted.iter().copied()) < wanted {
         return Some((urgency(false), copier.anywhere().or_else(|| make_room(row))?));
     }
@@ -150,7 +148,7 @@ pub(super) fn plan_for(
 /// Returns a copy that is put together from the intact chunks of damaged replicas, for a block without a good one. It may fail.
 pub fn salvage(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<RepairStep> {
     let is_possible = row.stripe.is_none() && health(row, facts).missing() && facts.sources(&row.bad).len() >= 2;
-    let copier = Copier { block, row, facts, counted: &[], purpose: Purpose::Protection, seed };
+    let copier = Copier { row, facts, counted: &[], purpose: Purpose::Protection, seed: turns(block, seed) };
     if is_possible { copier.anywhere() } else { None }
 }
 
@@ -170,7 +168,6 @@ fn hosts<'a>(members: impl Iterator<Item = &'a Member>) -> usize {
 
 /// Chooses the target of one more copy of a block.
 struct Copier<'a> {
-    block: BlockId,
     row: &'a BlockRow,
     facts: &'a Facts,
     counted: &'a [&'a Member],
@@ -180,40 +177,63 @@ struct Copier<'a> {
 
 impl Copier<'_> {
     fn anywhere(&self) -> Option<RepairStep> {
-        let copy = |liveness| self.copy(&|member| member.liveness == liveness);
-        copy(Liveness::Alive).or_else(|| copy(Liveness::Held))
+        let beside = (&self.neighbours()[..], self.facts.rule(self.row));
+        let sampled = self.facts.sample_beside(self.medium(), beside, self.seed, |volume| self.fits(volume));
+        let search = |liveness| self.search(&|member| member.liveness == liveness);
+        let target = sampled.map(|volume| volume.location).or_else(|| search(Liveness::Alive));
+        target.or_else(|| search(Liveness::Held)).map(|target| self.copy_to(target))
     }
 
     /// Returns a copy to another rack, if the replicas that count share too few (invariant 5). The surplus that it causes is removed
     /// before the next one is planned.
     fn in_another_rack(&self) -> Option<RepairStep> {
         let used: BTreeSet<&str> = self.counted.iter().map(|member| member.candidate.rack.as_str()).collect();
+        if used.len() >= wanted_racks(self.row, self.facts)
+            || self.facts.sampler(None).is_some_and(|sampler| !sampler.has_rack_outside(&used))
+        {
+            return None;
+        }
         let elsewhere =
             |member: &Member| member.liveness == Liveness::Alive && !used.contains(member.candidate.rack.as_str());
-        if used.len() >= wanted_racks(self.row, self.facts) { None } else { self.copy(&elsewhere) }
+        let scope = SampleScope::OutsideRacks(used.clone());
+        let sampled = self.facts.sample(self.medium(), &scope, self.seed, |volume| self.fits(volume));
+        sampled.map(|volume| volume.location).or_else(|| self.search(&elsewhere)).map(|target| self.copy_to(target))
     }
 
-    fn copy(&self, will_do: &dyn Fn(&Member) -> bool) -> Option<RepairStep> {
-        let Self { block, row, facts, counted, purpose, seed } = *self;
-        let may_hold = |member: &&Member| {
-            will_do(member)
-                && facts.room(&member.candidate, purpose) >= row.length
-                && facts.admits(&member.candidate, row)
-        };
+    /// Ranks all volumes.
+    fn search(&self, will_do: &dyn Fn(&Member) -> bool) -> Option<BlockLocation> {
+        let Self { row, facts, purpose, seed, .. } = *self;
+        if facts.room_summary(purpose).largest < row.length {
+            return None;
+        }
+        let may_hold = |member: &&Member| will_do(member) && self.fits(&member.candidate);
         let with_room =
             |member: &Member| Candidate { free: facts.room(&member.candidate, purpose), ..member.candidate.clone() };
         let mut candidates: Vec<Candidate> = facts.members.values().filter(may_hold).map(with_room).collect();
-        let medium = facts.goal(row).stage.medium;
+        let medium = self.medium();
         if candidates.iter().any(|candidate| candidate.has_medium(medium)) {
             candidates.retain(|candidate| candidate.has_medium(medium));
         }
-        let neighbours: Vec<Neighbour<'_>> = counted
+        placement::extend(&candidates, &self.neighbours(), 1, None, facts.rule(row), seed).pop()
+    }
+
+    fn fits(&self, volume: &Candidate) -> bool {
+        self.facts.room(volume, self.purpose) >= self.row.length && self.facts.admits(volume, self.row)
+    }
+
+    fn medium(&self) -> Option<Medium> {
+        self.facts.goal(self.row).stage.medium
+    }
+
+    fn neighbours(&self) -> Vec<Neighbour<'_>> {
+        self.counted
             .iter()
             .map(|member| Neighbour { host: &member.candidate.host, rack: &member.candidate.rack })
-            .collect();
-        let target =
-            *placement::extend(&candidates, &neighbours, 1, None, facts.rule(row), turns(block, seed)).first()?;
-        Some(RepairStep::Copy { sources: facts.all_sources(row), target })
+            .collect()
+    }
+
+    fn copy_to(&self, target: BlockLocation) -> RepairStep {
+        RepairStep::Copy { sources: self.facts.all_sources(self.row), target }
     }
 }
 

@@ -96,15 +96,15 @@ pub(crate) async fn store(
     }
 }
 
-/// Stores a test block durably on a datanode other than `exclude`, reads it, and gives it back. A failure has the code of the datanode.
+/// Stores a test block durably on `node`, reads it, and gives it back. A failure has the code of the datanode.
 ///
-/// It succeeds without a write if the leader has no target, which is reported otherwise.
+/// It succeeds without a write if the leader has no target, which is reported otherwise, or is too old to select this one.
 #[boxed]
-pub(crate) async fn probe(client: &Client, exclude: &[NodeId]) -> Result<(), Rejection> {
-    let taken = match allocate_one(client, exclude).await {
-        Ok(Some(taken)) => taken,
+pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> Result<(), Rejection> {
+    let taken = match allocate_one(client, node, others).await {
+        Ok(Some(taken)) if taken.new.targets.iter().all(|hop| hop.node == node) => taken,
         Err(fault) if fault.code() != Code::NoDatanodes => return Err(Rejection::new(fault.code(), fault)),
-        Ok(None) | Err(_) => return Ok(()),
+        Ok(_) | Err(_) => return Ok(()),
     };
     let (inode, session) = (taken.new.block.inode(), taken.session);
     let facts = FileFacts {

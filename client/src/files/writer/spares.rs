@@ -189,10 +189,14 @@ fn give_back_later(client: &Client) {
     });
 }
 
-/// Allocates a block with one replica, on none of the nodes in `exclude`. It does not wait for datanodes.
-pub(super) async fn allocate_one(client: &Client, exclude: &[NodeId]) -> Result<Option<AllocatedBlock>, Fault> {
-    let exclude: Vec<u64> = exclude.iter().map(|node| node.get()).collect();
-    let spares = request(client, 1, Copies { replication: 1, spread: None }, &exclude).await?;
+/// Allocates a block with one replica, on `node`, without waiting for it. Leaders before 0.4.0 need the `others` to be excluded.
+pub(super) async fn allocate_one(
+    client: &Client,
+    node: NodeId,
+    others: &[NodeId],
+) -> Result<Option<AllocatedBlock>, Fault> {
+    let exclude = wire::excluded(others.iter().copied());
+    let spares = request(client, 1, Copies { replication: 1, spread: None }, &exclude, Some(node)).await?;
     Ok(spares.into_iter().next().map(|spare| spare.take(client)))
 }
 
@@ -201,7 +205,7 @@ async fn allocate(client: &Client, mut count: usize, copies: Copies, exclude: &[
     let deadline = Instant::now() + TARGETS_WITHIN;
     let mut exclude = wire::excluded(exclude.iter().copied());
     loop {
-        match request(client, count, copies, &exclude).await {
+        match request(client, count, copies, &exclude, None).await {
             Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
                 // Where there are too few others, those that failed here before are taken too.
                 exclude.clear();
@@ -214,13 +218,20 @@ async fn allocate(client: &Client, mut count: usize, copies: Copies, exclude: &[
     }
 }
 
-async fn request(client: &Client, count: usize, copies: Copies, exclude: &[u64]) -> Result<Vec<Spare>, Fault> {
+async fn request(
+    client: &Client,
+    count: usize,
+    copies: Copies,
+    exclude: &[u64],
+    only_node: Option<NodeId>,
+) -> Result<Vec<Spare>, Fault> {
     let allocate = v1::AllocateBlocks {
         count: u32::try_from(count).expect("few are asked for"),
         replication: copies.replication.into(),
         spread: placement::to_wire(copies.spread).into(),
         storage_class: client.wire_class(),
         exclude: exclude.to_vec(),
+        only_node: only_node.map(NodeId::get),
         client_host: client.0.config.host.clone(),
     };
     match client.0.metadata.call(Op::AllocateBlocks(allocate), Scope::Update).await? {

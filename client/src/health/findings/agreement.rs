@@ -71,7 +71,7 @@ impl Assessment {
             let version = if version.is_empty() { "an unknown version" } else { version };
             let what = format!(
                 "{} {} {version}, the others {most}",
-                who.join(", "),
+                super::list(who),
                 if who.len() == 1 { "runs" } else { "run" }
             );
             found.push(HealthFinding::notice(Cause::VersionSkew, what, "upgrade all nodes to the same version"));

@@ -1,13 +1,15 @@
 //! Datanodes that are lost, refused, slow or copied, cannot leave, or are too few.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use types::count;
 
-use super::{Assessment, Cause, HealthFinding, name, seconds};
+use super::{Assessment, Cause, HealthFinding, list, name, seconds};
 use crate::admin::status::is_serving;
 use crate::admin::status::{DatanodeReport, Held, Liveness, Service};
 use crate::health::Absence;
+use crate::health::finding::MAX_SEPARATE;
 
 /// A datanode that returns so often in ten minutes is flapping.
 const RETURNS: u32 = 3;
@@ -17,7 +19,48 @@ const PAUSE: Duration = Duration::from_millis(2500);
 const READMIT: &str = "if its key is unknown or revoked and it is to return, admit it again as the runbook describes";
 
 impl Assessment {
-    pub(super) fn check_datanode(&self, datanode: &DatanodeReport, found: &mut Vec<HealthFinding>) {
+    pub(super) fn check_datanodes(&self, found: &mut Vec<HealthFinding>) {
+        self.check_unopened_volumes(found);
+        let mut lost: BTreeMap<&str, Vec<(&DatanodeReport, HealthFinding)>> = BTreeMap::new();
+        for datanode in self.datanodes() {
+            let before = found.len();
+            self.check_datanode(datanode, found);
+            for finding in found.extract_if(before.., |finding| finding.cause == Cause::LostDatanode) {
+                lost.entry(&datanode.rack).or_default().push((datanode, finding));
+            }
+        }
+        for (rack, lost) in lost {
+            let (datanodes, findings): (Vec<_>, Vec<_>) = lost.into_iter().unzip();
+            found.extend(if datanodes.len() > MAX_SEPARATE {
+                vec![self.lost_rack(rack, &datanodes)]
+            } else {
+                findings
+            });
+        }
+        if self.protection.mass_failure > 0 {
+            let what = format!(
+                "{} datanodes are silent at once, so repair copies only last replicas, for up to an hour",
+                self.protection.mass_failure
+            );
+            let way_out = "restore their power or network; if they will not return, start the full repair";
+            found
+                .push(HealthFinding::degraded(Cause::MassFailure, what, way_out).run("ashlar admin job resume repair"));
+        }
+    }
+
+    fn lost_rack(&self, rack: &str, lost: &[&DatanodeReport]) -> HealthFinding {
+        let all = self
+            .datanodes()
+            .filter(|datanode| datanode.rack == rack && datanode.service != Service::Decommissioned)
+            .count();
+        let state = if lost.iter().all(|datanode| datanode.liveness == Liveness::Dead) { "dead" } else { "silent" };
+        let names = list(&lost.iter().copied().map(name).collect::<Vec<_>>());
+        let what = format!("{} of the {all} datanodes in rack {rack} are {state}: {names}", lost.len());
+        let way_out = "check the power and the network of that rack, and start them again; the report lists them";
+        HealthFinding::degraded(Cause::LostDatanode, what, way_out).run("ashlar admin report")
+    }
+
+    fn check_datanode(&self, datanode: &DatanodeReport, found: &mut Vec<HealthFinding>) {
         if let Some(finding) = self.replaced_datanode(datanode) {
             return found.push(finding);
         }
@@ -86,7 +129,7 @@ impl Assessment {
     }
 
     /// A datanode that was started with new volumes has a new id, and the old one is still missing.
-    fn replaced_datanode(&self, old: &DatanodeReport) -> Option<HealthFinding> {
+    pub(super) fn replaced_datanode(&self, old: &DatanodeReport) -> Option<HealthFinding> {
         if old.liveness == Liveness::Alive || old.service == Service::Decommissioned {
             return None;
         }
@@ -108,7 +151,7 @@ impl Assessment {
         let (evidence, way_out) = match out.is_empty() {
             true => (String::new(), "start or add datanodes, or lower the replication"),
             false => (
-                format!("; out of service: {}", names.join(", ")),
+                format!("; out of service: {}", list(&names)),
                 "start these if they are stopped, and return them to service",
             ),
         };

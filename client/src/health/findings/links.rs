@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use types::NodeId;
 
-use super::{Assessment, Cause, HealthFinding, name};
+use super::{Assessment, Cause, HealthFinding, list, name};
 use crate::{BrokenLink, Liveness};
 
 impl Assessment {
@@ -25,7 +25,7 @@ impl Assessment {
             let datanodes = self.datanodes().filter(serves).filter(|datanode| is_missed(datanode.node)).map(name);
             let from: Vec<_> = members.map(|(other, _)| format!("namenode {other}")).chain(datanodes).collect();
             if !from.is_empty() {
-                let what = format!("namenode {address} runs, but is not reached by {}", from.join(", "));
+                let what = format!("namenode {address} runs, but is not reached by {}", list(&from));
                 let way_out =
                     "open that port in the firewalls between them, and check that its address is right on their hosts";
                 let mut finding = HealthFinding::degraded(Cause::BlockedConnection, what, way_out);
@@ -45,7 +45,8 @@ impl Assessment {
         }
         for (address, links) in links {
             let is_alive = |datanode: &&crate::DatanodeReport| datanode.liveness == Liveness::Alive;
-            let there = |datanode: &&crate::DatanodeReport| datanode.transfer == address.to_string();
+            let address = address.to_string();
+            let there = |datanode: &&crate::DatanodeReport| datanode.transfer == address;
             let Some(datanode) = self.datanodes().find(there).filter(is_alive) else { continue };
             let sender = |link: &&BrokenLink| match link.from {
                 None => "this machine".to_owned(),
@@ -54,7 +55,7 @@ impl Assessment {
                     .find(|datanode| datanode.node == node)
                     .map_or_else(|| format!("datanode {}", node.get()), name),
             };
-            let from = links.iter().map(sender).collect::<Vec<_>>().join(", ");
+            let from = list(&links.iter().map(sender).collect::<Vec<_>>());
             let (who, reason) = (name(datanode), &links[0].reason);
             let what = format!("{who} is alive, but {address} does not answer {from}: {reason}");
             let way_out = "open that port in the firewalls between them; if it is not the address of the datanode on this network, \

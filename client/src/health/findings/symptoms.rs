@@ -67,6 +67,10 @@ impl Assessment {
                 Cause::TooFewDatanodes,
             ]));
         }
+        if self.protection.is_counting && found.iter().any(|finding| LOSSES.contains(&finding.cause)) {
+            let what = "the leader is still counting the affected blocks".to_owned();
+            found.push(symptom(what, "wait for the counts").caused_by(&LOSSES));
+        }
         let held = self.repair_holds();
         let way_out = "repair copies them automatically; the command lists the files";
         if redundancy.corrupt_replicas > 0 {

@@ -369,3 +369,34 @@ fn failed_test_write_blames_the_network_only_if_the_disk_is_not_full() {
     assert!(way_out(types::Code::TimedOut).contains("MTU"));
     assert!(way_out(types::Code::NoSpace).starts_with("free space"));
 }
+
+/// Returns a healthy cluster with further datanodes, which are dead.
+fn with_dead_datanodes(count: u64, per_rack: u64) -> Assessment {
+    let mut facts = healthy();
+    let model = datanode(&mut facts, 0).clone();
+    facts.datanodes.as_mut().expect("they are known").extend((0..count).map(|index| DatanodeReport {
+        node: NodeId::new(100 + index),
+        rack: format!("/lost{}", index / per_rack),
+        transfer: format!("127.0.1.{index}:1"),
+        liveness: Liveness::Dead,
+        ..model.clone()
+    }));
+    short(&mut facts);
+    facts.into()
+}
+
+#[test]
+fn many_lost_datanodes_are_grouped_by_rack_and_abridged() {
+    let lost = |count, per_rack| {
+        let findings = with_dead_datanodes(count, per_rack).findings().into_iter();
+        findings.filter(|finding| finding.cause == Cause::LostDatanode).map(|finding| finding.what).collect::<Vec<_>>()
+    };
+    assert_eq!(lost(6, 20).len(), 6);
+    assert_eq!(
+        lost(7, 20),
+        ["7 of the 7 datanodes in rack /lost0 are dead: datanode 100 (dn1), datanode 101 (dn1) and 5 more"]
+    );
+    assert_eq!(lost(50, 1).len(), 50);
+    let (_, reasons) = with_dead_datanodes(50, 1).health();
+    assert_eq!(reasons[2..], ["48 more findings of the kind \"lost datanode\"", "4 blocks with too few replicas"]);
+}

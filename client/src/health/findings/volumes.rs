@@ -1,21 +1,30 @@
 //! Volumes that have failed, store nothing, are full, or lose replicas.
 
+use std::cell::LazyCell;
+
 use types::{ByteSize, ClusterLevel, count, shell_word};
 
 use super::{Assessment, Cause, CommandKind, HealthFinding, LOW_PERCENT, moment, name};
 use crate::admin::incidents::IncidentKind;
 use crate::admin::protection::AbsentVolume;
-use crate::admin::status::{DatanodeReport, Liveness, StorageReport};
+use crate::admin::status::{DatanodeReport, Liveness, Service, StorageReport};
 use crate::admin::volumes::{VolumeDetails, VolumeDrain};
 
 const INCIDENTS_SINCE: ClusterLevel = ClusterLevel::new(3);
 
 impl Assessment {
+    pub(super) fn check_unopened_volumes(&self, found: &mut Vec<HealthFinding>) {
+        for volume in self.volumes.iter().filter(|volume| volume.storage.is_none()) {
+            let owner = self.datanodes().find(|datanode| datanode.node == volume.node);
+            let owner = owner
+                .filter(|owner| owner.service != Service::Decommissioned && self.replaced_datanode(owner).is_none());
+            found.extend(
+                owner.map(|owner| dead_disk(owner, &volume.path.display().to_string(), volume.failure.as_deref())),
+            );
+        }
+    }
+
     pub(super) fn check_volumes(&self, datanode: &DatanodeReport, found: &mut Vec<HealthFinding>) {
-        let unopened = self.volumes.iter().filter(|volume| volume.node == datanode.node && volume.storage.is_none());
-        found.extend(
-            unopened.map(|volume| dead_disk(datanode, &volume.path.display().to_string(), volume.failure.as_deref())),
-        );
         let absent = self.protection.absent_volumes.iter().filter(|volume| volume.node == datanode.node);
         found.extend(absent.map(|volume| absent_volume(datanode, volume)));
         for volume in &datanode.storages {
@@ -104,11 +113,11 @@ impl Assessment {
 
     /// Before cluster level 3 there are no incidents, and only the result of a requested scrub is known.
     fn damage(&self, datanode: &DatanodeReport, volume: &StorageReport) -> Option<HealthFinding> {
-        let storage = volume.storage.to_string();
+        let storage = LazyCell::new(|| volume.storage.to_string());
         let incident = self
             .incidents
             .iter()
-            .find(|incident| incident.kind == IncidentKind::LostReplicas && incident.subject == storage);
+            .find(|incident| incident.kind == IncidentKind::LostReplicas && incident.subject == *storage);
         let (lost, when) = match incident {
             Some(incident) => (incident.count, format!(", the last at {}", moment(incident.last))),
             None if self.namenodes.values().any(|details| details.level >= Some(INCIDENTS_SINCE)) => return None,
@@ -122,7 +131,9 @@ impl Assessment {
     }
 
     pub(in crate::health) fn details(&self, volume: &StorageReport) -> Option<&VolumeDetails> {
-        self.volumes.iter().find(|details| details.storage == Some(volume.storage))
+        // The caller may have changed the list, which is public.
+        let expected = self.volume_positions.get(&volume.storage).and_then(|at| self.volumes.get(*at));
+        expected.into_iter().chain(&self.volumes).find(|details| details.storage == Some(volume.storage))
     }
 
     /// Returns its directory if that is known, else its id.

@@ -12,16 +12,14 @@ impl DatanodeOrders {
     pub(crate) fn is_assigned(&self, node: NodeId, outcome: &TaskOutcome) -> bool {
         let key = |replica: &Replica| (replica.storage, replica.block, replica.generation);
         let tasks = self.tasks();
+        let step = |replica: &Replica| tasks.steps.get(node, &(replica.block, replica.storage));
         match outcome {
-            TaskOutcome::Deleted { replica, due, .. } => {
-                let deletion = tasks.deletions.get(&key(replica));
-                deletion.is_some_and(|deletion| deletion.node == node && deletion.due == due.nanos())
-            }
+            TaskOutcome::Deleted { replica, due, .. } => tasks.deletions.get(node, &key(replica)) == Some(due),
             TaskOutcome::Copied { replica, instead_of, .. } => {
                 let instead_of = instead_of.as_ref().map_or(&[][..], |storage| storage.as_bytes());
-                tasks.copies.get(&replica.block).is_some_and(|copy| {
-                    copy.node == node
-                        && copy.target == replica.storage
+                tasks.copies.get(replica.block).is_some_and(|copy| {
+                    copy.target.node == node
+                        && copy.target.storage == replica.storage
                         && copy.task.generation == replica.generation.get()
                         && copy.task.instead_of == instead_of
                 })
@@ -30,22 +28,24 @@ impl DatanodeOrders {
             TaskOutcome::Checked { .. } => true,
             TaskOutcome::Gathered { replica, .. }
             | TaskOutcome::Offered { replica, .. }
-            | TaskOutcome::Ended { replica, .. } => {
-                tasks.orders.get(&(replica.block, replica.storage)).is_some_and(|order| order.node == node)
-            }
+            | TaskOutcome::Ended { replica, .. } => step(replica).is_some(),
             TaskOutcome::Coded { replica, is_check, .. } => {
-                let order = tasks.orders.get(&(replica.block, replica.storage));
-                order.is_some_and(|order| order.node == node && matches!(order.task, Kind::CheckStripe(_)) == *is_check)
+                step(replica).is_some_and(|task| matches!(task, Kind::CheckStripe(_)) == *is_check)
             }
-            TaskOutcome::Described { replica, .. } => {
-                let order = tasks.orders.get(&(replica.block, replica.storage));
-                order.is_some_and(|order| order.node == node && matches!(order.task, Kind::DescribeStripe(_)))
-            }
+            TaskOutcome::Described { replica, .. } => matches!(step(replica), Some(Kind::DescribeStripe(_))),
             TaskOutcome::Listed { storage, after, .. } => {
-                let order = tasks.orders.get(&(*after, *storage));
-                order.is_some_and(|order| order.node == node && matches!(order.task, Kind::ListDescriptions(_)))
+                matches!(tasks.steps.get(node, &(*after, *storage)), Some(Kind::ListDescriptions(_)))
             }
             TaskOutcome::Scrubs { .. } => tasks.scrubs.contains_key(&node),
+        }
+    }
+
+    /// Frees the budget of a copy as soon as its result arrives, so that the reply to the same heartbeat can start the next one.
+    pub(crate) fn free_slot(&self, node: NodeId, outcome: &TaskOutcome) {
+        if let TaskOutcome::Copied { replica, .. } = outcome
+            && self.is_assigned(node, outcome)
+        {
+            self.tasks().copies.free_slot(replica.block);
         }
     }
 }

@@ -1,5 +1,4 @@
-use types::{InodeId, Timestamp};
-
+use super::copies::COPY_RETRY;
 use super::*;
 
 const LOCATION: BlockLocation = BlockLocation { node: NodeId::new(1), storage: StorageId::from_bytes([7; 16]) };
@@ -15,9 +14,16 @@ const NOTHING_WAITS: CopyBudget = CopyBudget { timeout: Duration::ZERO, ..BUDGET
 fn copy(orders: &DatanodeOrders, inode: u64, length: u64, live: usize, sources: &[u64]) {
     let location = |node: &u64| v1::Location { node: *node, ..Default::default() };
     let sources: Vec<_> = sources.iter().map(location).collect();
-    let lively = sources.len();
     let task = v1::CopyReplica { block: Some(block(inode).into()), length, sources, ..Default::default() };
-    orders.copy(block(inode), LOCATION, Urgency { tidying: false, live, racks: 1 }, lively, task);
+    orders.copy(block(inode), planned(LOCATION, live, task));
+}
+
+const fn urgency(live: usize) -> Urgency {
+    Urgency { tidying: false, live, racks: 1 }
+}
+
+fn planned(target: BlockLocation, live: usize, task: v1::CopyReplica) -> PlannedCopy {
+    PlannedCopy { target, urgency: urgency(live), good_sources: task.sources.len(), reads: 1, task }
 }
 
 fn begun(orders: &DatanodeOrders) -> Vec<(u64, u64)> {
@@ -50,7 +56,7 @@ fn a_busy_source_is_waited_for_unless_it_has_the_last_copy() {
     for (inode, live) in [(2, 2), (3, 1)] {
         let sources = vec![v1::Location { node: 7, ..Default::default() }];
         let task = v1::CopyReplica { block: Some(block(inode).into()), length: 20, sources, ..Default::default() };
-        orders.copy(block(inode), other, Urgency { tidying: false, live, racks: 1 }, 1, task);
+        orders.copy(block(inode), planned(other, live, task));
     }
     assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(2), BUDGET)), [3]);
     orders.copied(block(1));
@@ -73,19 +79,14 @@ fn a_copy_is_repeated_until_it_has_a_result() {
     copy(&orders, 1, 90, 1, &[7]);
     copy(&orders, 2, 90, 2, &[7]);
     assert_eq!(begun(&orders), [(1, 7)]);
-    let age = || {
-        let mut tasks = orders.tasks();
-        let copy = tasks.copies.get_mut(&block(1)).expect("it runs");
-        copy.started = copy.started.map(|(started, source)| (started - COPY_RETRY, source));
-        copy.repeated = copy.repeated.map(|repeated| repeated - COPY_RETRY);
+    let start = Instant::now();
+    let after = |retries, node| {
+        copied_blocks(&orders.tasks().copies.hand_out(NodeId::new(node), BUDGET, start + COPY_RETRY * retries))
     };
-    for _ in 0..2 {
-        assert_eq!(begun(&orders), []);
-        age();
-        assert_eq!(orders.hand_out(NodeId::new(2), BUDGET), []);
-        assert_eq!(begun(&orders), [(1, 7)], "the other one still waits for the budget");
+    for retries in 1..=2 {
+        assert!(after(retries - 1, 1).is_empty() && after(retries, 2).is_empty());
+        assert_eq!(after(retries, 1), [1], "the other one still waits for the budget");
     }
-    age();
     orders.copied(block(1));
     assert_eq!(begun(&orders), [(2, 7)]);
 }
@@ -110,7 +111,7 @@ fn a_node_copies_the_most_urgent_first_and_few_at_a_time() {
     assert!(orders.hand_out(NodeId::new(1), two).is_empty());
     orders.copied(block(2));
     assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(1), two)), [1]);
-    assert!(orders.hand_out(NodeId::new(1), CopyBudget { timeout: Duration::ZERO, ..two }).is_empty());
+    assert_eq!(orders.tasks().copies.abandon(Instant::now() + two.timeout, |_| true), [block(1), block(3)]);
     assert_eq!(orders.copies(), 0, "copies that take too long are forgotten");
 }
 
@@ -168,11 +169,41 @@ fn description_beyond_the_limit_is_ordered_once_another_has_ended() {
     let orders = DatanodeOrders::default();
     let describe = |inode| {
         orders.describe(block(inode), LOCATION, || v1::task::Kind::DescribeStripe(Default::default()));
-        orders.tasks().orders.contains_key(&(block(inode), LOCATION.storage))
+        orders.tasks().steps.get(LOCATION.node, &(block(inode), LOCATION.storage)).is_some()
     };
     let limit = DESCRIPTIONS as u64;
     assert!((1..=limit).all(describe));
     assert!(!describe(limit + 1));
     orders.ordered(block(1), LOCATION.storage);
     assert!(describe(limit + 1));
+}
+
+#[test]
+fn result_frees_the_budget_before_it_is_recorded() {
+    let orders = DatanodeOrders::default();
+    (1..=3).for_each(|inode| copy(&orders, inode, 90, 2, &[7]));
+    assert_eq!(begun(&orders), [(1, 7)]);
+    orders.tasks().copies.free_slot(block(1));
+    assert_eq!(begun(&orders), [(2, 7)]);
+    assert!(orders.is_copying(block(1)));
+    orders.copied(block(1));
+    assert_eq!(begun(&orders), [], "the budget is returned only once");
+}
+
+#[test]
+fn waiting_copy_moves_ahead_when_its_block_loses_another_replica() {
+    let orders = DatanodeOrders::default();
+    (1..=3).for_each(|inode| copy(&orders, inode, 90, 2, &[7]));
+    orders.expedite(block(3), urgency(1));
+    assert_eq!(begun(&orders), [(3, 7)]);
+}
+
+#[test]
+fn full_queue_has_room_for_last_replicas_and_grows_with_the_cluster() {
+    let orders = DatanodeOrders::default();
+    let has_room = || [Urgency::LOWEST, urgency(2), urgency(1)].map(|urgency| orders.room(urgency) > 0);
+    (0..MIN_ORDERS as u64).for_each(|inode| copy(&orders, inode, 1, 2, &[]));
+    assert_eq!(has_room(), [false, false, true]);
+    orders.set_volumes(MIN_ORDERS);
+    assert_eq!(has_room(), [false, true, true]);
 }

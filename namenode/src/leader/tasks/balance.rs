@@ -1,4 +1,4 @@
-//! Carries a balance out: weighs what every volume holds, plans moves over all blocks, has them made, and begins again until
+//! Carries a balance out: plans a batch of moves, orders them, and begins again until
 //! there is nothing to move (`namespace::balance`).
 //!
 //! 1. A move is a copy that is read back, and then one command that lists it and gives the source up. Whoever dies between
@@ -12,32 +12,37 @@
 
 mod columns;
 mod pace;
+mod planner;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use namespace::balance::{self, Move, Plan};
+use namespace::balance::{self, Move};
 use namespace::command::{AddReplica, Command, MoveReplica};
 use namespace::job::{self, JobPlan, JobRow, JobState};
 use namespace::query;
 use namespace::repair::Urgency;
 use namespace::row::{BlockLocation, BlockRow};
-use namespace::stripe::{ProtectedData, Stripe};
-use namespace::view::{View, ViewError};
+use namespace::stripe::Stripe;
+use namespace::view::ViewError;
 use proto::v1;
 use tracing::{debug, info, warn};
 use types::{BlockId, ByteSize, JobId, NodeId, StorageId};
 
 use self::columns::ColumnMoves;
 use self::pace::Pace;
+pub(crate) use self::planner::MovePlanner;
+use self::planner::{MoveBatch, SearchPositions};
+use super::Timer;
 use crate::leader::context::Context;
 use crate::leader::events::MovedReplica;
 use crate::leader::job_progress::{JobOutcome, JobProgress};
+use crate::leader::orders::PlannedCopy;
 
-/// Blocks looked at in one go.
-const PAGE: usize = 1000;
-/// Moves that are kept of one plan; more are planned when these are made.
-const MOVES: usize = 10_000;
+/// The time between two searches for moves that may begin.
+const POLL_INTERVAL: Duration = Duration::from_millis(90);
+/// The volumes that the result of a failed balance names.
+const MAX_NAMED: usize = 8;
 /// Moves looked at for one that may begin.
 const LOOKED_AT: usize = 1000;
 /// Moves on their way to one datanode: enough that it need not wait for the next.
@@ -59,6 +64,9 @@ struct Running {
     paused: bool,
     counts: MoveCounts,
     phase: Phase,
+    poll: Timer,
+    /// Where the search for the next batch continues.
+    positions: SearchPositions,
     /// The volumes that the plan is for.
     participants: BTreeSet<StorageId>,
     under_way: BTreeMap<BlockId, Move>,
@@ -93,16 +101,7 @@ impl MoveCounts {
 
 #[derive(Debug)]
 enum Phase {
-    Weighing {
-        after: Option<BlockId>,
-        used: BTreeMap<StorageId, u64>,
-    },
-    Planning {
-        after: Option<BlockId>,
-        plan: Plan,
-        moves: VecDeque<Move>,
-        bytes: u64,
-    },
+    Planning(Box<MovePlanner>),
     Moving {
         moves: VecDeque<Move>,
     },
@@ -115,8 +114,8 @@ enum Phase {
 }
 
 impl Phase {
-    const fn begin() -> Self {
-        Self::Weighing { after: None, used: BTreeMap::new() }
+    fn begin() -> Self {
+        Self::Planning(Box::default())
     }
 }
 
@@ -164,7 +163,7 @@ impl Balance {
                 Command::AddReplica(AddReplica { block, generation, location: target })
             });
         }
-        let mut outcomes = ctx.propose(commands).into_iter();
+        let mut outcomes = ctx.propose_in_batches(&commands).into_iter();
         for made in &made {
             let outcome = outcomes.next();
             let Some(running) = &mut self.running else { continue };
@@ -193,28 +192,11 @@ impl Balance {
             return Ok(());
         }
         match &mut running.phase {
-            Phase::Weighing { after, used } => {
-                let held = ctx.store.state();
-                if weigh_page(&held.snapshot(), after, used)? {
-                    let facts = ctx.datanodes.balance_facts(used);
-                    running.participants = balance::participants(&facts);
-                    let plan = Plan::new(&facts, used, running.threshold_permille);
-                    running.phase = Phase::Planning { after: None, plan, moves: VecDeque::new(), bytes: 0 };
-                }
+            Phase::Planning(planner) => {
+                let batch = planner.step(&ctx.store.state().snapshot(), &ctx.datanodes, running.threshold_permille)?;
+                batch.into_iter().for_each(|batch| running.planned(ctx, batch));
             }
-            Phase::Planning { after, plan, moves, bytes } => {
-                let facts = ctx.datanodes.repair_facts();
-                let held = ctx.store.state();
-                let over = plan_page(&held.snapshot(), after, plan, &facts, |step| {
-                    *bytes += step.length.get();
-                    if moves.len() < MOVES && !ctx.status.orders.is_copying(step.block) {
-                        moves.push_back(step);
-                    }
-                })?;
-                if over {
-                    running.planned(ctx);
-                }
-            }
+            _ if !running.poll.is_due(POLL_INTERVAL) => {}
             Phase::Moving { .. } => running.move_on(ctx)?,
             Phase::Waiting { nodes, .. } => {
                 let awaited = balance::awaited(&ctx.datanodes.repair_facts());
@@ -229,7 +211,7 @@ impl Balance {
     /// Whether it has work that waits for nobody.
     pub(super) fn is_busy(&self) -> bool {
         self.running.as_ref().is_some_and(|running| {
-            let works = matches!(running.phase, Phase::Weighing { .. } | Phase::Planning { .. });
+            let works = matches!(running.phase, Phase::Planning(_));
             works && !running.paused && running.ended.is_none()
         })
     }
@@ -244,6 +226,8 @@ impl Running {
             paused: false,
             counts: MoveCounts { done: row.done, total: row.total, ..MoveCounts::default() },
             phase: Phase::begin(),
+            poll: Timer(Instant::now()),
+            positions: SearchPositions::new(),
             participants: BTreeSet::new(),
             under_way: BTreeMap::new(),
             columns: ColumnMoves::default(),
@@ -254,8 +238,7 @@ impl Running {
     fn progress(&self) -> JobProgress {
         let note = match &self.phase {
             _ if self.paused => format!("paused; {} moves are in progress", self.under_way.len()),
-            Phase::Weighing { .. } => "computing the usage of each volume".to_owned(),
-            Phase::Planning { .. } => "planning moves".to_owned(),
+            Phase::Planning(_) => "planning moves".to_owned(),
             Phase::Waiting { names, .. } => {
                 format!("waits for {}, which is unstable", names.join(", "))
             }
@@ -276,10 +259,17 @@ impl Running {
     }
 
     /// A plan is made: carries it out, or ends the job.
-    fn planned(&mut self, ctx: &Context) {
-        let Phase::Planning { plan, moves, bytes, .. } = &mut self.phase else {
-            unreachable!("the caller has looked at the phase");
-        };
+    fn planned(&mut self, ctx: &Context, batch: MoveBatch) {
+        let MoveBatch { plan, mut moves, later_bytes, positions, is_resumed } = batch;
+        let bytes = later_bytes + moves.iter().map(|step| step.length.get()).sum::<u64>();
+        moves.retain(|step| !ctx.status.orders.is_copying(step.block));
+        self.positions = positions;
+        self.participants = plan.volumes().map(|volume| volume.location.storage).collect();
+        // Only a search from the beginning shows that nothing can move.
+        if moves.is_empty() && (is_resumed || later_bytes > 0) {
+            self.phase = Phase::begin();
+            return;
+        }
         let awaited = balance::awaited(&ctx.datanodes.repair_facts());
         if moves.is_empty() && !awaited.is_empty() {
             let names = awaited.iter().map(|node| ctx.datanodes.describe(*node)).collect();
@@ -301,7 +291,9 @@ impl Running {
             self.ended = Some(if outside.is_empty() {
                 (false, format!("every volume is within the threshold around the mean of {mean}; {moved}"))
             } else {
-                let outside = outside.join(", ");
+                let others = outside.len().saturating_sub(MAX_NAMED);
+                let mut outside = outside[..outside.len() - others].join(", ");
+                outside.extend((others > 0).then(|| format!(" and {others} more")));
                 let why = match plan.volumes().find(|volume| volume.lacks_room()) {
                     Some(volume) => format!(
                         "the disk of {} has no room for its share, and a balance leaves a tenth of it free",
@@ -314,10 +306,10 @@ impl Running {
             return;
         }
         info!(job = %self.job, moves = moves.len(), bytes, "balance planned");
-        self.counts.total = self.counts.done + *bytes;
+        self.counts.total = self.counts.done + bytes;
         self.counts.made_of_plan = 0;
         self.counts.failed_of_plan = 0;
-        self.phase = Phase::Moving { moves: std::mem::take(moves) };
+        self.phase = Phase::Moving { moves };
     }
 
     /// Begins what may begin, and plans anew when all is made.
@@ -355,7 +347,7 @@ impl Running {
                 self.counts.failed_of_plan += 1;
                 continue;
             };
-            if *of_target >= most || !ctx.may_copy() || !self.pace.admit(&step, now) {
+            if *of_target >= most || !ctx.may_copy(Urgency::LOWEST) || !self.pace.admit(&step, now) {
                 later.push_back(step);
                 continue;
             }
@@ -372,8 +364,9 @@ impl Running {
         drop(state);
         drop(held);
         self.counts.failed_of_plan += self.columns.begin(ctx, columns);
-        later.append(&mut moves);
-        if later.is_empty() && self.under_way.is_empty() && self.columns.running().next().is_none() {
+        // Moves between busy datanodes must not hide the others.
+        moves.append(&mut later);
+        if moves.is_empty() && self.under_way.is_empty() && self.columns.running().next().is_none() {
             let in_vain = self.counts.made_of_plan == 0 && self.counts.failed_of_plan > 0;
             self.counts.fruitless = if in_vain { self.counts.fruitless + 1 } else { 0 };
             if self.counts.fruitless >= FRUITLESS {
@@ -385,9 +378,9 @@ impl Running {
                 self.ended = Some((true, result));
                 return Ok(());
             }
-            self.phase = Phase::begin();
+            self.phase = Phase::Planning(Box::new(MovePlanner::resume(std::mem::take(&mut self.positions))));
         } else {
-            self.phase = Phase::Moving { moves: later };
+            self.phase = Phase::Moving { moves };
         }
         Ok(())
     }
@@ -407,42 +400,10 @@ fn begin_move(ctx: &Context, bandwidth: ByteSize, step: &Move, sources: &[BlockL
         token: None,
     };
     debug!(block = %step.block, from = %step.source.node, to = %step.target.node, "replica move started");
-    ctx.status.orders.copy(step.block, step.target, Urgency::LOWEST, 1, task);
-}
-
-/// Adds one more page of blocks. True: that was the last.
-pub(crate) fn weigh_page(
-    state: &impl View,
-    after: &mut Option<BlockId>,
-    used: &mut BTreeMap<StorageId, u64>,
-) -> Result<bool, ViewError> {
-    let page = query::blocks(state, *after, PAGE)?;
-    page.iter().for_each(|(_, row)| balance::weigh(row, used));
-    *after = page.last().map(|(block, _)| *block).or(*after);
-    Ok(page.len() < PAGE)
-}
-
-/// Plans one more page of blocks. True: that was the last, or there is nothing left to plan.
-pub(crate) fn plan_page(
-    state: &impl View,
-    after: &mut Option<BlockId>,
-    plan: &mut Plan,
-    facts: &namespace::repair::Facts,
-    mut take: impl FnMut(Move),
-) -> Result<bool, ViewError> {
-    if plan.is_even() {
-        return Ok(true);
-    }
-    let (page, next) = query::protected_data(state, *after, PAGE)?;
-    for data in &page {
-        let step = match data {
-            ProtectedData::Block(block, row) => plan.consider(*block, row, facts),
-            ProtectedData::Stripe(stripe) => plan.consider_stripe(stripe, facts),
-        };
-        step.into_iter().for_each(&mut take);
-    }
-    *after = next;
-    Ok(next.is_none())
+    ctx.status.orders.copy(
+        step.block,
+        PlannedCopy { target: step.target, urgency: Urgency::LOWEST, good_sources: 1, reads: 1, task },
+    );
 }
 
 /// `45.1%`, of parts of a million.

@@ -39,7 +39,8 @@ const SHARE: u32 = 20;
 /// Stripes in progress in a small cluster. A larger one has one for every few volumes.
 const MIN_RUNNING: usize = 4;
 const VOLUMES_PER_STRIPE: usize = 4;
-const MAX_RUNNING: usize = 64;
+/// Their parity must fit into the pending blocks of one session.
+const MAX_RUNNING: usize = namespace::MAX_PENDING / types::storage_class::ErasureCode::MAX_PARITY;
 /// After this time, the check of a new stripe no longer vouches for the replicas at its homes.
 const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -35,8 +35,10 @@ use pass::{Pass, RunKind};
 
 /// A file counts as being overwritten until it has been unchanged for this many intervals.
 const QUIET_INTERVALS: u32 = 5;
-/// Runs under way at a time, and found beyond these.
-const AT_ONCE: usize = 4;
+/// Runs in progress in a small cluster. A larger one has one for every few datanodes.
+const MIN_RUNNING: usize = 4;
+const VOLUMES_PER_RUN: usize = 64;
+/// Runs that are found ahead of their turn.
 const WAITING: usize = 64;
 /// Replicas that are named as sources of one piece.
 const SOURCES: usize = 3;
@@ -105,7 +107,12 @@ impl Task for Compaction {
         }
         self.finish_joins(ctx);
         self.look_for_runs(ctx)?;
-        while self.running.len() < AT_ONCE
+        let most_running = || {
+            (ctx.datanodes.repair_facts().members.len() / VOLUMES_PER_RUN)
+                .clamp(MIN_RUNNING, namespace::MAX_PENDING / 2)
+        };
+        while !self.waiting.is_empty()
+            && self.running.len() < most_running()
             && let Some((kind, run)) = self.waiting.pop_front()
         {
             self.begin_join(ctx, kind, run)?;
@@ -128,7 +135,7 @@ impl Compaction {
         }
         let Some(pass) = self.pass.as_mut().filter(|_| self.waiting.len() < WAITING) else { return Ok(()) };
         if pass.is_scanning() {
-            self.waiting.extend(pass.advance(&ctx.store.state().snapshot())?);
+            self.waiting.extend(pass.advance(&ctx.store.state().snapshot_for_scan())?);
         } else if self.waiting.is_empty() && self.running.is_empty() {
             let expects_sparse =
                 ctx.level >= margin::SINCE && (is_requested || ctx.status.redundancy.has_sparse_blocks());
@@ -190,7 +197,7 @@ impl Compaction {
             };
             ctx.status.orders.order(block, *target, v1::task::Kind::Gather(task));
         }
-        let paced = Duration::from_secs(AT_ONCE as u64 * run.bytes().get().checked_div(rate).unwrap_or(0));
+        let paced = Duration::from_secs(MIN_RUNNING as u64 * run.bytes().get().checked_div(rate).unwrap_or(0));
         let given_up_at = Instant::now() + ctx.settings.repair.copy_timeout + paced;
         let replicas = targets.iter().map(|target| (target.storage, None)).collect();
         self.running.insert(block, Gathering { run, generation, least, given_up_at, replicas });
@@ -249,6 +256,7 @@ fn targets(
         least: ctx.settings.min_replicas_of(file.replication),
         block_size: run.bytes(),
         exclude: &[],
+        only_node: None,
         writer_host: None,
         spread: file.spread,
         medium: facts.goal(&row).stage.medium,

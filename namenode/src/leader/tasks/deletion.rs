@@ -1,22 +1,44 @@
 //! Has datanodes delete the replicas whose time has come, and the oldest others of a volume that is nearly full.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use namespace::backup::BackupsRow;
+use namespace::query;
 use namespace::repair::Facts;
 use namespace::view::ViewError;
 use types::StorageId;
 
-use super::{BackgroundTask, LOOK, Next, Task, Timer};
+use super::{BackgroundTask, LOOK, Next, Task};
 use crate::leader::context::Context;
 use crate::leader::events::Events;
 use crate::leader::grace::time;
 
-/// Deletions that a storage is given at a time.
-const DELETES: usize = 256;
+/// Pending deletions in the whole cluster. Each volume gets its share, within the two limits.
+const TOTAL_PENDING: usize = 200_000;
+const MIN_PENDING: usize = 8;
+const MAX_PENDING: usize = 256;
+/// The volumes of one step.
+const STEP: usize = 256;
+/// A pass that orders nothing takes at most this part of the time.
+const IDLE_SHARE: u32 = 20;
 
 pub(super) struct Deletion {
-    pub(super) look: Timer,
+    due: Instant,
+    pass: DeletionPass,
+}
+
+/// A pass over the volumes that have replicas to delete at some time.
+#[derive(Default)]
+struct DeletionPass {
+    after: Option<StorageId>,
+    work_time: Duration,
+    has_ordered: bool,
+}
+
+impl Deletion {
+    pub(super) fn new(due: Instant) -> Self {
+        Self { due, pass: DeletionPass::default() }
+    }
 }
 
 impl Task for Deletion {
@@ -33,7 +55,8 @@ impl Task for Deletion {
             ctx.status.orders.take_back_deletions();
             return Ok(Next::Wait);
         }
-        if !ctx.may_delete() || !self.look.is_due(LOOK) {
+        let started = Instant::now();
+        if !ctx.may_delete() || started < self.due {
             return Ok(Next::Wait);
         }
         let period = ctx.effective.now().removal.delete_grace;
@@ -43,18 +66,27 @@ impl Task for Deletion {
         let orders = &ctx.status.orders;
         let facts = ctx.datanodes.health_facts();
         let block_size = ctx.effective.now().files.block_size.get();
-        for location in ctx.datanodes.live_storages() {
-            let room = orders.deletion_room(location.storage, DELETES);
-            if room > 0 {
-                let mut replicas = due.replicas(&state, location.storage, DELETES)?;
-                let lacking = lacking_space(&facts, location.storage, block_size);
+        let most = (TOTAL_PENDING / facts.members.len().max(1)).clamp(MIN_PENDING, MAX_PENDING);
+        for _ in 0..STEP {
+            self.pass.after = query::next_volume_with_removals(&state, self.pass.after)?;
+            let Some(storage) = self.pass.after else {
+                let DeletionPass { work_time, has_ordered, .. } = std::mem::take(&mut self.pass);
+                self.due = started + if has_ordered { LOOK } else { LOOK.max(work_time * IDLE_SHARE) };
+                return Ok(Next::Wait);
+            };
+            let room = orders.deletion_room(storage, most);
+            if let Some(location) = ctx.datanodes.live_volume(storage).filter(|_| room > 0) {
+                let mut replicas = due.replicas(&state, storage, most)?;
+                let lacking = lacking_space(&facts, storage, block_size);
                 if lacking > 0 {
-                    replicas.extend(due.oldest(&state, location.storage, (lacking, DELETES))?);
+                    replicas.extend(due.oldest(&state, storage, (lacking, most))?);
                 }
+                self.pass.has_ordered |= !replicas.is_empty();
                 orders.offer_deletions(location, &replicas, room);
             }
         }
-        Ok(Next::Wait)
+        self.pass.work_time += started.elapsed();
+        Ok(Next::Now)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Compares what the disks hold with what the state says they hold.
 //!
 //! A storage is due when its datanode or the leader is new to the other, when a change was missed, and every
-//! `digest_interval`. Then its digests are compared with those of a pass over all blocks. Of the buckets that differ,
+//! `digest_interval`. Then its digests are compared with those of a pass over its blocks. Of the buckets that differ,
 //! another pass collects what the state says, a bounded number at a time, and the datanode lists them page by page. Each
 //! difference is decided on the row as it is then (`namespace::inventory`).
 //!
@@ -16,6 +16,7 @@ use namespace::command::{AddReplica, Command, DropUnlisted, OrphanReplica};
 use namespace::inventory::{self, Difference, ExpectedReplica, Page, Verdict};
 use namespace::query;
 use namespace::repair::{self, Facts, Urgency};
+use namespace::replica_index::BlockCursor;
 use namespace::restore;
 use namespace::row::{BlockLocation, BlockRow};
 use namespace::view::ViewError;
@@ -42,11 +43,21 @@ const SETTLE: Duration = Duration::from_millis(200);
 const DROPPED: usize = 1000;
 /// A comparison that found more to do than it could is made again after so long.
 const AGAIN: Duration = Duration::from_secs(5);
+/// Regular comparisons take at most this part of the time.
+const SHARE: u32 = 10;
+/// A block that is found through the replica index costs about as much as this many in a scan of all blocks, for each of three replicas.
+const INDEX_COST: usize = 12;
+/// No more digests are compared while this many buckets wait to be listed.
+const MAX_WAITING: usize = 100_000;
+/// Buckets whose difference is remembered as harmless. Others are listed at each comparison.
+const MAX_SETTLED: usize = 1_000_000;
 
 /// The comparison of one term.
 pub(super) struct Inventory {
     /// When every storage is due again.
     due: Instant,
+    /// No regular comparison begins before this time, which each step of a pass postpones.
+    rested: Instant,
     step: Step,
     /// Buckets that differ and are not looked at yet.
     waiting: BTreeMap<InventoryBucket, Waiting>,
@@ -88,6 +99,7 @@ impl Inventory {
     pub(super) fn new(now: Instant, interval: Duration) -> Self {
         Self {
             due: now + interval,
+            rested: now,
             step: Step::Idle { ready: None },
             waiting: BTreeMap::new(),
             settled: BTreeMap::new(),
@@ -141,30 +153,37 @@ impl Task for Inventory {
             |storage: &StorageId, _: &mut _| ctx.may_delete() && !ctx.status.restore.is_unreconciled(*storage);
         drop_orphans(ctx, found.drops.extract_if(.., may_drop).collect());
         self.unfinished |= found.deferred || !found.drops.is_empty();
-        self.compare(ctx)?;
+        let started = Instant::now();
+        let is_scanning = matches!(self.step, Step::Summing(_) | Step::Collecting(_));
+        self.compare(ctx, &facts)?;
+        if is_scanning {
+            self.rested = self.rested.max(started) + started.elapsed() * SHARE;
+        }
         Ok(Next::now_if(matches!(self.step, Step::Summing(_) | Step::Collecting(_))))
     }
 }
 
 impl Inventory {
     /// Goes on with the comparison.
-    fn compare(&mut self, ctx: &Context) -> Result<(), ViewError> {
+    fn compare(&mut self, ctx: &Context, facts: &Facts) -> Result<(), ViewError> {
         match &mut self.step {
             Step::Idle { ready } => {
                 let now = Instant::now();
                 // A reconciliation waits for the end of all comparisons, which regular ones could postpone for ever.
-                if now >= self.due && (self.deferred || !ctx.status.restore.is_reconciling()) {
+                if now >= self.due.max(self.rested) && (self.deferred || !ctx.status.restore.is_reconciling()) {
                     self.due = now + ctx.settings.repair.digest_interval;
                     self.deferred = false;
                     ctx.status.inventories.all_due();
                 }
-                if ctx.status.inventories.any_ready() {
+                if ctx.status.inventories.any_ready() && self.waiting.len() < MAX_WAITING {
                     let since = *ready.get_or_insert(now);
                     if now - since >= SETTLE {
-                        self.step = Step::Summing(Summing::new(ctx.status.inventories.take_due()));
+                        let disks = ctx.status.inventories.take_due();
+                        let cursor = cursor_over(ctx, disks.keys().copied().collect(), facts)?;
+                        self.step = Step::Summing(Summing::new(disks, cursor));
                     }
                 } else if !self.waiting.is_empty() {
-                    self.step = collect(&mut self.waiting);
+                    self.step = collect(ctx, &mut self.waiting, facts)?;
                 } else {
                     if std::mem::take(&mut self.unfinished) {
                         self.due = self.due.min(now + AGAIN);
@@ -176,14 +195,14 @@ impl Inventory {
                 Ok(())
             }
             Step::Summing(summing) => {
-                if summing.page(&ctx.store.state().snapshot())? {
+                if summing.page(&ctx.store.state().snapshot_for_scan())? {
                     summing.differences(&mut self.settled, &mut self.waiting);
                     self.step = Step::Idle { ready: None };
                 }
                 Ok(())
             }
             Step::Collecting(collecting) => {
-                if collecting.page(&ctx.store.state().snapshot())? {
+                if collecting.page(&ctx.store.state().snapshot_for_scan())? {
                     let expected = std::mem::take(&mut collecting.expected);
                     self.step = list(ctx, expected);
                 }
@@ -252,9 +271,11 @@ impl Inventory {
         }
         open.since = Instant::now();
         match page.until {
-            Some(until) => ctx.status.inventories.ask(place, node, Some(until)),
+            Some(until) => ctx.status.inventories.ask(place, Some(until)),
             None => {
-                if let (false, Some(digests)) = (open.acted, open.collected.digests) {
+                if let (false, Some(digests)) = (open.acted, open.collected.digests)
+                    && self.settled.len() < MAX_SETTLED
+                {
                     self.settled.insert(place, digests);
                 }
                 listing.open.remove(&place);
@@ -265,7 +286,7 @@ impl Inventory {
 }
 
 /// Takes as many buckets as one pass may collect.
-fn collect(waiting: &mut BTreeMap<InventoryBucket, Waiting>) -> Step {
+fn collect(ctx: &Context, waiting: &mut BTreeMap<InventoryBucket, Waiting>, facts: &Facts) -> Result<Step, ViewError> {
     let mut expected = BTreeMap::new();
     let mut room = COLLECTED;
     while let Some((place, Waiting { replicas, digests })) = waiting.pop_first() {
@@ -276,8 +297,17 @@ fn collect(waiting: &mut BTreeMap<InventoryBucket, Waiting>) -> Step {
         }
     }
     let storages: BTreeSet<StorageId> = expected.keys().map(|(storage, _)| *storage).collect();
-    let removals = storages.into_iter().collect();
-    Step::Collecting(Collecting { after: None, blocks_done: false, expected, removals, last_removal: None })
+    let removals = Vec::from_iter(storages);
+    let cursor = cursor_over(ctx, removals.clone(), facts)?;
+    Ok(Step::Collecting(Collecting { cursor, expected, removals, last_removal: None }))
+}
+
+/// Returns the cheaper of the two cursors that cover the blocks of some volumes.
+fn cursor_over(ctx: &Context, volumes: Vec<StorageId>, facts: &Facts) -> Result<BlockCursor, ViewError> {
+    match volumes.len() * INDEX_COST > facts.members.len() {
+        true => Ok(BlockCursor::all()),
+        false => BlockCursor::on_volumes(&*ctx.store, volumes),
+    }
 }
 
 /// Has the datanodes list the buckets.
@@ -285,8 +315,8 @@ fn list(ctx: &Context, collected: BTreeMap<InventoryBucket, Collected>) -> Step 
     let since = Instant::now();
     let mut open = BTreeMap::new();
     for (place, collected) in collected {
-        if let Some(node) = ctx.status.inventories.node_of(place.0) {
-            ctx.status.inventories.ask(place, node, None);
+        if ctx.status.inventories.node_of(place.0).is_some() {
+            ctx.status.inventories.ask(place, None);
             open.insert(place, Open { collected, since, acted: false });
         }
     }
@@ -335,7 +365,7 @@ fn decide(
         (Verdict::Adopt, Some(row), _) if ctx.safe_mode || ctx.status.restore.is_reconciling() => {
             found.adoptions.push(AddReplica { block, generation: row.generation, location }.into());
         }
-        (Verdict::Adopt, Some(_), _) if !ctx.may_copy() => found.deferred = true,
+        (Verdict::Adopt, Some(row), _) if !ctx.may_copy(adoption_urgency(row, facts)) => found.deferred = true,
         (Verdict::Adopt, Some(row), _) => {
             info!(%block, storage = %location.storage, "adopting an orphan replica");
             adopt(ctx, block, row, location, facts);
@@ -369,9 +399,12 @@ fn drop_orphans(ctx: &Context, drops: BTreeMap<StorageId, (BlockLocation, Vec<Or
 
 /// Has the datanode read the replica, as if it had copied it there: then it is listed.
 fn adopt(ctx: &Context, block: BlockId, row: &BlockRow, location: BlockLocation, facts: &Facts) {
-    let health = repair::health(row, facts);
-    let urgency = Urgency { tidying: false, live: health.live, racks: 0 };
+    let urgency = adoption_urgency(row, facts);
     let others: Vec<BlockLocation> =
         row.replicas.iter().filter(|other| facts.members.contains_key(&other.storage)).copied().collect();
     order_copy(ctx, &CopyOrder { block, row, sources: &others, target: location, urgency, rate: 0, reads: 1 }, facts);
+}
+
+fn adoption_urgency(row: &BlockRow, facts: &Facts) -> Urgency {
+    Urgency { tidying: false, live: repair::health(row, facts).live, racks: 0 }
 }

@@ -7,6 +7,7 @@ pub(super) mod compaction;
 mod delegations;
 mod deletion;
 mod garbage;
+mod indexing;
 mod inventory;
 pub(super) mod jobs;
 mod lifecycle;
@@ -83,30 +84,56 @@ impl Timer {
     }
 }
 
-/// The tasks of a term that begins `now`.
-pub(super) fn all(now: Instant, settings: &Settings) -> Vec<Box<dyn Task>> {
-    let look = Timer(now);
-    vec![
-        Box::new(replicas::ReplicaReports),
-        Box::new(reconciliation::Reconciliation::default()),
-        Box::new(node_keys::NodeKeys { look, is_done: false }),
-        Box::new(token_keys::TokenKeys { look }),
-        Box::new(sessions::Sessions { look }),
-        Box::new(calls::CallExpiry::new(look)),
-        Box::new(delegations::Delegations::default()),
-        Box::new(uploads::Uploads::new(now)),
-        Box::new(deletion::Deletion { look }),
-        Box::new(recovery::Recovery::new(now)),
-        Box::new(compaction::Compaction::new(now, settings.compaction.compaction_interval)),
-        Box::new(coding::Coding::new(now + settings.coding.coding_interval)),
-        Box::new(ttl::Ttl::new(now)),
-        Box::new(lifecycle::Lifecycle::new(now)),
-        Box::new(sealing::Sealing::new(look)),
-        Box::new(snapshots::SnapshotSchedules::new(look)),
-        Box::new(trash::Trash { look, pending: false }),
-        Box::new(garbage::Garbage { look, pending: true }),
-        Box::new(jobs::Jobs::new(now)),
-        Box::new(inventory::Inventory::new(now, settings.repair.digest_interval)),
-        Box::new(repair::Repair::new(now)),
-    ]
+/// A task with its name in the metrics.
+pub(super) type NamedTask = (&'static str, Box<dyn Task>);
+
+/// A group of tasks that share a thread.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Lane {
+    /// The tasks for which clients wait. None of them scans blocks or files.
+    Urgent,
+    Bulk,
+}
+
+impl Lane {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Urgent => "urgent",
+            Self::Bulk => "bulk",
+        }
+    }
+
+    /// Returns the tasks of a term that begins `now`.
+    pub(super) fn tasks(self, now: Instant, settings: &Settings) -> Vec<NamedTask> {
+        let look = Timer(now);
+        match self {
+            Self::Urgent => vec![
+                ("reports", Box::new(replicas::ReplicaReports)),
+                ("node_keys", Box::new(node_keys::NodeKeys { look, is_done: false })),
+                ("token_keys", Box::new(token_keys::TokenKeys { look })),
+                ("sessions", Box::new(sessions::Sessions { look })),
+                ("delegations", Box::new(delegations::Delegations::default())),
+                ("recovery", Box::new(recovery::Recovery::new(now))),
+            ],
+            Self::Bulk => vec![
+                ("reports", Box::new(replicas::ReplicaReports)),
+                ("reconciliation", Box::new(reconciliation::Reconciliation::default())),
+                ("calls", Box::new(calls::CallExpiry::new(look))),
+                ("uploads", Box::new(uploads::Uploads::new(now))),
+                ("deletion", Box::new(deletion::Deletion::new(now))),
+                ("compaction", Box::new(compaction::Compaction::new(now, settings.compaction.compaction_interval))),
+                ("coding", Box::new(coding::Coding::new(now + settings.coding.coding_interval))),
+                ("ttl", Box::new(ttl::Ttl::new(now))),
+                ("lifecycle", Box::new(lifecycle::Lifecycle::new(now))),
+                ("sealing", Box::new(sealing::Sealing::new(look))),
+                ("snapshots", Box::new(snapshots::SnapshotSchedules::new(look))),
+                ("trash", Box::new(trash::Trash { look, pending: false })),
+                ("garbage", Box::new(garbage::Garbage { look, pending: true })),
+                ("indexing", Box::new(indexing::Indexing::default())),
+                ("jobs", Box::new(jobs::Jobs::new(now))),
+                ("inventory", Box::new(inventory::Inventory::new(now, settings.repair.digest_interval))),
+                ("repair", Box::new(repair::Repair::new(now))),
+            ],
+        }
+    }
 }

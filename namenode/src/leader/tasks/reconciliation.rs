@@ -30,6 +30,8 @@ const PAGE: usize = 10_000;
 #[derive(Default)]
 pub(super) struct Reconciliation {
     is_loaded: bool,
+    /// The version of the topology in which no volume was pending.
+    idle_version: Option<u64>,
     /// One volume of a datanode at a time, because the pages travel in its heartbeats.
     listings: BTreeMap<StorageId, Listing>,
     listed: BTreeSet<StorageId>,
@@ -57,8 +59,12 @@ impl Task for Reconciliation {
         if !ctx.status.restore.is_restored() {
             return Ok(Next::Wait);
         }
-        let facts = ctx.datanodes.health_facts();
-        let pending = pending_volumes(ctx, &facts);
+        let topology = ctx.datanodes.topology();
+        if self.idle_version == Some(topology.version) {
+            return Ok(Next::Wait);
+        }
+        let pending = pending_volumes(ctx, &topology.health);
+        self.idle_version = pending.is_empty().then_some(topology.version);
         ctx.status.restore.set_pending(pending.len());
         for (storage, page) in std::mem::take(&mut events.descriptions) {
             self.continue_listing(ctx, storage, page);

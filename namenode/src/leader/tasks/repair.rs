@@ -1,111 +1,82 @@
-//! Scans all blocks and stripes: counts their replicas, orders copies, removes replicas that are damaged or too many, and finds out when a
-//! datanode may leave.
+//! Keeps blocks and stripes at their wanted protection, counts those that are not, and finds out when a datanode may leave.
+//!
+//! Work comes from three sources:
+//!
+//! 1. Events name single blocks: a replica is damaged, or a copy has ended.
+//! 2. The survey reads the blocks of dead, failed, hung, draining and returned volumes from the replica index. A loss starts it at once.
+//! 3. The audit reads all blocks, and finds the rest. While the index is incomplete, it also takes the place of the survey.
 
+mod backlog;
+mod conditions;
 mod copies;
 mod last_resort;
+mod planner;
+mod scan;
 mod stripes;
 mod verification;
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use namespace::command::{Command, RemoveReplica, SetService};
-use namespace::margin::{Margin, Outages};
-use namespace::repair::drain::Counts;
-use namespace::repair::{self, Liveness, RepairStep, Urgency};
-use namespace::row::{BlockRow, Service};
-use namespace::stripe::{ProtectedData, Stripe};
-use namespace::stripes::{StripeFacts, StripeWork};
+use namespace::command::{Command, SetService};
+use namespace::replica_index::BlockCursor;
+use namespace::row::Service;
 use namespace::view::{View, ViewError};
-use namespace::{media, query};
 use tracing::{debug, info};
-use types::{BlockId, NodeId, StorageId, Timestamp};
+use types::{NodeId, StorageId};
 
 use super::{BackgroundTask, LOOK, Next, Task, Timer};
 use crate::leader::context::Context;
 use crate::leader::events::Events;
-use crate::leader::redundancy::BlockCounts;
 use crate::leader::stripe_status::StripeCounts;
-use copies::MediumMoves;
+use conditions::{ConditionMonitor, ScanConditions};
 pub(super) use copies::{CopyOrder, order_copy};
-use last_resort::{LastResort, verify_damaged};
-use stripes::StripeRepair;
+use planner::{RepairPlanner, Round};
+use scan::{Scan, ScanKind};
 pub(super) use stripes::order_descriptions;
-use verification::Verifications;
 
-/// Blocks looked at in one go.
-const PAGE: usize = 1000;
-/// A scan takes at most this part of the time, however many blocks there are.
-const SHARE: u32 = 10;
-/// Commands in one proposal.
-const AT_ONCE: usize = 512;
-/// Spreads the targets of copies; any number does.
-const SEED: u64 = 0x5ca4_0b1c;
+/// After a scan, the next one waits for this multiple of its time. A survey does not wait if its conditions have changed.
+const AUDIT_PAUSE: u32 = 10;
+const SURVEY_PAUSE: u32 = 4;
+/// The time between two short surveys, unless `scan_interval` is less.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The repair of one term.
 pub(super) struct Repair {
-    /// When the next scan begins.
-    due: Instant,
-    /// When it may begin if the conditions change.
-    earliest: Instant,
-    conditions: ScanConditions,
+    planner: RepairPlanner,
     poll: Timer,
-    scan: Option<Scan>,
-    /// Datanodes that were to leave when the last scan began, and that no block needed then.
-    clear: BTreeSet<NodeId>,
-    verifications: Verifications,
-    stripes: StripeRepair,
-    moves: MediumMoves,
-    last_resort: LastResort,
-}
-
-/// The circumstances whose change outdates the results of a scan at once.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct ScanConditions {
-    outages: Outages,
-    is_reconciling: bool,
-    /// The last request to reclaim space for which compaction has finished.
-    reclaimed: Option<Timestamp>,
-}
-
-impl ScanConditions {
-    fn current(ctx: &Context) -> Self {
-        Self {
-            outages: ctx.datanodes.outages(),
-            is_reconciling: ctx.status.restore.is_reconciling(),
-            reclaimed: ctx.status.grace.compacted(),
-        }
-    }
-}
-
-/// A scan under way.
-struct Scan {
-    started: Instant,
+    monitor: ConditionMonitor,
     conditions: ScanConditions,
-    after: Option<BlockId>,
-    blocks: BlockCounts,
-    stripes: StripeCounts,
-    nodes: Counts,
-    /// Datanodes that were to leave when it began.
-    leaving: BTreeSet<NodeId>,
-    /// Volumes that have been drained since it began.
-    volumes: BTreeSet<StorageId>,
+    audit: ScanSchedule,
+    survey: ScanSchedule,
+    /// The affected volumes, and those that were until a survey finds all their data settled.
+    surveyed: BTreeSet<StorageId>,
+    /// The volumes whose blocks the last complete survey has counted as affected.
+    counted: BTreeSet<StorageId>,
+    /// The volumes that were lost last. Only they can have new last replicas.
+    newly_lost: BTreeSet<StorageId>,
 }
 
-impl Repair {
-    pub(super) fn new(now: Instant) -> Self {
-        Self {
-            due: now,
-            earliest: now,
-            conditions: ScanConditions::default(),
-            poll: Timer(now),
-            scan: None,
-            clear: BTreeSet::new(),
-            verifications: Verifications::new(),
-            stripes: StripeRepair::default(),
-            moves: MediumMoves::default(),
-            last_resort: LastResort::default(),
-        }
+struct ScanSchedule {
+    running: Option<Scan>,
+    due: Instant,
+    /// The time at which the next scan may begin if it is requested.
+    earliest: Instant,
+    is_requested: bool,
+}
+
+impl ScanSchedule {
+    const fn new(now: Instant) -> Self {
+        Self { running: None, due: now, earliest: now, is_requested: false }
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        self.running.is_none() && now >= if self.is_requested { self.earliest } else { self.due }
+    }
+
+    fn begin(&mut self, scan: Scan) {
+        self.running = Some(scan);
+        self.is_requested = false;
     }
 }
 
@@ -114,207 +85,167 @@ impl Task for Repair {
         Some(BackgroundTask::Repair)
     }
 
+    /// While it is held, blocks are only counted.
     fn runs_while_held(&self) -> bool {
         true
     }
 
-    /// Plans what the blocks need that are reported as short, and those of one more page of all. While it is held, blocks are only
-    /// counted.
     fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
-        let held = ctx.is_held(self.kind());
-        if held {
+        let is_held = ctx.is_held(self.kind());
+        if is_held {
             ctx.status.orders.take_back_copies();
         }
-        ctx.status.counters.left(BackgroundTask::Repair, ctx.status.orders.copies());
-        let mut blocks = std::mem::take(&mut events.short);
-        blocks.extend(self.verifications.advance());
-        blocks.extend(self.moves.advance(ctx));
-        let mut stripes = self.stripes.advance(ctx, std::mem::take(&mut events.stripes));
-        if self.scan.is_none() && self.poll.is_due(LOOK) && ScanConditions::current(ctx) != self.conditions {
-            self.due = self.due.min(self.earliest);
+        let now = Instant::now();
+        let is_survey_due = self.conditions.cluster.has_index && self.survey.is_due(now);
+        if self.poll.is_due(LOOK) || self.audit.is_due(now) || is_survey_due {
+            events.short.extend(self.planner.expire(ctx));
+            self.update_conditions(ctx)?;
+            self.begin_scans(ctx)?;
         }
-        if self.scan.is_none() && Instant::now() >= self.due {
-            self.scan = Some(self.begin_scan(ctx));
-        }
-        if self.scan.is_none() && blocks.is_empty() && stripes.is_empty() && events.changed.is_empty() {
-            return Ok(Next::Wait);
-        }
-        let mut round = Round { ctx, facts: ctx.stripe_facts(), is_held: held, commands: Vec::new() };
-        let store = ctx.store.state();
-        let state = store.snapshot();
-        for block in blocks.union(&events.changed) {
-            match query::block(&state, *block)? {
-                Some(BlockRow { stripe: Some(stripe), .. }) => drop(stripes.insert(stripe)),
-                Some(row) if blocks.contains(block) => self.plan_block(&mut round, *block, &row),
-                Some(_) | None => {}
-            }
-        }
-        for id in stripes {
-            match Stripe::load(&state, id)? {
-                Some(stripe) => drop(self.plan_stripe(&mut round, &stripe)),
-                None => self.stripes.forget(ctx, id),
-            }
-        }
-        let leaving = self.continue_scan(&mut round, &state)?;
-        drop(state);
-        drop(store);
-        release(ctx, leaving);
-        propose(ctx, &round.commands);
-        Ok(Next::now_if(self.scan.is_some()))
-    }
-}
-
-/// The inputs and the commands of one step.
-struct Round<'a> {
-    ctx: &'a Context,
-    facts: StripeFacts,
-    /// Blocks are only counted.
-    is_held: bool,
-    commands: Vec<Command>,
-}
-
-impl Repair {
-    /// Orders the copy or the move that a replicated block needs, or adds a removal to the round.
-    fn plan_block(&mut self, round: &mut Round<'_>, block: BlockId, row: &BlockRow) {
-        let (ctx, facts) = (round.ctx, &round.facts.facts);
-        if round.is_held || ctx.status.orders.is_copying(block) {
-            return;
-        }
-        let mut planned = repair::plan(block, row, facts, SEED);
-        if !row.bad.is_empty() && repair::health(row, facts).missing() && self.last_resort.begin(block) {
-            verify_damaged(ctx, block, row, facts);
-            planned = repair::salvage(block, row, facts, SEED).map(|step| (Urgency::of(Margin::LOST), step));
-        }
-        let Some((urgency, work)) = planned else {
-            if let Some(step) = media::plan(block, row, facts, SEED) {
-                self.moves.order(ctx, &step, row, facts);
-            }
-            return;
+        let is_braked = self.conditions.volumes.is_braked;
+        let mut round = Round {
+            ctx,
+            facts: ctx.stripe_facts(),
+            is_held,
+            is_braked,
+            commands: Vec::new(),
+            planned: BTreeSet::new(),
         };
-        match work {
-            RepairStep::Copy { sources, target } => {
-                order_copy(
-                    ctx,
-                    &CopyOrder { block, row, sources: &sources, target, urgency, rate: 0, reads: 1 },
-                    facts,
-                );
-            }
-            RepairStep::RemoveExcess { .. } | RepairStep::DropBad { .. } if !ctx.may_delete() => {}
-            RepairStep::RemoveExcess { replica }
-                if repair::to_verify(row, facts, replica)
-                    .is_some_and(|staying| !self.verifications.confirm(&ctx.status.orders, block, row, &staying)) => {}
-            RepairStep::RemoveExcess { replica } | RepairStep::DropBad { replica } => {
-                info!(%block, storage = %replica.storage, "replica is no longer needed");
-                round
-                    .commands
-                    .push(RemoveReplica { block, generation: row.generation, storage: replica.storage }.into());
-            }
+        self.planner.plan_events(&mut round, events)?;
+        // The state is released before the proposals, which may wait for the installation of a snapshot.
+        let has_backlog = self.plan(&mut round, &ctx.store.state().snapshot_for_scan())?;
+        ctx.status.counters.left(BackgroundTask::Repair, self.pending(ctx));
+        if let Some(scan) = self.survey.running.take_if(|scan| scan.is_finished()) {
+            self.end_survey(ctx, scan);
         }
-    }
-
-    fn plan_stripe(&mut self, round: &mut Round<'_>, stripe: &Stripe) -> StripeWork {
-        let work = namespace::stripes::plan(stripe, &round.facts);
-        let (ctx, facts) = (round.ctx, &round.facts.facts);
-        // The rows of a stripe that was just adopted do not list its replicas yet.
-        if round.is_held || ctx.status.restore.is_reconciling() {
-            return work;
+        if let Some(scan) = self.audit.running.take_if(|scan| scan.is_finished()) {
+            self.end_audit(ctx, scan);
         }
-        if round.facts.describes && stripe.live_members().next().is_some() {
-            order_descriptions(ctx, stripe, facts);
-        }
-        let has_damage = stripe.blocks().any(|(_, row)| !row.bad.is_empty());
-        let salvages = has_damage && work.urgency.live <= 1 && self.last_resort.begin(stripe.id.parity_block(0));
-        if salvages {
-            stripe.blocks().for_each(|(block, row)| verify_damaged(ctx, *block, row, facts));
-        }
-        let commands = self.stripes.carry_out(ctx, &mut self.verifications, (stripe, &work), salvages, facts);
-        round.commands.extend(commands);
-        work
-    }
-
-    fn begin_scan(&mut self, ctx: &Context) -> Scan {
-        let leaving = end_maintenance(ctx);
-        let facts = ctx.datanodes.repair_facts();
-        let is_alive = |storage| facts.members.get(&storage).is_some_and(|member| member.liveness != Liveness::Dead);
-        ctx.status.orders.give_up(is_alive);
-        self.stripes.expire(ctx, &facts);
-        let conditions = ScanConditions::current(ctx);
-        if conditions.outages != self.conditions.outages {
-            self.last_resort.clear();
-        }
-        self.last_resort.begin_scan(ctx.settings.repair.scan_interval);
-        self.conditions = conditions.clone();
-        let (blocks, stripes, nodes) = Default::default();
-        Scan {
-            started: Instant::now(),
-            conditions,
-            after: None,
-            blocks,
-            stripes,
-            nodes,
-            leaving,
-            volumes: facts.draining_volumes,
-        }
-    }
-
-    /// Counts and plans one more page. After the last one it returns the datanodes that may leave.
-    fn continue_scan(&mut self, round: &mut Round<'_>, state: &impl View) -> Result<Vec<NodeId>, ViewError> {
-        let Some(mut scan) = self.scan.take() else { return Ok(Vec::new()) };
-        let (page, next) = query::protected_data(state, scan.after, PAGE)?;
-        scan.volumes.retain(|volume| round.facts.facts.draining_volumes.contains(volume));
-        let counting = round.ctx.datanodes.health_facts();
-        for data in &page {
-            match data {
-                ProtectedData::Block(block, row) => {
-                    scan.blocks.add(row, &counting);
-                    scan.stripes.add_block(row, &counting);
-                    scan.nodes.add(*block, row, &round.facts.facts);
-                    self.plan_block(round, *block, row);
-                }
-                ProtectedData::Stripe(stripe) => {
-                    let work = self.plan_stripe(round, stripe);
-                    scan.blocks.add_stripe(stripe, &counting);
-                    scan.stripes.add_stripe(stripe, &work, &counting);
-                    namespace::stripes::count_nodes(&mut scan.nodes, stripe, &work, &round.facts.facts);
-                }
-            }
-        }
-        scan.after = next;
-        if next.is_some() {
-            self.scan = Some(scan);
-            return Ok(Vec::new());
-        }
-        round.ctx.status.stripes.set_counts(std::mem::take(&mut scan.stripes), counting.classes);
-        Ok(self.end_scan(round.ctx, scan))
-    }
-
-    /// The datanodes that nothing needs. Two whole scans in a row have found that: a writer who got targets before a node was to
-    /// leave may allocate its block where the first one has been already.
-    fn end_scan(&mut self, ctx: &Context, scan: Scan) -> Vec<NodeId> {
-        let Scan { started, conditions, mut blocks, nodes, leaving, volumes, .. } = scan;
-        blocks.finish(|volume| ctx.datanodes.absent_volume(volume), conditions.is_reconciling);
-        let is_clear = |node: &NodeId| nodes.tallies.get(node).is_none_or(|tally| tally.left() == 0);
-        let clear: BTreeSet<NodeId> = leaving.iter().copied().filter(is_clear).collect();
-        let twice = clear.intersection(&self.clear).copied().collect();
-        self.clear = clear;
-        let took = started.elapsed();
-        debug!(?blocks, ?took, "block scan finished");
-        ctx.status.redundancy.set(blocks, nodes, ctx.status.orders.copies(), (leaving, volumes));
-        ctx.status.grace.set_scanned(conditions.reclaimed);
-        self.earliest = Instant::now() + took.saturating_mul(SHARE);
-        self.due = self.earliest.max(Instant::now() + ctx.settings.repair.scan_interval);
-        twice
-    }
-}
-
-fn propose(ctx: &Context, commands: &[Command]) {
-    for commands in commands.chunks(AT_ONCE) {
-        for outcome in ctx.propose(commands.to_vec()) {
+        for outcome in ctx.propose_in_batches(&round.commands) {
             match outcome {
                 Ok(_) => ctx.status.counters.done(BackgroundTask::Repair, 1),
                 Err(error) => debug!(%error, "command of the repair refused"),
             }
         }
+        Ok(Next::now_if(has_backlog || self.survey.running.is_some() || self.audit.running.is_some()))
+    }
+}
+
+impl Repair {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            planner: RepairPlanner::default(),
+            poll: Timer(now),
+            monitor: ConditionMonitor::default(),
+            conditions: ScanConditions::default(),
+            audit: ScanSchedule::new(now),
+            survey: ScanSchedule::new(now),
+            surveyed: BTreeSet::new(),
+            counted: BTreeSet::new(),
+            newly_lost: BTreeSet::new(),
+        }
+    }
+
+    fn pending(&self, ctx: &Context) -> usize {
+        ctx.status.orders.copies() + self.planner.backlog.len()
+    }
+
+    /// Serves the backlog and continues the scans. Returns whether more of the backlog can be ordered at once.
+    fn plan(&mut self, round: &mut Round<'_>, state: &impl View) -> Result<bool, ViewError> {
+        let has_backlog = self.planner.serve_backlog(round, state)?;
+        for scan in [&mut self.survey.running, &mut self.audit.running].into_iter().flatten() {
+            scan.advance(round, &mut self.planner, state, &self.surveyed)?;
+            // The audit waits for a long survey.
+            if !scan.is_finished() {
+                break;
+            }
+        }
+        Ok(has_backlog)
+    }
+
+    fn update_conditions(&mut self, ctx: &Context) -> Result<(), ViewError> {
+        let leaving = end_maintenance(ctx);
+        let current = self.monitor.poll(ctx, &ctx.store.state().snapshot(), leaving)?;
+        let old = std::mem::replace(&mut self.conditions, current);
+        let new = &self.conditions;
+        if new.outages != old.outages {
+            self.planner.last_resort.clear();
+        }
+        if !new.volumes.lost.is_subset(&old.volumes.lost) {
+            self.newly_lost = &new.volumes.lost - &old.volumes.lost;
+            self.survey.running = None;
+        }
+        self.surveyed.extend(&new.volumes.affected);
+        let needs_both = self.planner.backlog.take_refill() || new.cluster != old.cluster;
+        self.survey.is_requested |= needs_both || new.volumes != old.volumes;
+        self.audit.is_requested |= needs_both || (!new.cluster.is_large && *new != old);
+        self.report_counting(ctx);
+        Ok(())
+    }
+
+    fn report_counting(&self, ctx: &Context) {
+        let ScanConditions { cluster, volumes, .. } = &self.conditions;
+        ctx.status.redundancy.set_counting(cluster.is_large && !volumes.affected.is_subset(&self.counted));
+    }
+
+    fn begin_scans(&mut self, ctx: &Context) -> Result<(), ViewError> {
+        let now = Instant::now();
+        if self.conditions.cluster.has_index && self.survey.is_due(now) {
+            // The counts must not lag behind the end of a drain.
+            self.audit.is_requested |= !self.conditions.cluster.is_large && !self.surveyed.is_empty();
+            let groups = [&self.newly_lost, &self.conditions.volumes.lost, &self.conditions.volumes.affected];
+            let mut volumes: Vec<_> = self.surveyed.iter().copied().collect();
+            volumes.sort_by_cached_key(|storage| groups.map(|group| !group.contains(storage)));
+            let cursor = BlockCursor::on_volumes(&*ctx.store, volumes)?;
+            self.survey.begin(Scan::new(ScanKind::Survey, cursor, self.conditions.clone()));
+        }
+        if self.audit.is_due(now) {
+            self.monitor.refresh();
+            self.planner.last_resort.begin_scan(ctx.settings.repair.scan_interval);
+            self.audit.begin(Scan::new(ScanKind::Audit, BlockCursor::all(), self.conditions.clone()));
+        }
+        Ok(())
+    }
+
+    fn end_survey(&mut self, ctx: &Context, scan: Scan) {
+        let Scan {
+            conditions: ScanConditions { cluster, volumes, .. },
+            work_time,
+            blocks,
+            stripes,
+            nodes,
+            unsettled,
+            ..
+        } = scan;
+        if cluster.is_large {
+            ctx.status.stripes.set_survey(stripes);
+            ctx.status.redundancy.set_survey(blocks, self.pending(ctx));
+        }
+        release(ctx, ctx.status.redundancy.set_drains(nodes, &volumes.leaving, &volumes.draining));
+        // After a change during the survey, the next one reads the same volumes again.
+        if !self.survey.is_requested {
+            self.surveyed = &volumes.affected | &unsettled;
+        }
+        self.counted = volumes.affected;
+        self.report_counting(ctx);
+        self.survey.due =
+            Instant::now() + SURVEY_INTERVAL.min(ctx.settings.repair.scan_interval).max(work_time * SURVEY_PAUSE);
+    }
+
+    fn end_audit(&mut self, ctx: &Context, scan: Scan) {
+        let Scan { conditions: ScanConditions { cluster, volumes, .. }, work_time, blocks, stripes, nodes, .. } = scan;
+        debug!(?blocks, took = ?work_time, "block scan finished");
+        if !cluster.is_large {
+            ctx.status.stripes.set_survey(StripeCounts::default());
+        }
+        ctx.status.stripes.set_counts(stripes, ctx.datanodes.health_facts().classes.clone());
+        ctx.status.redundancy.set_audit(blocks, nodes.tallies.clone(), !cluster.is_large, self.pending(ctx));
+        ctx.status.grace.set_scanned(cluster.reclaimed);
+        if !self.conditions.cluster.has_index {
+            release(ctx, ctx.status.redundancy.set_drains(nodes, &volumes.leaving, &volumes.draining));
+        }
+        self.audit.earliest = Instant::now() + work_time * AUDIT_PAUSE;
+        self.audit.due = self.audit.earliest.max(Instant::now() + ctx.settings.repair.scan_interval);
     }
 }
 

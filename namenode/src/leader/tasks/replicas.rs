@@ -135,6 +135,7 @@ impl Reported {
                         self.commands.push(Command::AddReplica(AddReplica { block, generation, location }));
                     }
                     (Some(error), _) => {
+                        events.failed_copies.push(block);
                         ctx.metrics.task_failed("copy");
                         warn!(%node, %block, error, "replica copy failed; will retry");
                         ctx.status.counters.failed(BackgroundTask::Repair);
@@ -174,7 +175,7 @@ impl Reported {
         for (storage, replicas) in deleted {
             commands.push(Command::ReplicasDeleted(ReplicasDeleted { storage, replicas }));
         }
-        for (command, outcome) in commands.iter().zip(ctx.propose(commands.clone())) {
+        for (command, outcome) in commands.iter().zip(ctx.propose_in_batches(&commands)) {
             match (command, outcome) {
                 (Command::ReplicasDeleted(ReplicasDeleted { storage, replicas }), Ok(_)) => {
                     ctx.status.orders.deleted(*storage, replicas);

@@ -54,7 +54,7 @@ fn expire(ctx: &Context) -> Result<(), ViewError> {
         }
     }
     let mut silent = expired;
-    overdue.retain(|session| !silent.contains(session));
+    overdue.retain(|session| silent.binary_search(session).is_err());
     let mut leases = Vec::new();
     for session in overdue {
         let files = query::open_files(&state, session, None, LEASES as usize)?;

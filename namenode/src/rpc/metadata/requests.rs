@@ -389,6 +389,8 @@ impl Client {
                 (spread, class) = (layout.spread, layout.class);
                 (layout.replication, layout.block_size, std::slice::from_mut(targets))
             }
+            // `apply` refuses it.
+            Command::AllocateBlocks(allocate) if allocate.targets.len() > namespace::MAX_ALLOCATED => return Ok(()),
             Command::AllocateBlocks(AllocateBlocks { wanted, targets }) => {
                 (*wanted, block_size, targets.as_mut_slice())
             }
@@ -417,6 +419,7 @@ impl Client {
                 least: self.service.member.config.settings.min_replicas_of(replicas),
                 block_size,
                 exclude: &wanted.exclude,
+                only_node: wanted.only_node,
                 writer_host: Some(wanted.client_host.as_str()).filter(|host| !host.is_empty()),
                 spread,
                 medium,

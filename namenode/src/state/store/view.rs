@@ -6,12 +6,9 @@ use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions};
 use super::Store;
 
 /// The state as of one moment.
-pub(crate) struct Snapshot<'a>(rocksdb::Snapshot<'a>);
-
-impl<'a> Snapshot<'a> {
-    pub(super) fn new(snapshot: rocksdb::Snapshot<'a>) -> Self {
-        Self(snapshot)
-    }
+pub(crate) struct Snapshot<'a> {
+    pub(super) rows: rocksdb::Snapshot<'a>,
+    pub(super) caches_ranges: bool,
 }
 
 impl std::fmt::Debug for Snapshot<'_> {
@@ -43,15 +40,18 @@ impl View for Store {
 
 impl View for Snapshot<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
-        self.0.get(key).map_err(failed)
+        self.rows.get(key).map_err(failed)
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Page, ViewError> {
-        page(from, to, limit, |options| self.0.raw_iterator_opt(options))
+        page(from, to, limit, |mut options| {
+            options.fill_cache(self.caches_ranges);
+            self.rows.raw_iterator_opt(options)
+        })
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {
-        last(from, to, |options| self.0.raw_iterator_opt(options))
+        last(from, to, |options| self.rows.raw_iterator_opt(options))
     }
 }
 

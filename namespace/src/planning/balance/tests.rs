@@ -246,3 +246,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn estimate_from_the_bytes_of_volumes_agrees_with_a_plan_of_small_blocks() {
+    let facts = facts((1..=5).map(|id| member(id, CAPACITY)));
+    let rows: Vec<_> = (0..2000).map(|index| row(&[1 + (index % 4) as u8], 1)).collect();
+    for threshold in [10, 50, 200, 500] {
+        let mut estimate = Plan::new(&facts, &used(&rows), threshold);
+        assert_eq!(estimate.estimate_rest(), plan(&rows, &facts, threshold).0.len() as u64, "{threshold}");
+        assert!(estimate.is_even());
+    }
+}

@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::storage_class::ErasureCode;
 use types::{BlockId, ByteSize, StorageId};
 
-use super::homes;
 use super::topology::{CodingObstacle, Occupancy, rack_limit};
 use crate::model::class::StorageGoal;
 use crate::model::stripe::{MAX_COLUMN, MAX_MEMBERS, padded, parity_length};
 use crate::model::{BlockLocation, BlockRow};
-use crate::planning::placement;
+use crate::planning::placement::{self, Candidate};
 use crate::planning::repair::{self, Facts, Purpose};
 
 /// Short blocks are added to a column up to this length, or less on small volumes.
@@ -44,7 +43,7 @@ impl CodingCandidate {
             facts
                 .members
                 .get(&location.storage)
-                .is_some_and(|member| homes::is_available(member, facts) && member.candidate.has_medium(medium))
+                .is_some_and(|member| facts.is_available(member) && member.candidate.has_medium(medium))
         };
         let volumes: Vec<BlockLocation> = row.replicas.iter().filter(is_suitable).copied().collect();
         // A block that lacks replicas is still coded if it has no other remedy, for example because the disks are full.
@@ -118,22 +117,27 @@ fn packed_length(code: ErasureCode, facts: &Facts) -> u64 {
 pub fn parity_homes(plan: &StripePlan, facts: &Facts, seed: u64) -> Result<Vec<BlockLocation>, CodingObstacle> {
     let mut occupancy = Occupancy::new([], rack_limit(facts, &plan.goal, plan.code.parity()));
     for home in &plan.homes {
-        let member = facts.members.get(&home.storage).filter(|member| homes::is_available(member, facts));
+        let member = facts.members.get(&home.storage).filter(|member| facts.is_available(member));
         occupancy.add(&member.ok_or(CodingObstacle::NotInPlace)?.candidate);
     }
     let length = parity_length(plan.code, plan.column_length);
-    let mut choose = || {
-        let free = || {
-            homes::available(facts)
-                .filter(|volume| volume.has_medium(plan.goal.stage.medium) && occupancy.admits(volume))
+    let medium = plan.goal.stage.medium;
+    let has_room = |volume: &Candidate| facts.room(volume, Purpose::FreeingSpace) >= length;
+    let choose = |index: usize| {
+        let is_free = |volume: &Candidate| volume.has_medium(medium) && occupancy.admits(volume);
+        let search = || {
+            let free = || facts.available().filter(|volume| is_free(volume));
+            free().next().ok_or(CodingObstacle::TooFewHosts)?;
+            let roomy = free().filter(|volume| has_room(volume));
+            roomy.min_by_key(|volume| placement::draw(volume, seed)).ok_or(CodingObstacle::NoSpace)
         };
-        free().next().ok_or(CodingObstacle::TooFewHosts)?;
-        let roomy = free().filter(|volume| facts.room(volume, Purpose::FreeingSpace) >= length);
-        let home = roomy.min_by_key(|volume| placement::draw(volume, seed)).ok_or(CodingObstacle::NoSpace)?;
+        let fits = |volume: &Candidate| is_free(volume) && has_room(volume);
+        let sampled = facts.sample(medium, &occupancy.best_racks(facts), placement::mix(seed) ^ index as u64, fits);
+        let home = sampled.map_or_else(search, Ok)?;
         occupancy.add(home);
         Ok(home.location)
     };
-    (0..plan.code.parity()).map(|_| choose()).collect()
+    (0..plan.code.parity()).map(choose).collect()
 }
 
 /// The padded length of a block and its index among the candidates. Equal lengths stay in the order of their ids, so blocks that are

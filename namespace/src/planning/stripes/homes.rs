@@ -1,6 +1,7 @@
 //! Finds the columns of a stripe that need another home, and chooses it.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use super::retirement;
 use super::topology::{Occupancy, rack_limit};
@@ -8,16 +9,7 @@ use crate::model::BlockLocation;
 use crate::model::class::StorageGoal;
 use crate::model::stripe::{Column, Stripe};
 use crate::planning::placement::{self, Candidate};
-use crate::planning::repair::{Availability, Facts, Liveness, Member};
-
-/// Returns whether a volume may become a home.
-pub(super) fn is_available(member: &Member, facts: &Facts) -> bool {
-    member.liveness == Liveness::Alive && facts.availability(member.candidate.location) == Availability::InService
-}
-
-pub(super) fn available(facts: &Facts) -> impl Iterator<Item = &Candidate> {
-    facts.members.values().filter(|member| is_available(member, facts)).map(|member| &member.candidate)
-}
+use crate::planning::repair::Facts;
 
 /// The result of examining the homes of a stripe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,12 +34,13 @@ pub(super) fn examine(stripe: &Stripe, facts: &Facts, seed: u64) -> HomeVerdict 
     });
     for column in &stripe.columns {
         let others = others(stripe, column, &goal, facts);
-        let targets = || available(facts).filter(|volume| can_take(volume, column, &others));
+        let fits = |volume: &Candidate| can_take(volume, column, &others);
         let penalty = |volume: &Candidate| (others.is_rack_full(volume), !volume.has_medium(goal.stage.medium));
-        let best = || {
-            targets().min_by_key(|volume| {
-                (penalty(volume), Reverse(bytes_on(column, volume)), placement::draw(volume, seed))
-            })
+        let cost =
+            |volume: &&Candidate| (penalty(volume), Reverse(bytes_on(column, volume)), placement::draw(volume, seed));
+        let best = || match facts.sample(goal.stage.medium, &others.best_racks(facts), seed, fits) {
+            Some(sampled) => holders(column, facts).filter(|volume| fits(volume)).chain([sampled]).min_by_key(cost),
+            None => facts.available().filter(|volume| fits(volume)).min_by_key(cost),
         };
         let home = facts.counted(&column.home).map(|member| &member.candidate);
         let from = column.home;
@@ -72,14 +65,14 @@ pub(super) fn examine(stripe: &Stripe, facts: &Facts, seed: u64) -> HomeVerdict 
 /// Returns whether all homes are in service, and each block has exactly its one good replica there.
 pub fn is_settled(stripe: &Stripe, facts: &Facts) -> bool {
     stripe.columns.iter().all(|column| {
-        facts.members.get(&column.home.storage).is_some_and(|member| is_available(member, facts))
+        facts.members.get(&column.home.storage).is_some_and(|member| facts.is_available(member))
             && column.blocks.iter().all(|(_, row)| row.replicas == [column.home] && row.bad.is_empty())
     })
 }
 
 /// Returns whether a balance may move a column to a volume (invariant 1).
 pub fn may_move(stripe: &Stripe, column: &Column, to: BlockLocation, facts: &Facts) -> bool {
-    let Some(member) = facts.members.get(&to.storage).filter(|member| is_available(member, facts)) else {
+    let Some(member) = facts.members.get(&to.storage).filter(|member| facts.is_available(member)) else {
         return false;
     };
     let others = others(stripe, column, &retirement::goal(stripe, facts), facts);
@@ -91,11 +84,18 @@ pub fn may_move(stripe: &Stripe, column: &Column, to: BlockLocation, facts: &Fac
 /// Returns the homes of the other columns. A failed volume is not among the facts, but its datanode remains occupied.
 fn others<'a>(stripe: &Stripe, column: &Column, goal: &StorageGoal, facts: &'a Facts) -> Occupancy<'a> {
     let volume = |home: BlockLocation| {
-        let of_node = || facts.members.values().find(|member| member.candidate.location.node == home.node);
+        let of_node = || facts.volume_of_node(home.node);
         facts.members.get(&home.storage).or_else(of_node).map(|member| &member.candidate)
     };
     let homes = stripe.columns.iter().map(|other| other.home).filter(|home| *home != column.home);
     Occupancy::new(homes.filter_map(volume), rack_limit(facts, goal, stripe.code.parity()))
+}
+
+/// Returns the available volumes that have a part of a column.
+fn holders<'a>(column: &Column, facts: &'a Facts) -> impl Iterator<Item = &'a Candidate> + use<'a> {
+    let volumes: BTreeSet<_> = column.blocks.iter().flat_map(|(_, row)| &row.replicas).map(|at| at.storage).collect();
+    let members = volumes.into_iter().filter_map(|storage| facts.members.get(&storage));
+    members.filter(|member| facts.is_available(member)).map(|member| &member.candidate)
 }
 
 fn can_take(volume: &Candidate, column: &Column, others: &Occupancy<'_>) -> bool {

@@ -1,6 +1,7 @@
 //! Plans the next steps for a stripe.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use types::{BlockId, NodeId, StripeId};
 
@@ -15,6 +16,7 @@ use crate::model::{BlockLocation, BlockRow};
 use crate::planning::availability;
 use crate::planning::placement::{self, Candidate};
 use crate::planning::repair::{self, Facts, Liveness, Purpose, RepairStep, Urgency};
+use crate::planning::sampler::SampleScope;
 
 /// With at least this margin, the rebuild of a lost host is delayed.
 const COMFORTABLE_MARGIN: i8 = 2;
@@ -26,9 +28,9 @@ const SEED: u64 = 0x5791_9e5e;
 /// Everything outside the state that the plan for a stripe depends on.
 #[derive(Debug, Clone)]
 pub struct StripeFacts {
-    pub facts: Facts,
+    pub facts: Arc<Facts>,
     /// The same, except that a host is dead only after the longer rebuild delay.
-    pub delayed: Facts,
+    pub delayed: Arc<Facts>,
     pub limits: RetirementLimits,
     /// Stripes whose parity was found to be wrong.
     pub distrusted: BTreeSet<StripeId>,
@@ -209,10 +211,15 @@ impl Planner<'_> {
         let others = self.stripe.columns.iter().filter(|other| other.home != column.home);
         let occupied: Vec<NodeId> = others.map(|other| other.home.node).collect();
         let seed = repair::turns(block, SEED);
-        homes::available(self.facts)
-            .filter(|volume| volume.free >= row.length && !row.is_listed_on(volume.location.storage))
-            .min_by_key(|volume| (occupied.contains(&volume.location.node), placement::draw(volume, seed)))
-            .map(|volume| volume.location)
+        let fits = |volume: &Candidate| volume.free >= row.length && !row.is_listed_on(volume.location.storage);
+        let is_occupied = |volume: &Candidate| occupied.contains(&volume.location.node);
+        let sampled =
+            self.facts.sample(None, &SampleScope::ANYWHERE, seed, |volume| fits(volume) && !is_occupied(volume));
+        let search = || {
+            let fitting = self.facts.available().filter(|volume| fits(volume));
+            fitting.min_by_key(|volume| (is_occupied(volume), placement::draw(volume, seed)))
+        };
+        sampled.or_else(search).map(|volume| volume.location)
     }
 
     /// Returns the step that creates a replica of a block, if the block can be read or computed now. Any K columns suffice.
@@ -291,11 +298,10 @@ impl Planner<'_> {
                 }
             }
         }
-        let room: u64 = homes::available(self.facts).map(|volume| self.facts.room(volume, purpose).get()).sum();
-        work.needs_most_space = room / RETIREMENT_HEADROOM < needed;
+        work.needs_most_space = self.facts.room_summary(purpose).total / RETIREMENT_HEADROOM < needed;
         let fits = match purpose {
             // A retirement that stopped halfway would keep the reserves from all other work.
-            Purpose::FreeingSpace => needed <= self.room_for_copies(&short),
+            Purpose::FreeingSpace => self.has_room_for_copies(&short, needed),
             Purpose::Protection => !work.needs_most_space,
         };
         let steps = match needed {
@@ -306,13 +312,16 @@ impl Planner<'_> {
         work.retirement = Some((reason, steps));
     }
 
-    /// Returns the bytes that further replicas of these blocks could take, including the work reserves. A volume holds one of each at most.
-    fn room_for_copies(&self, rows: &[&BlockRow]) -> u64 {
+    /// Returns whether further replicas of these blocks could take `needed` bytes, including the work reserves. A volume holds one of each at most.
+    fn has_room_for_copies(&self, rows: &[&BlockRow], mut needed: u64) -> bool {
         let usable = |volume: &Candidate| {
             let absent = rows.iter().filter(|row| !row.replicas.contains(&volume.location));
             self.facts.room(volume, Purpose::FreeingSpace).get().min(absent.map(|row| row.length.get()).sum())
         };
-        homes::available(self.facts).map(usable).sum()
+        self.facts.available().any(|volume| {
+            needed = needed.saturating_sub(usable(volume));
+            needed == 0
+        })
     }
 
     fn add_replica(&self, (block, row): (BlockId, &BlockRow), column: &Column, purpose: Purpose) -> Option<StripeStep> {
@@ -330,12 +339,15 @@ impl Planner<'_> {
         if self.erasures.lost_members(self.stripe).next().is_some() {
             return StuckReason::LostData;
         }
-        let hosts: BTreeSet<&str> = homes::available(self.facts).map(|volume| volume.host.as_str()).collect();
+        let has_hosts = |count: usize| {
+            let mut hosts = BTreeSet::new();
+            self.facts.available().any(|volume| hosts.insert(&volume.host) && hosts.len() >= count)
+        };
         let lacks_hosts = |row: &BlockRow| {
             let released = released(row);
             let health = repair::health(&released, self.facts);
             // A member that has all its replicas and still needs the stripe lacks a rack, or a host that is away.
-            health.wanted > hosts.len() || (!health.short() && lacking_replicas(row, self.margin, self.facts) > 0)
+            !has_hosts(health.wanted) || (!health.short() && lacking_replicas(row, self.margin, self.facts) > 0)
         };
         if self.stripe.live_members().any(|(_, row)| lacks_hosts(row)) {
             StuckReason::TooFewHosts

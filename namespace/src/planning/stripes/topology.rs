@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::storage_class::{CodeChoice, ErasureCode, Medium};
+use types::storage_class::{CodeChoice, ErasureCode};
 
 use crate::model::class::StorageGoal;
 use crate::model::margin::AUTO_PARITY;
 use crate::planning::placement::Candidate;
-use crate::planning::repair::{Availability, Facts, Member};
+use crate::planning::repair::Facts;
+use crate::planning::sampler::SampleScope;
 
 /// The reason why a block keeps its replicas although its class requests a code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,24 +26,10 @@ pub enum CodingObstacle {
     TooLong,
 }
 
-/// Returns the volumes of a medium that stay in the cluster, whether or not they are running.
-fn volumes(facts: &Facts, medium: Option<Medium>) -> impl Iterator<Item = &Member> {
-    facts.members.values().filter(move |member| {
-        member.candidate.has_medium(medium) && facts.availability(member.candidate.location) != Availability::Draining
-    })
-}
-
 /// Returns the number of racks whose loss a stripe should survive.
 pub(super) fn rack_losses(facts: &Facts, goal: &StorageGoal) -> usize {
     let wanted = if goal.ignores_racks { 0 } else { 1 + usize::from(goal.extra_racks) };
-    let mut racks = BTreeSet::new();
-    for member in volumes(facts, goal.stage.medium) {
-        racks.insert(&member.candidate.rack);
-        if racks.len() > wanted {
-            break;
-        }
-    }
-    racks.len().saturating_sub(1)
+    facts.rack_census(goal.stage.medium).staying.len().saturating_sub(1).min(wanted)
 }
 
 /// Returns the most columns of a stripe that one rack may hold.
@@ -52,10 +39,8 @@ pub(super) fn rack_limit(facts: &Facts, goal: &StorageGoal, parity: usize) -> us
 
 /// Returns the code for new stripes. With too few hosts or racks it has fewer data columns than requested, but never less parity.
 pub fn choose_code(choice: CodeChoice, goal: &StorageGoal, facts: &Facts) -> Result<ErasureCode, CodingObstacle> {
-    let counted =
-        volumes(facts, goal.stage.medium).filter(|member| facts.counted(&member.candidate.location).is_some());
-    let racks = hosts_by_rack(counted);
-    let hosts: usize = racks.iter().sum();
+    let racks = &facts.rack_census(goal.stage.medium).counted;
+    let hosts: usize = racks.values().sum();
     let (data, parity) = match (choice, hosts) {
         (CodeChoice::Fixed(code), _) => (code.data(), code.parity()),
         (CodeChoice::Auto, ..10) => (4, AUTO_PARITY),
@@ -64,26 +49,18 @@ pub fn choose_code(choice: CodeChoice, goal: &StorageGoal, facts: &Facts) -> Res
     };
     let narrowed = |columns: usize| ErasureCode::new(data.min(columns.saturating_sub(parity)), parity);
     narrowed(hosts).ok_or(CodingObstacle::TooFewHosts)?;
-    narrowed(columns(&racks, rack_limit(facts, goal, parity))).ok_or(CodingObstacle::TooFewRacks)
+    narrowed(columns(racks, rack_limit(facts, goal, parity))).ok_or(CodingObstacle::TooFewRacks)
 }
 
 /// Returns whether the racks could hold a stripe of this code if all their hosts were running.
 pub(super) fn fits_racks(code: ErasureCode, goal: &StorageGoal, facts: &Facts) -> bool {
-    let racks = hosts_by_rack(volumes(facts, goal.stage.medium));
-    let limited = columns(&racks, rack_limit(facts, goal, code.parity()));
-    limited >= code.width().min(racks.iter().sum())
+    let racks = &facts.rack_census(goal.stage.medium).staying;
+    let limited = columns(racks, rack_limit(facts, goal, code.parity()));
+    limited >= code.width().min(racks.values().sum())
 }
 
-fn hosts_by_rack<'a>(volumes: impl Iterator<Item = &'a Member>) -> Vec<usize> {
-    let mut racks: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for Member { candidate, .. } in volumes {
-        racks.entry(&candidate.rack).or_default().insert(&candidate.host);
-    }
-    racks.values().map(BTreeSet::len).collect()
-}
-
-fn columns(racks: &[usize], limit: usize) -> usize {
-    racks.iter().map(|hosts| limit.min(*hosts)).sum()
+fn columns(racks: &BTreeMap<String, usize>, limit: usize) -> usize {
+    racks.values().map(|hosts| limit.min(*hosts)).sum()
 }
 
 /// The hosts and racks that the homes of a stripe occupy.
@@ -108,6 +85,14 @@ impl<'a> Occupancy<'a> {
 
     pub(super) fn is_rack_full(&self, volume: &Candidate) -> bool {
         self.homes.iter().filter(|home| home.rack == volume.rack).count() >= self.rack_limit
+    }
+
+    /// Returns the racks that are not full, or all if every rack is.
+    pub(super) fn best_racks(&self, facts: &Facts) -> SampleScope<'a> {
+        let Some(sampler) = facts.sampler(None) else { return SampleScope::ANYWHERE };
+        let full: BTreeSet<&str> =
+            self.homes.iter().filter(|home| self.is_rack_full(home)).map(|home| home.rack.as_str()).collect();
+        if sampler.has_rack_outside(&full) { SampleScope::OutsideRacks(full) } else { SampleScope::ANYWHERE }
     }
 
     /// Returns whether another home on this volume keeps invariant 1.

@@ -1,4 +1,4 @@
-//! The two passes over all blocks: one adds up digests, the other collects what the state expects in some buckets.
+//! The two passes over the blocks of some volumes: one adds up digests, the other collects what the state expects in some buckets.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -6,6 +6,7 @@ use std::time::Instant;
 use namespace::command::DeletedReplica;
 use namespace::inventory::ExpectedState;
 use namespace::query;
+use namespace::replica_index::BlockCursor;
 use namespace::row::{BlockLocation, BlockRow, BlockState};
 use namespace::view::{View, ViewError};
 use tracing::debug;
@@ -19,14 +20,13 @@ type Sums = Vec<(Digest, u64)>;
 
 pub(super) struct Summing {
     pub(super) started: Instant,
-    pub(super) after: Option<BlockId>,
+    pub(super) cursor: BlockCursor,
     pub(super) disks: BTreeMap<StorageId, Vec<Digest>>,
     pub(super) sums: BTreeMap<StorageId, Sums>,
 }
 
 pub(super) struct Collecting {
-    pub(super) after: Option<BlockId>,
-    pub(super) blocks_done: bool,
+    pub(super) cursor: BlockCursor,
     pub(super) expected: BTreeMap<InventoryBucket, Collected>,
     /// Storages whose removals are still to be read, and the last one read of the first of them.
     pub(super) removals: Vec<StorageId>,
@@ -39,15 +39,14 @@ pub(super) struct Collected {
 }
 
 impl Summing {
-    pub(super) fn new(due: Vec<(BlockLocation, Vec<Digest>)>) -> Self {
-        let disks: BTreeMap<_, _> = due.into_iter().map(|(location, digests)| (location.storage, digests)).collect();
+    pub(super) fn new(disks: BTreeMap<StorageId, Vec<Digest>>, cursor: BlockCursor) -> Self {
         let sums = disks.keys().map(|storage| (*storage, vec![(Digest::default(), 0); BUCKETS])).collect();
-        Self { started: Instant::now(), after: None, disks, sums }
+        Self { started: Instant::now(), cursor, disks, sums }
     }
 
     /// True: that was the last page.
     pub(super) fn page(&mut self, state: &impl View) -> Result<bool, ViewError> {
-        let page = query::blocks(state, self.after, PAGE)?;
+        let page = self.cursor.next_blocks(state, PAGE)?;
         for (block, row) in &page {
             let stored = Stored { block: *block, generation: row.generation, length: row.length };
             for location in kept(row) {
@@ -58,8 +57,7 @@ impl Summing {
                 }
             }
         }
-        self.after = page.last().map(|(block, _)| *block).or(self.after);
-        Ok(page.len() < PAGE)
+        Ok(self.cursor.is_finished())
     }
 
     pub(super) fn differences(
@@ -96,16 +94,16 @@ fn kept(row: &BlockRow) -> impl Iterator<Item = &BlockLocation> {
 impl Collecting {
     /// True: that was the last page.
     pub(super) fn page(&mut self, state: &impl View) -> Result<bool, ViewError> {
-        if !self.blocks_done {
+        if !self.cursor.is_finished() {
             self.blocks(state)?;
         } else if let Some(storage) = self.removals.last().copied() {
             self.removals_of(state, storage)?;
         }
-        Ok(self.blocks_done && self.removals.is_empty())
+        Ok(self.cursor.is_finished() && self.removals.is_empty())
     }
 
     fn blocks(&mut self, state: &impl View) -> Result<(), ViewError> {
-        let page = query::blocks(state, self.after, PAGE)?;
+        let page = self.cursor.next_blocks(state, PAGE)?;
         for (block, row) in &page {
             let bucket = Bucket::of(*block);
             for location in kept(row) {
@@ -114,8 +112,6 @@ impl Collecting {
                 collected.expected.insert(*block, ExpectedState::Kept { generation, length, bad });
             }
         }
-        self.after = page.last().map(|(block, _)| *block).or(self.after);
-        self.blocks_done = page.len() < PAGE;
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use tracing::{debug, info};
 use types::BlockId;
 
 use crate::leader::context::Context;
+use crate::leader::orders::PlannedCopy;
 
 /// A move begins only while fewer copies than this are pending for each volume of the cluster.
 const COPIES_PER_VOLUME: usize = 8;
@@ -45,7 +46,7 @@ impl CopyOrder<'_> {
 
 /// Orders a copy from the best of the sources, if there is room for another order.
 pub(in crate::leader) fn order_copy(ctx: &Context, order: &CopyOrder<'_>, facts: &Facts) {
-    if !ctx.may_copy() {
+    if !ctx.may_copy(order.urgency) {
         return;
     }
     let CopyOrder { block, row, sources, target, urgency, reads, .. } = *order;
@@ -54,9 +55,8 @@ pub(in crate::leader) fn order_copy(ctx: &Context, order: &CopyOrder<'_>, facts:
         let is_alive = facts.live(source).is_some_and(|member| member.liveness == Liveness::Alive);
         source.storage.is_decoder() || (is_alive && !row.bad.contains(source))
     };
-    let lively = sources.iter().take_while(is_lively).count();
-    ctx.status.orders.copy(block, target, urgency, lively, order.task(ctx));
-    ctx.status.orders.weigh_copy(block, reads);
+    let good_sources = sources.iter().take_while(is_lively).count();
+    ctx.status.orders.copy(block, PlannedCopy { target, urgency, good_sources, reads, task: order.task(ctx) });
 }
 
 /// The blocks that are to move to the medium of their class.
@@ -70,18 +70,22 @@ pub(super) struct MediumMoves {
 impl MediumMoves {
     /// Returns the blocks whose turn it is.
     pub(super) fn advance(&mut self, ctx: &Context) -> Vec<BlockId> {
-        let room = self.limit.saturating_sub(ctx.status.orders.copies());
+        let room = self.room(ctx);
         std::iter::from_fn(|| self.waiting.pop_first()).take(room).collect()
+    }
+
+    fn room(&self, ctx: &Context) -> usize {
+        self.limit.saturating_sub(ctx.status.orders.copies()).min(ctx.status.orders.room(Urgency::LOWEST))
     }
 
     /// Orders a move, or lets it wait. The task of the balance lists the new replica and gives up the old one.
     pub(super) fn order(&mut self, ctx: &Context, step: &Move, row: &BlockRow, facts: &Facts) {
         let Move { block, source, target, .. } = *step;
         self.limit = COPIES_PER_VOLUME * facts.members.len();
-        if !ctx.may_delete() || !ctx.may_copy() {
+        if !ctx.may_delete() {
             return;
         }
-        if ctx.status.orders.copies() >= self.limit {
+        if self.room(ctx) == 0 {
             self.waiting.extend((self.waiting.len() < MAX_WAITING).then_some(block));
             return;
         }
@@ -91,6 +95,7 @@ impl MediumMoves {
         let (urgency, rate) = (Urgency::LOWEST, ctx.settings.coding.coding_rate.get());
         let task = CopyOrder { block, row, sources: &sources, target, urgency, rate, reads: 1 }.task(ctx);
         let instead_of = source.storage.as_bytes().to_vec();
-        ctx.status.orders.copy(block, target, urgency, 1, v1::CopyReplica { instead_of, ..task });
+        let task = v1::CopyReplica { instead_of, ..task };
+        ctx.status.orders.copy(block, PlannedCopy { target, urgency, good_sources: 1, reads: 1, task });
     }
 }

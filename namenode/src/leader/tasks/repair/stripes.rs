@@ -13,7 +13,7 @@ use namespace::row::{BlockLocation, BlockRow};
 use namespace::stripe::Stripe;
 use namespace::stripes::{StripeStep, StripeWork};
 use tracing::{error, info, warn};
-use types::{BlockId, GenStamp, StorageId, StripeId};
+use types::{BlockId, GenStamp, NodeId, StorageId, StripeId};
 
 use super::copies::{CopyOrder, order_copy};
 use super::verification::Verifications;
@@ -28,7 +28,7 @@ use crate::wire::{self, StripeFailure};
 const MIN_TURNS: usize = 4;
 const VOLUMES_PER_TURN: usize = 8;
 /// Stripes that wait for a turn or for an encoder. More are found again by the next scan.
-const MAX_WAITING: usize = 10_000;
+const MAX_WAITING: usize = 100_000;
 /// Parity blocks that one datanode rebuilds at a time.
 const ENCODINGS_PER_NODE: usize = 2;
 
@@ -39,7 +39,9 @@ pub(super) struct StripeRepair {
     awaiting_turn: BTreeSet<StripeId>,
     last_turn: StripeId,
     encodings: BTreeMap<BlockId, ParityRebuild>,
-    awaiting_encoder: BTreeSet<StripeId>,
+    /// The number of those on each datanode.
+    encoders: BTreeMap<NodeId, usize>,
+    awaiting_encoder: BTreeSet<(NodeId, StripeId)>,
 }
 
 struct ParityRebuild {
@@ -54,12 +56,20 @@ impl StripeRepair {
     /// Takes in rebuilt parity, and returns the stripes to plan again.
     pub(super) fn advance(&mut self, ctx: &Context, results: Vec<StripeResult>) -> BTreeSet<StripeId> {
         let mut due = BTreeSet::new();
+        let mut rebuilt = Vec::new();
         for result in results {
-            if self.finish_encoding(ctx, &result) {
+            if let Some(node) = self.encodings.get(&result.replica.block).map(|rebuild| rebuild.target.node) {
+                let of_node = (node, StripeId::new(0))..=(node, StripeId::new(u64::MAX));
+                due.extend(
+                    self.awaiting_encoder.extract_if(of_node, |_| true).take(ENCODINGS_PER_NODE).map(|(_, id)| id),
+                );
+            }
+            if let Some(command) = self.finish_encoding(ctx, &result) {
+                rebuilt.push(command);
                 due.insert(result.stripe());
             }
-            due.extend(std::iter::from_fn(|| self.awaiting_encoder.pop_first()).take(ENCODINGS_PER_NODE));
         }
+        ctx.propose_in_batches(&rebuilt);
         if self.turns.len() < MIN_TURNS && !ctx.status.stripes.has_queue() {
             // In rotation, so that stripes that make no progress do not keep the others waiting.
             let next = self.awaiting_turn.range(self.last_turn.next()..).chain(&self.awaiting_turn).next().copied();
@@ -80,9 +90,12 @@ impl StripeRepair {
             let stays = rebuild.started.elapsed() < timeout && facts.live(&rebuild.target).is_some();
             if !stays {
                 ctx.status.orders.withdraw(*block);
+                *self.encoders.entry(rebuild.target.node).or_default() -= 1;
             }
             stays
         });
+        // No result would end their wait. The next scan finds them again.
+        self.awaiting_encoder.retain(|(node, _)| self.encoders[node] > 0);
     }
 
     /// Ends the turn of a stripe that no longer exists.
@@ -114,7 +127,9 @@ impl StripeRepair {
             0
         };
         let copy = |block: BlockId, sources: &[BlockLocation], target, reads| {
-            if !ctx.status.orders.is_copying(block) {
+            if ctx.status.orders.is_copying(block) {
+                ctx.status.orders.expedite(block, work.urgency);
+            } else {
                 let order = CopyOrder { block, row: rows[&block], sources, target, urgency: work.urgency, rate, reads };
                 order_copy(ctx, &order, facts);
             }
@@ -197,13 +212,16 @@ impl StripeRepair {
 
     fn encode(&mut self, ctx: &Context, stripe: &Stripe, (index, target): (usize, BlockLocation), facts: &Facts) {
         let (block, row) = &stripe.parity()[index].blocks[0];
-        if self.encodings.contains_key(block) || !ctx.may_copy() {
+        if self.encodings.contains_key(block) {
             return;
         }
-        if self.encodings.values().filter(|rebuild| rebuild.target.node == target.node).count() >= ENCODINGS_PER_NODE {
-            self.awaiting_encoder.extend((self.awaiting_encoder.len() < MAX_WAITING).then_some(stripe.id));
+        let running = self.encoders.entry(target.node).or_default();
+        if *running >= ENCODINGS_PER_NODE {
+            self.awaiting_encoder
+                .extend((self.awaiting_encoder.len() < MAX_WAITING).then_some((target.node, stripe.id)));
             return;
         }
+        *running += 1;
         info!(%block, node = %target.node, "rebuild of parity planned");
         ctx.status.orders.order(
             *block,
@@ -214,21 +232,19 @@ impl StripeRepair {
         self.encodings.insert(*block, ParityRebuild { target, generation, checksum, started: Instant::now() });
     }
 
-    /// Returns whether the parity was rebuilt.
-    fn finish_encoding(&mut self, ctx: &Context, result: &StripeResult) -> bool {
+    /// Returns the command that records the parity, if it was rebuilt.
+    fn finish_encoding(&mut self, ctx: &Context, result: &StripeResult) -> Option<Command> {
         let block = result.replica.block;
         if result.is_check {
-            return false;
+            return None;
         }
-        let Some(ParityRebuild { target, generation, checksum, .. }) = self.encodings.remove(&block) else {
-            return false;
-        };
+        let ParityRebuild { target, generation, checksum, .. } = self.encodings.remove(&block)?;
+        *self.encoders.entry(target.node).or_default() -= 1;
         ctx.status.orders.ordered(block, target.storage);
         match &result.outcome {
             Ok(checksums) if *checksums == [checksum] => {
                 info!(%block, node = %target.node, "parity rebuilt");
-                ctx.propose(vec![AddReplica { block, generation, location: target }.into()]);
-                return true;
+                return Some(AddReplica { block, generation, location: target }.into());
             }
             Ok(_) | Err(StripeFailure { is_mismatch: true, .. }) => {
                 error!(%block, node = %target.node, "rebuilt parity differs from the original; retiring its stripe");
@@ -237,7 +253,7 @@ impl StripeRepair {
             Err(StripeFailure { reason, .. }) => warn!(%block, reason, "rebuild of parity failed; will retry"),
         }
         ctx.metrics.task_failed("encode");
-        false
+        None
     }
 }
 

@@ -9,8 +9,9 @@ use types::{BlockId, StorageId};
 
 use crate::leader::orders::{DatanodeOrders, Verified};
 
-/// Blocks that are being read at a time. Repairs share the queues of the datanodes with them.
-const MAX_RUNNING: usize = 128;
+/// Blocks that are being read at a time in a small cluster. Repairs share the queues of the datanodes with them.
+const MIN_RUNNING: usize = 128;
+const VOLUMES_PER_BLOCK: usize = 4;
 /// Blocks that wait for their turn. More are found again by the next scan.
 const MAX_WAITING: usize = 100_000;
 /// How long a result counts, and how long one is waited for.
@@ -18,6 +19,9 @@ const LIFETIME: Duration = Duration::from_secs(120);
 
 pub(super) struct Verifications {
     blocks: BTreeMap<BlockId, BlockVerification>,
+    /// The blocks with pending results.
+    running: BTreeSet<BlockId>,
+    limit: usize,
     waiting: BTreeSet<BlockId>,
     results: (Sender<Verified>, Receiver<Verified>),
 }
@@ -28,31 +32,45 @@ struct BlockVerification {
     good: BTreeSet<StorageId>,
 }
 
+impl Default for Verifications {
+    fn default() -> Self {
+        Self {
+            blocks: BTreeMap::new(),
+            running: BTreeSet::new(),
+            limit: MIN_RUNNING,
+            waiting: BTreeSet::new(),
+            results: unbounded(),
+        }
+    }
+}
+
 impl Verifications {
-    pub(super) fn new() -> Self {
-        Self { blocks: BTreeMap::new(), waiting: BTreeSet::new(), results: unbounded() }
+    /// Forgets old verifications, and adapts their limit to the number of volumes.
+    pub(super) fn expire(&mut self, volumes: usize) {
+        self.limit = MIN_RUNNING.max(volumes / VOLUMES_PER_BLOCK);
+        self.blocks.retain(|_, verification| verification.started.elapsed() < LIFETIME);
+        self.running.retain(|block| self.blocks.contains_key(block));
     }
 
     /// Takes in results, and returns the blocks to plan again: those that are verified, and those whose turn it is.
     pub(super) fn advance(&mut self) -> Vec<BlockId> {
-        self.blocks.retain(|_, verification| verification.started.elapsed() < LIFETIME);
         let mut ready = Vec::new();
         for Verified { block, storage, error } in self.results.1.try_iter() {
             let Some(verification) = self.blocks.get_mut(&block) else { continue };
             if error.is_some() {
                 self.blocks.remove(&block);
+                self.running.remove(&block);
             } else if verification.pending.remove(&storage) {
                 verification.good.insert(storage);
-                ready.extend(verification.pending.is_empty().then_some(block));
+                if verification.pending.is_empty() {
+                    self.running.remove(&block);
+                    ready.push(block);
+                }
             }
         }
-        let room = MAX_RUNNING.saturating_sub(self.running());
+        let room = self.limit.saturating_sub(self.running.len());
         ready.extend(std::iter::from_fn(|| self.waiting.pop_first()).take(room));
         ready
-    }
-
-    fn running(&self) -> usize {
-        self.blocks.values().filter(|verification| !verification.pending.is_empty()).count()
     }
 
     /// Returns whether all of these replicas were just found good, which covers one removal. Otherwise has them read.
@@ -71,7 +89,8 @@ impl Verifications {
             }
             Some(_) | None => {}
         }
-        if self.running() < MAX_RUNNING {
+        if self.running.len() < self.limit {
+            self.running.insert(block);
             staying.iter().for_each(|location| orders.verify(*location, block, row, self.results.0.clone()));
             let pending = staying.iter().map(|location| location.storage).collect();
             self.blocks.insert(block, BlockVerification { started: Instant::now(), pending, good: BTreeSet::new() });

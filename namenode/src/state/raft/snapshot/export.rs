@@ -1,10 +1,12 @@
 //! The source of snapshots: one checkpoint at a time, made when Raft asks, kept while somebody pulls it.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use consensus::{Manifest, ManifestFile, Snapshots};
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
@@ -160,7 +162,12 @@ pub(crate) struct Exporter {
     home: PathBuf,
     store: Arc<Store>,
     exports: Arc<Exports>,
+    checksums: Mutex<TableChecksums>,
 }
+
+/// The lengths and checksums of the table files in the last checkpoint. These files never change, but an installed state reuses their
+/// names, so the key is the name, the inode and the modification time.
+type TableChecksums = BTreeMap<(String, u64, SystemTime), (u64, u32)>;
 
 impl Exporter {
     /// Removes what an earlier process left in `home`.
@@ -171,7 +178,7 @@ impl Exporter {
                 fs::remove_dir_all(entry.path())?;
             }
         }
-        Ok(Self { home: home.to_owned(), store, exports: exports.clone() })
+        Ok(Self { home: home.to_owned(), store, exports: exports.clone(), checksums: Mutex::default() })
     }
 
     /// Until nobody can order any more.
@@ -207,7 +214,7 @@ impl Exporter {
         }
         self.store.checkpoint(&temporary)?;
         let applied = store::peek(&temporary)?;
-        let files = list(&temporary).map_err(io)?;
+        let files = list(&temporary, &mut self.checksums.lock()).map_err(io)?;
         let dir = self.home.join(format!("{PREFIX}{}", applied.index));
         if dir.exists() {
             // Of the same index, and still being pulled; it is as good, but belongs to its own export.
@@ -219,8 +226,9 @@ impl Exporter {
     }
 }
 
-/// What a checkpoint consists of, with checksums.
-fn list(dir: &Path) -> io::Result<Vec<ManifestFile>> {
+/// What a checkpoint consists of, with checksums. Only new files are read.
+fn list(dir: &Path, checksums: &mut TableChecksums) -> io::Result<Vec<ManifestFile>> {
+    let mut previous = std::mem::take(checksums);
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -229,7 +237,10 @@ fn list(dir: &Path) -> io::Result<Vec<ManifestFile>> {
         if name == "LOCK" || name.starts_with("LOG") || !entry.file_type()?.is_file() {
             continue;
         }
-        let (length, crc) = checksum(&entry.path())?;
+        let metadata = entry.metadata()?;
+        let identity = (name.clone(), metadata.ino(), metadata.modified()?);
+        let (length, crc) = previous.remove(&identity).map_or_else(|| checksum(&entry.path()), Ok)?;
+        checksums.extend(name.ends_with(".sst").then_some((identity, (length, crc))));
         files.push(ManifestFile { name, length, crc });
     }
     files.sort_by(|one, other| one.name.cmp(&other.name));
@@ -249,5 +260,27 @@ pub(super) fn checksum(path: &Path) -> io::Result<(u64, u32)> {
         }
         hasher.update(&buffer[..read]);
         length += read as u64;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn table_file_is_read_again_only_if_it_was_replaced() -> io::Result<()> {
+        let directory = tempfile::tempdir()?;
+        let mut checksums = TableChecksums::new();
+        let mut list_after_writing = |content: &str, modified: u64| {
+            for path in ["1.sst", "CURRENT"].map(|name| directory.path().join(name)) {
+                fs::write(&path, content)?;
+                File::open(&path)?.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(modified))?;
+            }
+            list(directory.path(), &mut checksums).map(|files| [files[0].length, files[1].length])
+        };
+        assert_eq!(list_after_writing("a", 1)?, [1, 1]);
+        assert_eq!(list_after_writing("ab", 1)?, [1, 2]);
+        assert_eq!(list_after_writing("abc", 2)?, [3, 3]);
+        Ok(())
     }
 }

@@ -117,6 +117,7 @@ impl World {
         for host in &self.awaited {
             delayed.members.get_mut(&storage(*host)).expect("a known host").liveness = Liveness::Suspect;
         }
+        let [facts, delayed] = [facts, delayed].map(|facts| facts.frozen().into());
         StripeFacts { facts, delayed, limits: self.limits, distrusted: BTreeSet::new(), describes: true }
     }
 

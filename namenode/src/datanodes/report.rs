@@ -1,0 +1,116 @@
+//! The report on the datanodes for operators.
+
+use std::ops::Bound;
+
+use namespace::repair::Liveness;
+use namespace::repair::drain::Tally;
+use namespace::row::{NodeRow, Service};
+use prost::Message as _;
+use proto::v1;
+use types::NodeId;
+
+use super::{DUPLICATE, Datanodes, StorageReport};
+
+impl Datanodes {
+    /// Returns the numbers of datanodes that are alive, suspect and dead. A decommissioned one counts only while it runs.
+    pub(crate) fn count_by_liveness(&self) -> [u32; 3] {
+        let known = self.known();
+        let mut counts = [0; 3];
+        for row in known.rows.values() {
+            match self.liveness(known.heard.get(&row.id), self.dead_after) {
+                Liveness::Alive | Liveness::Held => counts[0] += 1,
+                _ if row.service() == Service::Decommissioned => {}
+                Liveness::Suspect => counts[1] += 1,
+                Liveness::Dead => counts[2] += 1,
+            }
+        }
+        counts
+    }
+
+    /// Reports on all datanodes. `tally` returns the leader's counts. The drains of volumes have no progress yet.
+    pub(crate) fn report(&self, tally: impl Fn(NodeId) -> Option<Tally>) -> Vec<v1::DatanodeReport> {
+        self.report_page(NodeId::new(0), usize::MAX, tally).0
+    }
+
+    /// Reports on the datanodes after an id, until the reports take `bytes` on the wire. Returns whether others follow.
+    pub(crate) fn report_page(
+        &self,
+        after: NodeId,
+        mut bytes: usize,
+        tally: impl Fn(NodeId) -> Option<Tally>,
+    ) -> (Vec<v1::DatanodeReport>, bool) {
+        let known = self.known();
+        let volume = |volume: &v1::VolumeDetails| {
+            let is_draining = proto::storage_id(&volume.storage, "VolumeDetails.storage")
+                .is_ok_and(|storage| known.draining_volumes.contains(&storage));
+            v1::VolumeDetails { drain: is_draining.then(v1::VolumeDrain::default), ..volume.clone() }
+        };
+        let report = |row: &NodeRow| {
+            let heard = known.heard.get(&row.id);
+            let silence = self.silence(heard);
+            let held = heard.and_then(|heard| self.held(heard));
+            let (service, until) = match row.service() {
+                Service::InService => (v1::Service::InService, 0),
+                Service::Decommissioning => (v1::Service::Decommissioning, 0),
+                Service::Decommissioned => (v1::Service::Decommissioned, 0),
+                Service::Maintenance { until } => (v1::Service::Maintenance, until.nanos()),
+            };
+            v1::DatanodeReport {
+                node: row.id.get(),
+                host: row.host.clone(),
+                rack: row.rack.clone(),
+                transfer: row.transfer.clone(),
+                liveness: match self.liveness(heard, self.dead_after) {
+                    Liveness::Alive | Liveness::Held => v1::Liveness::Alive,
+                    Liveness::Suspect => v1::Liveness::Suspect,
+                    Liveness::Dead => v1::Liveness::Dead,
+                } as i32,
+                last_heartbeat_ms: u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
+                storages: heard.map_or_else(Vec::new, |heard| heard.storages.iter().map(storage_state).collect()),
+                writers: heard.map_or(0, |heard| heard.writers),
+                service: service.into(),
+                maintenance_until: until,
+                tally: tally(row.id).map(wire_tally),
+                held_ms: held.map_or(0, |held| u64::try_from(held.left.as_millis()).unwrap_or(u64::MAX)),
+                returns: held.map_or(0, |held| u32::try_from(held.returns).unwrap_or(u32::MAX)),
+                volumes: heard.map_or_else(Vec::new, |heard| heard.volumes.iter().map(volume).collect()),
+                duplicates: known.duplicates.get(&row.id).map_or_else(Vec::new, |duplicates| {
+                    let lately = duplicates
+                        .iter()
+                        .filter(|(address, asked)| self.clock.since(**asked) < DUPLICATE && **address != row.transfer);
+                    lately.map(|(address, _)| address.clone()).collect()
+                }),
+                stopped: heard.is_some_and(|heard| heard.stopped),
+                refusal: String::new(),
+            }
+        };
+        let mut page = Vec::new();
+        for (_, row) in known.rows.range((Bound::Excluded(after), Bound::Unbounded)) {
+            if bytes == 0 {
+                return (page, true);
+            }
+            let report = report(row);
+            bytes = bytes.saturating_sub(report.encoded_len());
+            page.push(report);
+        }
+        (page, false)
+    }
+}
+
+fn wire_tally(tally: Tally) -> v1::Tally {
+    let Tally { replicas, last, written, waiting, no_target, no_source } = tally;
+    v1::Tally { replicas, last, written, waiting, no_target, no_source }
+}
+
+fn storage_state(report: &StorageReport) -> v1::StorageState {
+    v1::StorageState {
+        storage: report.storage.as_bytes().to_vec(),
+        capacity: report.capacity,
+        used: report.used,
+        free: report.free,
+        replicas: report.replicas,
+        failed: report.failed,
+        oldest_unverified_ms: report.oldest_unverified_ms,
+        scrub: report.scrub.map(Into::into),
+    }
+}

@@ -1,0 +1,39 @@
+//! Adds the existing blocks to the replica index, after an upgrade or a restore has raised the cluster level.
+
+use std::time::Instant;
+
+use namespace::command::{IndexReplicas, Reply};
+use namespace::replica_index;
+use namespace::view::ViewError;
+use tracing::info;
+
+use super::{Next, Task};
+use crate::leader::context::Context;
+use crate::leader::events::Events;
+
+/// The blocks of one command.
+const STEP: u32 = 2000;
+
+#[derive(Default)]
+pub(super) struct Indexing {
+    is_complete: bool,
+    paused_until: Option<Instant>,
+}
+
+impl Task for Indexing {
+    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
+        let started = Instant::now();
+        if self.is_complete || ctx.level < replica_index::SINCE || Some(started) < self.paused_until {
+            return Ok(Next::Wait);
+        }
+        self.is_complete = replica_index::is_complete(&*ctx.store)?;
+        if !self.is_complete
+            && ctx.propose(vec![IndexReplicas { limit: STEP }.into()]) == [Ok(Reply::Step { more: false })]
+        {
+            info!("the replica index is complete");
+        }
+        // Clients keep at least half of the time of the apply thread.
+        self.paused_until = Some(Instant::now() + started.elapsed());
+        Ok(Next::Wait)
+    }
+}

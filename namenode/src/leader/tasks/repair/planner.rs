@@ -1,0 +1,206 @@
+//! Turns the plans for blocks and stripes into orders and commands, the most urgent first.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
+
+use namespace::command::{Command, RemoveReplica};
+use namespace::margin::Margin;
+use namespace::repair::{self, Liveness, RepairStep, Urgency};
+use namespace::row::BlockRow;
+use namespace::stripe::Stripe;
+use namespace::stripes::{StripeFacts, StripeWork};
+use namespace::view::{View, ViewError};
+use namespace::{availability, media, query};
+use tracing::info;
+use types::{BlockId, StripeId};
+
+use super::backlog::RepairBacklog;
+use super::copies::{CopyOrder, MediumMoves, order_copy};
+use super::last_resort::{LastResort, verify_damaged};
+use super::stripes::{StripeRepair, order_descriptions};
+use super::verification::Verifications;
+use crate::leader::context::Context;
+use crate::leader::events::Events;
+
+/// Spreads the targets of copies; any number does.
+const SEED: u64 = 0x5ca4_0b1c;
+/// The time for which one round serves the backlog.
+const BACKLOG_TIME: Duration = Duration::from_millis(30);
+/// A failed copy is planned again after this time, unless a scan finds its block earlier.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+const MAX_RETRIES: usize = 100_000;
+
+/// The inputs and the commands of one step.
+pub(super) struct Round<'a> {
+    pub(super) ctx: &'a Context,
+    pub(super) facts: StripeFacts,
+    /// Blocks are only counted.
+    pub(super) is_held: bool,
+    /// Only last replicas of lost datanodes are copied.
+    pub(super) is_braked: bool,
+    pub(super) commands: Vec<Command>,
+    /// The blocks, and the first parity blocks of the stripes, that were planned. Another plan would not see the commands of the first.
+    pub(super) planned: BTreeSet<BlockId>,
+}
+
+impl Round<'_> {
+    fn brake_holds(&self, row: &BlockRow, urgency: Urgency) -> bool {
+        self.is_braked && urgency.live > 1 && repair::health(row, &self.facts.facts).unreachable > 0
+    }
+}
+
+#[derive(Default)]
+pub(super) struct RepairPlanner {
+    pub(super) backlog: RepairBacklog,
+    pub(super) last_resort: LastResort,
+    retries: VecDeque<(Instant, BlockId)>,
+    verifications: Verifications,
+    stripes: StripeRepair,
+    moves: MediumMoves,
+}
+
+impl RepairPlanner {
+    /// Abandons the orders that are overdue or whose volume is lost, and returns the blocks to plan again.
+    pub(super) fn expire(&mut self, ctx: &Context) -> Vec<BlockId> {
+        let facts = ctx.datanodes.repair_facts();
+        ctx.status.orders.set_volumes(facts.members.len());
+        self.verifications.expire(facts.members.len());
+        self.stripes.expire(ctx, &facts);
+        let is_alive = |storage| facts.members.get(&storage).is_some_and(|member| member.liveness != Liveness::Dead);
+        ctx.status.orders.abandon(ctx.settings.repair.copy_timeout, is_alive)
+    }
+
+    /// Plans the data that has changed or whose turn it is.
+    pub(super) fn plan_events(&mut self, round: &mut Round<'_>, events: &mut Events) -> Result<(), ViewError> {
+        let now = Instant::now();
+        let failed = events.failed_copies.drain(..).take(MAX_RETRIES - self.retries.len());
+        self.retries.extend(failed.map(|block| (now + RETRY_DELAY, block)));
+        let mut blocks: BTreeSet<BlockId> = &events.short | &events.changed;
+        let due = self.retries.partition_point(|(due, _)| *due <= now);
+        blocks.extend(self.retries.drain(..due).map(|(_, block)| block));
+        blocks.extend(self.verifications.advance());
+        blocks.extend(self.moves.advance(round.ctx));
+        let stripes = self.stripes.advance(round.ctx, std::mem::take(&mut events.stripes));
+        // The state is read only now, because rebuilt parity has just been recorded.
+        let ctx = round.ctx;
+        self.plan_all(round, &ctx.store.state().snapshot(), blocks, stripes)
+    }
+
+    /// Orders waiting repairs while there is room. Returns whether it has stopped only for lack of time.
+    pub(super) fn serve_backlog(&mut self, round: &mut Round<'_>, state: &impl View) -> Result<bool, ViewError> {
+        let deadline = Instant::now() + BACKLOG_TIME;
+        while let Some(block) = self.backlog.pop_if(|urgency| !round.is_held && round.ctx.may_copy(urgency)) {
+            // If it has only just joined the backlog, its plan had no effect.
+            round.planned.remove(&block);
+            self.plan_all(round, state, [block], BTreeSet::new())?;
+            if Instant::now() >= deadline {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn plan_all(
+        &mut self,
+        round: &mut Round<'_>,
+        state: &impl View,
+        blocks: impl IntoIterator<Item = BlockId>,
+        mut stripes: BTreeSet<StripeId>,
+    ) -> Result<(), ViewError> {
+        for block in blocks {
+            match query::block(state, block)? {
+                Some(BlockRow { stripe: Some(stripe), .. }) => drop(stripes.insert(stripe)),
+                Some(row) => self.plan_block(round, block, &row),
+                None => {}
+            }
+        }
+        for id in stripes {
+            match Stripe::load(state, id)? {
+                Some(stripe) => drop(self.plan_stripe(round, &stripe)),
+                None => self.stripes.forget(round.ctx, id),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a repair may be ordered now. Otherwise it joins the backlog.
+    fn admit(&mut self, ctx: &Context, block: BlockId, urgency: Urgency) -> bool {
+        let is_admitted = ctx.may_copy(urgency) && !self.backlog.has_more_urgent(urgency);
+        if !is_admitted {
+            self.backlog.push(urgency, block);
+        }
+        is_admitted
+    }
+
+    /// Orders the copy or the move that a replicated block needs, or adds a removal to the round.
+    pub(super) fn plan_block(&mut self, round: &mut Round<'_>, block: BlockId, row: &BlockRow) {
+        let ctx = round.ctx;
+        let facts = &round.facts.facts;
+        if round.is_held || !round.planned.insert(block) {
+            return;
+        }
+        if ctx.status.orders.is_copying(block) {
+            if repair::health(row, facts).short() {
+                ctx.status.orders.expedite(block, Urgency::of(availability::margin(row, facts)));
+            }
+            return;
+        }
+        let mut planned = repair::plan(block, row, facts, SEED);
+        if !row.bad.is_empty() && repair::health(row, facts).missing() && self.last_resort.begin(block) {
+            verify_damaged(ctx, block, row, facts);
+            planned = repair::salvage(block, row, facts, SEED).map(|step| (Urgency::of(Margin::LOST), step));
+        }
+        let Some((urgency, work)) = planned else {
+            if let Some(step) = media::plan(block, row, facts, SEED) {
+                self.moves.order(ctx, &step, row, facts);
+            }
+            return;
+        };
+        match work {
+            RepairStep::Copy { .. } if round.brake_holds(row, urgency) || !self.admit(ctx, block, urgency) => {}
+            RepairStep::Copy { sources, target } => {
+                order_copy(
+                    ctx,
+                    &CopyOrder { block, row, sources: &sources, target, urgency, rate: 0, reads: 1 },
+                    facts,
+                );
+            }
+            RepairStep::RemoveExcess { .. } | RepairStep::DropBad { .. } if !ctx.may_delete() => {}
+            RepairStep::RemoveExcess { replica }
+                if repair::to_verify(row, facts, replica)
+                    .is_some_and(|staying| !self.verifications.confirm(&ctx.status.orders, block, row, &staying)) => {}
+            RepairStep::RemoveExcess { replica } | RepairStep::DropBad { replica } => {
+                info!(%block, storage = %replica.storage, "replica is no longer needed");
+                round
+                    .commands
+                    .push(RemoveReplica { block, generation: row.generation, storage: replica.storage }.into());
+            }
+        }
+    }
+
+    pub(super) fn plan_stripe(&mut self, round: &mut Round<'_>, stripe: &Stripe) -> StripeWork {
+        let work = namespace::stripes::plan(stripe, &round.facts);
+        let ctx = round.ctx;
+        let facts = &round.facts.facts;
+        // The rows of a stripe that was just adopted do not list its replicas yet.
+        if round.is_held || ctx.status.restore.is_reconciling() || !round.planned.insert(stripe.id.parity_block(0)) {
+            return work;
+        }
+        if round.facts.describes && stripe.live_members().next().is_some() {
+            order_descriptions(ctx, stripe, facts);
+        }
+        if stripe.blocks().any(|(_, row)| round.brake_holds(row, work.urgency))
+            || (work.has_steps() && !self.admit(ctx, stripe.id.parity_block(0), work.urgency))
+        {
+            return work;
+        }
+        let has_damage = stripe.blocks().any(|(_, row)| !row.bad.is_empty());
+        let salvages = has_damage && work.urgency.live <= 1 && self.last_resort.begin(stripe.id.parity_block(0));
+        if salvages {
+            stripe.blocks().for_each(|(block, row)| verify_damaged(ctx, *block, row, facts));
+        }
+        let commands = self.stripes.carry_out(ctx, &mut self.verifications, (stripe, &work), salvages, facts);
+        round.commands.extend(commands);
+        work
+    }
+}
