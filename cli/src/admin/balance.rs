@@ -1,5 +1,6 @@
 //! `ashlar admin balance`
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::health::{Facts, leader_first};
@@ -11,6 +12,10 @@ use super::follow::{FollowOptions, follow, new_token};
 use super::{admin, nodes};
 use crate::base::exit::Failure;
 use crate::base::output::{Align, Output, Sizes, Table, count};
+
+/// Of more volumes, the plan shows only a few of the emptiest and of the fullest.
+const MAX_LISTED: usize = 48;
+const EXAMPLES: usize = 5;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -115,6 +120,13 @@ async fn show(outline: &BalanceOutline, admin: &Admin, out: &mut Output) -> Resu
     let mut table = Table::new(&[Right, Left, Right, Right, Right, Left]);
     table.row(["NODE", "VOLUME", "CAPACITY", "NOW", "THEN", ""]);
     let mut volumes: Vec<_> = outline.volumes.iter().collect();
+    let is_abridged = volumes.len() > MAX_LISTED;
+    if is_abridged {
+        volumes.sort_by_cached_key(|volume| {
+            u128::from(volume.used.get()) * 1_000_000 / u128::from(volume.capacity.get().max(1))
+        });
+        volumes.drain(EXAMPLES..volumes.len() - EXAMPLES);
+    }
     volumes.sort_by_key(|volume| volume.node);
     for volume in volumes {
         let capacity = volume.capacity.get();
@@ -131,9 +143,17 @@ async fn show(outline: &BalanceOutline, admin: &Admin, out: &mut Output) -> Resu
         ]);
     }
     table.print(out)?;
-    for datanode in
-        datanodes.iter().filter(|datanode| outline.volumes.iter().all(|volume| volume.node != datanode.node))
-    {
+    let included: BTreeSet<_> = outline.volumes.iter().map(|volume| volume.node).collect();
+    let mut skipped: Vec<_> = datanodes.iter().filter(|datanode| !included.contains(&datanode.node)).collect();
+    if is_abridged {
+        let all = outline.volumes.len();
+        let outside = outline.volumes.iter().filter(|volume| volume.outside).count();
+        out.line(format!("these are the emptiest and fullest of {all} volumes; {outside} stay outside the threshold; --dry-run --json lists all"))?;
+        if skipped.len() > EXAMPLES {
+            out.line(format!("{} datanodes are skipped; see ashlar admin report", std::mem::take(&mut skipped).len()))?;
+        }
+    }
+    for datanode in skipped {
         let reason = match datanode.service {
             Service::InService if datanode.held.is_some() => "it has restarted several times",
             Service::InService if datanode.liveness != Liveness::Alive => "it is silent",

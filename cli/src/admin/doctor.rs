@@ -42,7 +42,7 @@ pub(crate) async fn run(config: Config, args: DoctorArgs) -> Result<(), Failure>
     if args.json {
         out.json(&found)?;
     } else {
-        show(&found, &mut out)?;
+        show(&HealthFinding::abridge(&found), &mut out)?;
     }
     out.flush()?;
     if found.is_empty() { Ok(()) } else { Err(Failure::Unhealthy) }

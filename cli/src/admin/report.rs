@@ -1,8 +1,12 @@
 //! `ashlar admin report`
 
+use std::collections::BTreeMap;
+
 use client::health::{Assessment, Occupancy};
-use client::{Admin, Config, DatanodeReport, Liveness, Service, VolumeDetails};
+use client::{Admin, Config, DatanodeReport, Liveness, Service};
 use serde::Serialize;
+use types::StorageId;
+use types::storage_class::Medium;
 
 use super::{nodes, reclaim};
 use crate::base::exit::Failure;
@@ -21,7 +25,7 @@ pub(crate) struct ReportArgs {
 pub(crate) async fn run(config: Config, args: ReportArgs) -> Result<(), Failure> {
     let cluster = Assessment::ask(&config).await;
     let occupancy = cluster.detailed_overview().occupancy;
-    let volumes = cluster.volumes;
+    let media = cluster.volumes.iter().filter_map(|volume| Some((volume.storage?, volume.medium))).collect();
     let report = match cluster.facts.datanodes {
         Ok(report) => report,
         // Asked again for the complete error.
@@ -30,7 +34,7 @@ pub(crate) async fn run(config: Config, args: ReportArgs) -> Result<(), Failure>
     let mut out = Output::stdout();
     if args.json {
         out.json(&Report {
-            datanodes: report.iter().map(|datanode| Datanode::of(datanode, &volumes)).collect(),
+            datanodes: report.iter().map(|datanode| Datanode::of(datanode, &media)).collect(),
             occupancy,
         })?;
     } else if report.is_empty() {
@@ -93,14 +97,13 @@ struct Volume {
 }
 
 impl Datanode {
-    fn of(report: &DatanodeReport, details: &[VolumeDetails]) -> Self {
-        let medium = |storage| details.iter().find(|found| found.storage == Some(storage)).map(|found| found.medium);
+    fn of(report: &DatanodeReport, media: &BTreeMap<StorageId, Medium>) -> Self {
         let volumes: Vec<_> = report
             .storages
             .iter()
             .map(|storage| Volume {
                 storage: storage.storage.to_string(),
-                medium: medium(storage.storage).unwrap_or_default().name(),
+                medium: media.get(&storage.storage).copied().unwrap_or_default().name(),
                 capacity: storage.capacity.get(),
                 used: storage.used.get(),
                 free: storage.free.get(),
@@ -143,7 +146,7 @@ fn table(report: &[DatanodeReport], sizes: Sizes) -> Table {
         "VOLUMES",
     ]);
     for report in report {
-        let datanode = Datanode::of(report, &[]);
+        let datanode = Datanode::of(report, &BTreeMap::new());
         let failed = datanode.volumes.iter().filter(|volume| volume.failed).count();
         let volumes = match failed {
             0 => datanode.volumes.len().to_string(),

@@ -46,7 +46,9 @@ fn lines(
 ) -> Vec<String> {
     let mut lines = vec![overview.health.word().to_owned()];
     lines.extend(overview.reasons.iter().map(|reason| format!("  - {reason}")));
-    let notices = findings.iter().filter(|finding| finding.severity == Severity::Notice);
+    let notices = client::health::HealthFinding::abridge(findings)
+        .into_iter()
+        .filter(|finding| finding.severity == Severity::Notice);
     lines.extend(notices.map(|notice| format!("  - notice: {}", notice.what)));
     let mut row = |name: &str, value: String| lines.push(format!("{name:<12}{value}"));
     let none = || "not known".to_owned();
