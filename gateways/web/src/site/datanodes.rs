@@ -1,11 +1,13 @@
 //! `/datanodes`: each with its volumes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use askama::Template;
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::response::Response;
 use client::{DatanodeReport, Liveness, Service, StorageReport, VolumeDetails};
+use serde::Deserialize;
 use types::storage_class::Medium;
 use types::{count, thousands};
 
@@ -14,12 +16,23 @@ use super::failure::Failure;
 use super::page::{Frame, age, moment, ok, percent, size};
 use super::session::Session;
 
+/// The datanodes on one page.
+const PAGE: usize = 24;
+
 #[derive(Template)]
 #[template(path = "datanodes.html")]
 struct Page {
     frame: Frame,
     datanodes: Vec<Datanode>,
     complaint: Option<String>,
+    pages: Option<Pagination>,
+}
+
+struct Pagination {
+    range: String,
+    troubled_racks: Vec<String>,
+    previous: Option<usize>,
+    next: Option<usize>,
 }
 
 struct Datanode {
@@ -134,12 +147,55 @@ impl Volume {
     }
 }
 
-pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Response {
+#[derive(Deserialize)]
+pub(super) struct PageQuery {
+    /// The number of datanodes on earlier pages.
+    #[serde(default)]
+    skip: usize,
+}
+
+fn needs_attention(report: &DatanodeReport) -> bool {
+    report.service != Service::Decommissioned
+        && (report.liveness != Liveness::Alive
+            || report.service != Service::InService
+            || report.storages.iter().any(|volume| volume.failed))
+}
+
+/// Returns a line for each rack with datanodes that need attention.
+fn troubled_racks(reports: &[&DatanodeReport]) -> Vec<String> {
+    let mut racks: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+    for report in reports {
+        let (troubled, all) = racks.entry(&report.rack).or_default();
+        *troubled += usize::from(needs_attention(report));
+        *all += 1;
+    }
+    let troubled = racks.into_iter().filter(|(_, (troubled, _))| *troubled > 0);
+    troubled.map(|(rack, (troubled, all))| format!("{troubled} of {all} in rack {rack}")).collect()
+}
+
+pub(super) async fn page(
+    State(site): State<Arc<Site>>,
+    session: Session,
+    Query(PageQuery { skip }): Query<PageQuery>,
+) -> Response {
     let Some(cluster) = site.cluster.assess().await else { return Failure::stopping().page(&session) };
-    let facts = &cluster.facts;
-    let (datanodes, complaint) = match &facts.datanodes {
-        Ok(reports) => (reports.iter().map(|report| Datanode::new(report, &cluster.volumes)).collect(), None),
-        Err(reason) => (Vec::new(), Some(reason.clone())),
-    };
-    ok(&Page { frame: Frame::new("Datanodes", "datanodes", &session), datanodes, complaint })
+    let mut reports: Vec<_> = cluster.facts.datanodes.iter().flatten().collect();
+    let total = reports.len();
+    let skip = if total > PAGE { skip.min(total - 1) } else { 0 };
+    let end = total.min(skip + PAGE);
+    let pages = (total > PAGE).then(|| {
+        reports.sort_by_key(|report| !needs_attention(report));
+        Pagination {
+            range: format!("{} to {end} of {total}", skip + 1),
+            troubled_racks: troubled_racks(&reports),
+            previous: (skip > 0).then(|| skip.saturating_sub(PAGE)),
+            next: (end < total).then_some(end),
+        }
+    });
+    ok(&Page {
+        frame: Frame::new("Datanodes", "datanodes", &session),
+        datanodes: reports[skip..end].iter().map(|report| Datanode::new(report, &cluster.volumes)).collect(),
+        complaint: cluster.facts.datanodes.as_ref().err().cloned(),
+        pages,
+    })
 }
