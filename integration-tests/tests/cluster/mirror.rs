@@ -141,7 +141,9 @@ async fn a_round_joins_only_ranges_that_lie_close_together() -> Result<()> {
     let near = (0..40).map(|index| index * 10);
     let far = (1..=40).map(|index| index * 20_000);
     for offset in near.chain(far) {
-        client.write_at("/data/file", offset, vec![7].into(), client::ContentOptions::default()).await?;
+        client
+            .write_at(&client::Path::parse(b"/data/file")?, offset, vec![7].into(), client::ContentOptions::default())
+            .await?;
     }
     let round = sites.run(ROUND)?;
     // One range of 391 bytes, and 40 of one byte.
