@@ -1,0 +1,70 @@
+//! Real namenodes with simulated datanodes. These tests compare counts; times belong to the benchmark.
+
+use anyhow::{Result, ensure};
+use fleet::{Fleet, FleetOptions, Scenario};
+use integration_tests::binary;
+
+/// The lines of a terminal.
+const SCREEN: f64 = 30.0;
+
+/// Returns options under which only events start a repair, and a busy machine makes no datanode suspect.
+fn options(datanodes: usize) -> FleetOptions {
+    let set = vec!["scan_interval=1h".to_owned(), "coding_interval=2s".to_owned()];
+    FleetOptions {
+        datanodes,
+        volumes: 4,
+        blocks: 12_000,
+        dead_after: 20,
+        speedup: 100,
+        set,
+        ..FleetOptions::new(binary())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn work_for_a_block_is_the_same_with_100_and_1000_datanodes() -> Result<()> {
+    for datanodes in [100, 1000] {
+        let mut fleet = Fleet::start(FleetOptions { heartbeat: 4, dead_after: 25, ..options(datanodes) }).await?;
+        let fill = fleet.fill().await?;
+        ensure!(fill["placements that ranked all volumes"] == 0.0, "{fill:?}");
+        let loss = fleet.run(Scenario::Rack).await?;
+        ensure!(loss["lost replicas"] > 0.0 && loss["copies"] == loss["lost replicas"], "{loss:?}");
+        ensure!(loss["blocks read by audits"] == 0.0, "{loss:?}");
+        ensure!(loss["status: lines"].max(loss["doctor: lines"]) <= SCREEN, "{loss:?}");
+        // With 1,000 datanodes the report has two pages.
+        ensure!(fleet.command("admin report").await?.matches(".fleet.invalid").count() == datanodes);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repair_beyond_the_limit_of_orders_begins_with_last_replicas() -> Result<()> {
+    let mut fleet = Fleet::start(FleetOptions { rack: 8, blocks: 18_000, ..options(24) }).await?;
+    fleet.fill().await?;
+    let loss = fleet.run(Scenario::Rack).await?;
+    ensure!(loss["lost replicas"] > 15_000.0 && loss["% of other copies ahead of a last replica"] < 5.0, "{loss:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mass_failure_waits_for_the_remedy_of_doctor() -> Result<()> {
+    let mut fleet = Fleet::start(FleetOptions { rack: 4, blocks: 2000, ..options(40) }).await?;
+    fleet.fill().await?;
+    let failure = fleet.run(Scenario::MassFailure).await?;
+    ensure!(
+        failure["blocks that wait for approval"] > 0.0 && failure["blocks repaired without approval"] == 0.0,
+        "{failure:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_and_stripes_keep_their_racks_while_leaders_change() -> Result<()> {
+    let options = FleetOptions { rack: 5, coded_blocks: 600, sessions: 50, leader_changes: true, ..options(50) };
+    let mut fleet = Fleet::start(options).await?;
+    fleet.fill().await?;
+    for scenario in [Scenario::Disk, Scenario::Expansion, Scenario::Removal, Scenario::Drain] {
+        fleet.run(scenario).await?;
+    }
+    fleet.command("admin fsck").await.map(drop)
+}

@@ -1,0 +1,128 @@
+//! A simulated client, which commits blocks without sending data.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use nonpoison::Mutex;
+use proto::v1;
+use proto::v1::metadata_client::MetadataClient;
+use proto::v1::op::Kind;
+use proto::v1::reply::Result as Answer;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
+use tonic::transport::Channel;
+use types::{BlockId, ClusterLevel};
+
+use crate::orders::block_id;
+use crate::table::{BLOCK_LENGTH, REPLICAS, ReplicaTable, volume_of};
+
+const OPERATION_INTERVAL: Duration = Duration::from_secs(10);
+/// One in this many operations is a write.
+const WRITE_PERIOD: usize = 20;
+
+pub(crate) struct SimulatedSession {
+    operations: mpsc::Sender<v1::OpBatch>,
+    replies: Streaming<v1::ReplyBatch>,
+    sequence: u64,
+}
+
+fn place(path: &str) -> Option<v1::Where> {
+    Some(v1::Where { base: 0, path: path.into() })
+}
+
+fn destination(path: &str) -> Option<v1::Destination> {
+    Some(v1::Destination { place: place(path), overwrite: true, parents: true })
+}
+
+const OWNERSHIP: Option<v1::Ownership> = Some(v1::Ownership { uid: 0, gid: 0, mode: 0o644, umask: 0 });
+
+impl SimulatedSession {
+    /// Opens a session of the superuser. Fails if the namenode does not lead.
+    pub(crate) async fn open(channel: Channel) -> Result<Self> {
+        let principal = Some(v1::Principal::default());
+        let hello = v1::Hello {
+            protocol: proto::PROTOCOL,
+            principal,
+            level: ClusterLevel::HIGHEST.get(),
+            ..Default::default()
+        };
+        let (operations, batches) = mpsc::channel(1);
+        operations.send(v1::OpBatch { hello: Some(hello), ops: Vec::new() }).await?;
+        let replies = MetadataClient::new(channel).stream(ReceiverStream::new(batches)).await?.into_inner();
+        let mut session = Self { operations, replies, sequence: 0 };
+        session.call(0, Kind::OpenSession(v1::OpenSession { client: "fleet".to_owned() })).await?;
+        Ok(session)
+    }
+
+    async fn call(&mut self, sequence: u64, kind: Kind) -> Result<Answer> {
+        let operation = v1::Op { tag: 1, sequence, kind: Some(kind), ..Default::default() };
+        self.operations.send(v1::OpBatch { hello: None, ops: vec![operation] }).await?;
+        loop {
+            let mut batch = self.replies.message().await?.context("the stream has ended")?;
+            ensure!(batch.not_leader.is_none(), "the namenode does not lead");
+            match batch.replies.pop().and_then(|reply| reply.result) {
+                Some(Answer::Error(error)) => bail!("{}", error.message),
+                Some(answer) => return Ok(answer),
+                None => {}
+            }
+        }
+    }
+
+    async fn update(&mut self, kind: Kind) -> Result<Answer> {
+        self.sequence += 1;
+        self.call(self.sequence, kind).await
+    }
+
+    /// Creates a file, and returns its blocks.
+    pub(crate) async fn put(&mut self, path: &str, count: usize, table: &Mutex<ReplicaTable>) -> Result<Vec<BlockId>> {
+        let allocate = v1::AllocateBlocks { count: count as u32, ..Default::default() };
+        let Answer::Blocks(allocated) = self.update(Kind::AllocateBlocks(allocate)).await? else { bail!("no blocks") };
+        let mut ids = Vec::new();
+        let mut blocks = Vec::new();
+        for v1::NewBlock { block, generation, targets, .. } in allocated.blocks {
+            let id = block_id(block)?;
+            let mut table = table.lock();
+            targets.iter().for_each(|target| table.store(volume_of(&target.storage), id, BLOCK_LENGTH));
+            table.set_wanted(id, REPLICAS);
+            let replicas = targets.into_iter().map(|target| target.storage).collect();
+            blocks.push(v1::BlockDone { block, generation, length: BLOCK_LENGTH, replicas });
+            ids.push(id);
+        }
+        self.update(Kind::PutBlocks(v1::PutBlocks {
+            destination: destination(path),
+            ownership: OWNERSHIP,
+            blocks,
+            ..Default::default()
+        }))
+        .await?;
+        Ok(ids)
+    }
+
+    /// Reads and writes until the stream fails.
+    async fn work(mut self, index: usize) -> Result<()> {
+        let path = format!("/sessions/{index}");
+        for count in index.. {
+            let put = v1::PutInline { destination: destination(&path), ownership: OWNERSHIP, ..Default::default() };
+            match count % WRITE_PERIOD {
+                0 => self.update(Kind::PutInline(put)).await?,
+                _ => {
+                    self.call(0, Kind::Open(v1::Open { place: place("/data/1/1"), length: 1, ..Default::default() }))
+                        .await?
+                }
+            };
+            tokio::time::sleep(OPERATION_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
+
+/// Keeps one session busy. After a change of the leader it opens another, and leaves the old one to expire.
+pub(crate) async fn keep_busy(index: usize, namenodes: Vec<Channel>) {
+    for channel in namenodes.iter().cycle() {
+        tokio::time::sleep(OPERATION_INTERVAL.mul_f64((index as f64 * 0.618_034 + 0.1).fract())).await;
+        if let Ok(session) = SimulatedSession::open(channel.clone()).await {
+            let _lost_leader = session.work(index).await;
+        }
+    }
+}
