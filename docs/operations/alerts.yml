@@ -189,6 +189,13 @@ groups:
         annotations:
           summary: "A scheduled snapshot of {{ $labels.directory }} has been due for {{ $value }} s."
           runbook: Check the snapshot limit of the directory, and that the task `snapshots` is not paused.
+      - alert: AshlarMassFailure
+        expr: max(ashlar_namenode_mass_failure_datanodes) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} datanodes are silent at once, and repair copies only last replicas."
+          runbook: "Restore their power or network. If they will not return, run `ashlar admin job resume repair`."
       - alert: AshlarWritesKept
         expr: max(ashlar_namenode_clients_with_kept_writes) > 0
         for: 5m
