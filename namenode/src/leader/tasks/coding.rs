@@ -172,7 +172,8 @@ impl Coding {
         else {
             return Ok(false);
         };
-        self.planned.extend(pass.advance(&ctx.store.state().snapshot(), facts)?.into_iter().map(|plan| (plan, None)));
+        self.planned
+            .extend(pass.advance(&ctx.store.state().snapshot_for_scan(), facts)?.into_iter().map(|plan| (plan, None)));
         Ok(true)
     }
 

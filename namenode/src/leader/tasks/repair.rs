@@ -43,6 +43,7 @@ const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The repair of one term.
 pub(super) struct Repair {
+    started: Instant,
     planner: RepairPlanner,
     poll: Timer,
     monitor: ConditionMonitor,
@@ -134,6 +135,7 @@ impl Task for Repair {
 impl Repair {
     pub(super) fn new(now: Instant) -> Self {
         Self {
+            started: now,
             planner: RepairPlanner::default(),
             poll: Timer(now),
             monitor: ConditionMonitor::default(),
@@ -199,6 +201,12 @@ impl Repair {
             let cursor = BlockCursor::on_volumes(&*ctx.store, volumes)?;
             self.survey.begin(Scan::new(ScanKind::Survey, cursor, self.conditions.clone()));
         }
+        // After a start, datanodes are suspect until their first heartbeat. A long audit would keep that in its counts.
+        let awaits_heartbeats =
+            now - self.started < ctx.settings.datanodes.suspect_after && !self.conditions.outages.nodes.is_empty();
+        if self.audit.is_due(now) && self.conditions.cluster.is_large && awaits_heartbeats {
+            self.audit = ScanSchedule::new(now + LOOK);
+        }
         if self.audit.is_due(now) {
             self.monitor.refresh();
             self.planner.last_resort.begin_scan(ctx.settings.repair.scan_interval);
@@ -233,6 +241,7 @@ impl Repair {
     }
 
     fn end_audit(&mut self, ctx: &Context, scan: Scan) {
+        self.audit.is_requested |= scan.is_provisional;
         let Scan { conditions: ScanConditions { cluster, volumes, .. }, work_time, blocks, stripes, nodes, .. } = scan;
         debug!(?blocks, took = ?work_time, "block scan finished");
         if !cluster.is_large {

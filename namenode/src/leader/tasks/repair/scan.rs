@@ -38,6 +38,8 @@ pub(super) struct Scan {
     pub(super) nodes: Counts,
     /// The surveyed volumes with data that has too few, too many or misplaced replicas.
     pub(super) unsettled: BTreeSet<StorageId>,
+    /// Set if an audit has counted a passing outage that no survey will correct.
+    pub(super) is_provisional: bool,
 }
 
 impl Scan {
@@ -51,6 +53,7 @@ impl Scan {
             stripes: StripeCounts::default(),
             nodes: Counts::default(),
             unsettled: BTreeSet::new(),
+            is_provisional: false,
         }
     }
 
@@ -72,13 +75,13 @@ impl Scan {
         ctx.metrics.leader.add_scanned(if self.kind == ScanKind::Audit { "audit" } else { "survey" }, page.len());
         self.conditions.volumes.draining.retain(|volume| round.facts.facts.draining_volumes.contains(volume));
         let facts = ctx.datanodes.health_facts();
+        let is_partial = self.kind == ScanKind::Audit && self.conditions.cluster.is_large;
         for data in &page {
             if self.kind == ScanKind::Survey && !is_settled(data, &facts) {
                 self.unsettled.extend(data.volumes().filter(|storage| surveyed.contains(storage)));
             }
-            let as_intact = self.kind == ScanKind::Audit
-                && self.conditions.cluster.is_large
-                && is_left_to_survey(data, &facts, surveyed);
+            let as_intact = is_partial && is_left_to_survey(data, &facts, surveyed);
+            self.is_provisional |= is_partial && !as_intact && has_suspect_volume(data, &facts);
             self.add(round, planner, data, as_intact, &facts);
         }
         if self.is_finished() {
@@ -121,12 +124,14 @@ impl Scan {
 
 /// The counts of an audit stand for hours, so they must not record a passing outage. A suspect datanode soon returns, or is surveyed.
 fn is_left_to_survey(data: &ProtectedData, facts: &Facts, surveyed: &BTreeSet<StorageId>) -> bool {
-    data.volumes().any(|storage| {
-        surveyed.contains(&storage)
-            || facts.members.get(&storage).is_none_or(|member| {
-                is_affected(member, facts) || (member.liveness == Liveness::Suspect && is_settled(data, facts))
-            })
-    })
+    let is_surveyed = |storage| {
+        surveyed.contains(&storage) || facts.members.get(&storage).is_none_or(|member| is_affected(member, facts))
+    };
+    data.volumes().any(is_surveyed) || (has_suspect_volume(data, facts) && is_settled(data, facts))
+}
+
+fn has_suspect_volume(data: &ProtectedData, facts: &Facts) -> bool {
+    data.volumes().any(|storage| facts.members.get(&storage).is_some_and(|member| member.liveness == Liveness::Suspect))
 }
 
 /// Returns whether data has exactly the replicas that it should have.
