@@ -60,7 +60,9 @@ async fn mass_failure_waits_for_the_remedy_of_doctor() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_and_stripes_keep_their_racks_while_leaders_change() -> Result<()> {
-    let options = FleetOptions { rack: 5, coded_blocks: 600, sessions: 50, leader_changes: true, ..options(50) };
+    // The copies of a former leader leave surplus replicas, which only the regular audits and comparisons are sure to find.
+    let set = vec!["digest_interval=20s".to_owned(), "coding_interval=2s".to_owned()];
+    let options = FleetOptions { set, rack: 5, coded_blocks: 600, sessions: 50, leader_changes: true, ..options(50) };
     let mut fleet = Fleet::start(options).await?;
     fleet.fill().await?;
     for scenario in [Scenario::Disk, Scenario::Expansion, Scenario::Removal, Scenario::Drain] {
