@@ -38,7 +38,7 @@ impl RepairBrake {
             *racks.entry(rack).or_default() += 1;
             silent.extend(silence.filter(|silence| *silence < MAX_SILENCE).map(|_| *node));
         }
-        // A cluster with one rack has not been told its racks.
+        // A single rack usually means that no racks are configured.
         let largest_rack = racks.values().max().filter(|_| racks.len() > 1).unwrap_or(&0);
         let least = MIN_DATANODES.max(largest_rack + 1).max((nodes.len() * usize::from(share_percent)).div_ceil(100));
         let mut state = self.0.lock();

@@ -112,7 +112,7 @@ pub(super) fn draw(candidate: &Candidate, seed: u64) -> u64 {
     (uniform.ln().abs() / weight).to_bits()
 }
 
-/// How unwelcome a rack is next to the replicas there are: 0 is best. `None` stands for a rack without any of them.
+/// Returns the penalty of a rack, given the existing replicas; 0 is best. `None` stands for a rack without any of them.
 pub(super) fn rack_penalty(rack: Option<&str>, neighbours: &[Neighbour<'_>], policy: SpreadRule) -> usize {
     let here = neighbours.iter().filter(|other| Some(other.rack) == rack).count();
     match (policy, neighbours) {

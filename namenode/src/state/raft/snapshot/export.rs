@@ -226,7 +226,7 @@ impl Exporter {
     }
 }
 
-/// What a checkpoint consists of, with checksums. Only new files are read.
+/// Lists the files of a checkpoint, with checksums. Only new files are read.
 fn list(dir: &Path, checksums: &mut TableChecksums) -> io::Result<Vec<ManifestFile>> {
     let mut previous = std::mem::take(checksums);
     let mut files = Vec::new();
