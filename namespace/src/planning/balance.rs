@@ -283,7 +283,7 @@ pub(super) fn is_well(row: &BlockRow, facts: &Facts) -> bool {
         && row.replicas.len() == health.wanted
 }
 
-/// Invariant 2.
+/// Invariants 1 and 2.
 pub(super) fn keeps_the_rules(row: &BlockRow, source: BlockLocation, target: BlockLocation, facts: &Facts) -> bool {
     let member = |location: &BlockLocation| facts.members.get(&location.storage);
     let Some(new) = member(&target) else { return false };
@@ -293,7 +293,9 @@ pub(super) fn keeps_the_rules(row: &BlockRow, source: BlockLocation, target: Blo
     let others = || row.replicas.iter().filter(|location| **location != source).filter_map(member);
     let before: BTreeSet<_> = row.replicas.iter().filter_map(member).map(|member| &member.candidate.rack).collect();
     let after: BTreeSet<_> = others().chain([new]).map(|member| &member.candidate.rack).collect();
-    others().all(|other| other.candidate.host != new.candidate.host) && after.len() >= before.len()
+    others().all(|other| other.candidate.host != new.candidate.host)
+        && after.len() >= before.len()
+        && may_give_up(row, source.storage, target, facts)
 }
 
 /// Whether what was planned still makes sense for a block as it is now.

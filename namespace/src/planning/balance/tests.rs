@@ -163,6 +163,15 @@ fn the_source_is_kept_where_others_are_lost_meanwhile() {
     assert!(!may_give_up(&copied, location(1).storage, location(4), &facts));
 }
 
+#[test]
+fn silent_replica_does_not_stand_in_for_the_rack_of_the_source() {
+    let mut facts = facts((1..=4).map(|id| member(id, 400)));
+    let may_move = |facts: &Facts| keeps_the_rules(&row(&[1, 2, 3], 10), location(1), location(4), facts);
+    assert!(may_move(&facts));
+    facts.members.get_mut(&location(3).storage).expect("it is there").liveness = Liveness::Suspect;
+    assert!(!may_move(&facts));
+}
+
 /// Up to eight volumes on six hosts, some of them unfit, and blocks that lie on different hosts.
 fn case() -> impl Strategy<Value = (Facts, Vec<BlockRow>)> {
     let liveness = prop_oneof![6 => Just(Liveness::Alive), 1 => Just(Liveness::Suspect), 1 => Just(Liveness::Dead)];
