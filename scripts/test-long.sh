@@ -39,6 +39,7 @@ done
 
 # Another range of seeds in each run. A failure prints its seed.
 first_seed=$((RANDOM * 100000))
+step "property tests" env "PROPTEST_RNG_SEED=$first_seed" cargo test "${workspace[@]}" --lib --no-fail-fast
 step "thrasher" search "ASHLAR_THRASHER_SECONDS=$seconds" thrasher ""
 step "operator thrasher" search_operations
 # A shorter run may miss a rare pair.
