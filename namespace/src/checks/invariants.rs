@@ -208,7 +208,7 @@ fn read(state: &MemoryView) -> Rows {
             b'J' => drop(get::<crate::model::job::JobRow>(key, value)),
             b'N' => drop(get::<NodeRow>(key, value)),
             b'Y' => check_token_keys(&get(key, value)),
-            b'C' | b'Z' | b'=' | b'#' | b'O' | b'+' | b'y' | b'%' | b'L' | b'G' | b'0' | b'1' | b'2' | b'9' => {}
+            b'C' | b'Z' | b'=' | b'#' | b'O' | b'+' | b'y' | b'%' | b'L' | b'G' | b'0' | b'1' | b'2' | b'9' | b'&' => {}
             tag => panic!("a row of no known kind: {tag}"),
         }
     }
@@ -219,6 +219,14 @@ fn get<T: for<'b> minicbor::Decode<'b, ()>>(key: &[u8], value: &[u8]) -> T {
     codec::decode(key, value).expect("every stored row is readable")
 }
 
+fn check_volume_owners(state: &MemoryView, exist: bool) {
+    let nodes = queries::nodes(state).expect("memory does not fail");
+    let expected = nodes.iter().filter(|_| exist).flat_map(crate::rules::volume_owners::rows_of);
+    let expected: BTreeMap<_, _> = expected.map(|row| (row.key, row.value)).collect();
+    let stored = state.rows().range(vec![b'&']..vec![b'&' + 1]).map(|(key, value)| (key.clone(), Some(value.clone())));
+    assert_eq!(expected, stored.collect(), "owners of volumes");
+}
+
 /// Panics with what is wrong, if anything is.
 pub fn check(state: &MemoryView) {
     let rows = read(state);
@@ -226,6 +234,7 @@ pub fn check(state: &MemoryView) {
     assert_eq!(system.blocks, rows.blocks.len() as u64);
     assert_eq!(system.sessions, rows.sessions.len() as u64);
     assert!(rows.results_of.is_subset(&rows.sessions), "results of a session that is over");
+    check_volume_owners(state, system.replica_index.is_some());
     check_tree(&rows);
     let long = rows.entries.values().chain(rows.unnamed.values()).flat_map(|row| {
         let long = row.xattrs.iter().flatten().filter(|xattr| xattr.value.is_none());

@@ -124,6 +124,10 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             key::number_of(key)?;
             rewrite::<StripeRow>
         }
+        Some(b'&') => {
+            key::storage_of(key)?;
+            rewrite::<types::NodeId>
+        }
         Some(b'0') => {
             key::storage_of(key)?;
             rewrite::<u64>

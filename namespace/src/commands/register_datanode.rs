@@ -4,9 +4,9 @@ use types::{ClusterLevel, NodeId};
 use crate::commands::operation::Operation;
 use crate::model::identity::{NodeKeyRow, PublicKey};
 use crate::model::limits::{MAX_STORAGES, MAX_TEXT};
-use crate::model::{AuditedOperation, Error, NodeRow, Outcome, Reply, Rows, View, key, rows};
-use crate::rules::identities;
+use crate::model::{AuditedOperation, Error, NodeRow, Outcome, Reply, Rows, View, key};
 use crate::rules::transaction::Transaction;
+use crate::rules::{identities, volume_owners};
 
 /// Registers a datanode that came up, moved or got other disks. Its disks identify it, before the id that it names.
 /// Issued by the leader.
@@ -39,7 +39,7 @@ impl Operation for RegisterDatanode {
         // No other datanode can have the disks of one that only restarts.
         let known = match txn.rows.row::<NodeRow>(&key::node(node.id))? {
             Some(row) if row.storages == node.storages => vec![row],
-            Some(_) | None => rows::nodes(&txn.rows)?,
+            Some(_) | None => volume_owners::related_nodes(txn, node)?,
         };
         let mut owners = known.iter().filter(|row| row.storages.iter().any(|storage| node.storages.contains(storage)));
         let by_id = known.iter().find(|row| row.id == node.id);
@@ -68,7 +68,9 @@ impl Operation for RegisterDatanode {
             && row.datanode != Some(id)
         {
             // Disks belong to the node that registered them, until it is expelled.
-            if identities::nodes(&txn.rows)?.iter().any(|(other, row)| *other != name && row.datanode == Some(id)) {
+            if found.is_some()
+                && identities::nodes(&txn.rows)?.iter().any(|(other, row)| *other != name && row.datanode == Some(id))
+            {
                 return Err(Error::StorageTaken { storage: node.storages[0], owner: id }.into());
             }
             txn.put(key::node_key(&name), &NodeKeyRow { datanode: Some(id), ..row });

@@ -2,7 +2,9 @@ use minicbor::{Decode, Encode};
 use types::NodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Error, JobPlan, JobState, NodeRow, Outcome, Reply, Service, View, key, rows};
+use crate::model::{
+    AuditedOperation, Error, JobPlan, JobState, NodeRow, Outcome, Reply, Rows, Service, View, key, rows,
+};
 use crate::rules::jobs::{self, NewJob};
 use crate::rules::transaction::Transaction;
 
@@ -30,15 +32,14 @@ impl Operation for SetService {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { node, service, only_if, .. } = *self;
         let by = self.by.as_deref();
-        let nodes = rows::nodes(&txn.rows)?;
-        let row = nodes.iter().find(|row| row.id == node).ok_or(Error::UnknownNode { node })?;
+        let row: NodeRow = txn.rows.row(&key::node(node))?.ok_or(Error::UnknownNode { node })?;
         let had = row.service();
         let stays = had == service || (had, service) == (Service::Decommissioned, Service::Decommissioning);
         if stays || only_if.is_some_and(|expected| expected != had) {
             return Ok(Reply::Done);
         }
-        let mut others = nodes.iter().filter(|other| other.id != node);
-        if service == Service::Decommissioning && !others.any(|other| other.service() == Service::InService) {
+        let remains = |other: &NodeRow| other.id != node && other.service() == Service::InService;
+        if service == Service::Decommissioning && !rows::nodes(&txn.rows)?.iter().any(remains) {
             return Err(Error::LastInService { node }.into());
         }
         txn.put(

@@ -64,6 +64,7 @@
 //! | `3` storage | nothing: a volume that was reconciled with the state after the last restore |
 //! | `9` storage block | nothing: a good or damaged replica |
 //! | `0` storage | the bytes of those replicas whose blocks are committed; absent rather than zero |
+//! | `&` storage | the id of the datanode that has the volume |
 
 mod decode;
 mod journals;

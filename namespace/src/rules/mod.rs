@@ -47,5 +47,6 @@ pub mod ttl;
 pub(crate) mod upload;
 pub(crate) mod users;
 pub(crate) mod versions;
+pub(crate) mod volume_owners;
 pub(crate) mod writer;
 pub(crate) mod xattr;

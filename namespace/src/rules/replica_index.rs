@@ -8,18 +8,20 @@ use types::{BlockId, ClusterLevel, StorageId};
 
 use crate::model::codec::{self, EMPTY};
 use crate::model::system::IndexCoverage;
-use crate::model::{BlockRow, Overlay, Rows, View, ViewError, Write, key};
+use crate::model::{BlockRow, Overlay, Rows, View, ViewError, Write, key, rows};
 use crate::rules::transaction::Transaction;
+use crate::rules::volume_owners;
 
 /// The cluster level from which the index is built.
 pub const SINCE: ClusterLevel = ClusterLevel::new(4);
 
-/// Adds the changes of the index that follow from the block rows in an overlay.
+/// Adds the changes of the index that follow from the rows of blocks and datanodes in an overlay.
 pub(crate) fn follow_writes<V: View>(
     rows: &mut Overlay<'_, V>,
     coverage: Option<IndexCoverage>,
 ) -> Result<(), ViewError> {
     let Some(coverage) = coverage else { return Ok(()) };
+    volume_owners::follow_writes(rows)?;
     let mut changes = IndexChanges::default();
     for (key, value) in rows.writes_of(b'b') {
         let block = key::block_of(key)?;
@@ -35,7 +37,11 @@ pub(crate) fn follow_writes<V: View>(
 /// Indexes up to `limit` more blocks, and returns whether others remain. The transaction must not write blocks.
 pub(crate) fn extend<V: View>(txn: &mut Transaction<'_, V>, limit: usize) -> Result<bool, ViewError> {
     let range = match txn.system.replica_index {
-        None => key::blocks(),
+        None => {
+            let owners = rows::nodes(&txn.rows)?.iter().flat_map(volume_owners::rows_of).collect();
+            txn.rows.absorb(owners);
+            key::blocks()
+        }
         Some(IndexCoverage { until: Some(last) }) => key::blocks().after(key::block(last)),
         Some(IndexCoverage { until: None }) => return Ok(false),
     };

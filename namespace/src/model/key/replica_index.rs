@@ -31,3 +31,7 @@ pub(crate) fn volume_bytes(storage: StorageId) -> Vec<u8> {
 pub(crate) fn all_volume_bytes() -> Range {
     Range::under(vec![b'0'])
 }
+
+pub(crate) fn volume_owner(storage: StorageId) -> Vec<u8> {
+    tagged(b'&', &[storage.as_bytes()])
+}

@@ -15,6 +15,8 @@ fn replica_index_keeps_its_bytes() {
         (codec::encode(&IndexCoverage::COMPLETE), "0180"),
         (key::indexed_replica(storage(1), block), "390101010101010101010101010101010100000000000000050000000100"),
         (key::volume_bytes(storage(1)), "3001010101010101010101010101010101"),
+        (key::volume_owner(storage(1)), "2601010101010101010101010101010101"),
+        (codec::encode(&types::NodeId::new(100)), "011864"),
     ] {
         assert_eq!(hex(&bytes), golden);
     }
