@@ -1,6 +1,6 @@
 //! Locks of sessions: all of one inode, their rows, and how many each session holds.
 
-use types::{InodeId, SessionId};
+use types::{ClusterLevel, InodeId, SessionId};
 
 use crate::model::limits::MAX_LOCKS_OF_INODE;
 use crate::model::{
@@ -8,6 +8,8 @@ use crate::model::{
     View, ViewError, codec, key,
 };
 use crate::rules::transaction::Transaction;
+
+const ALL_ROWS_SINCE: ClusterLevel = ClusterLevel::new(4);
 
 /// Every lock of one family on one inode.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -19,8 +21,10 @@ impl LockTable {
     /// The table as it stands in a state.
     pub fn load(view: &impl View, inode: InodeId, family: LockFamily) -> Result<Self, ViewError> {
         let mut rows = Vec::new();
-        // Each row holds at least one lock.
-        for (key, value) in view.page(&key::locks(inode), MAX_LOCKS_OF_INODE as usize)? {
+        // Each family has its own limit. Members of older versions read only as many rows as one of them may have.
+        let reads_all = view.system()?.is_some_and(|system| system.level >= ALL_ROWS_SINCE);
+        let limit = if reads_all { usize::MAX } else { MAX_LOCKS_OF_INODE as usize };
+        for (key, value) in view.page(&key::locks(inode), limit)? {
             let (of, owner) = key::lock_of(&key)?;
             if of == family {
                 rows.push((owner, codec::decode(&key, &value)?));
