@@ -16,6 +16,9 @@ use crate::rules::content::Content;
 use crate::rules::transaction::Transaction;
 use crate::rules::{extents, resolve};
 
+/// Up to this number of files, looking each up is cheaper than a scan.
+const MAX_LOOKUPS: usize = 4;
+
 /// Returns the journal of a file.
 pub fn journal_of(view: &impl View, inode: InodeId) -> Result<Option<JournalRow>, ViewError> {
     view.row(&key::journal(inode))
@@ -23,7 +26,7 @@ pub fn journal_of(view: &impl View, inode: InodeId) -> Result<Option<JournalRow>
 
 /// Returns all journals, as delegations of their files.
 pub fn all(view: &impl View) -> Result<Vec<Delegation>, ViewError> {
-    in_range(view, &key::all_journals())
+    in_range(view, &key::all_journals(), usize::MAX)
 }
 
 /// Returns the numbers of journals that clients hold, and that wait for recovery.
@@ -36,12 +39,16 @@ pub fn count(view: &impl View) -> Result<(usize, usize), ViewError> {
 /// Returns the journals of some files.
 pub(crate) fn of_files(view: &impl View, files: &BTreeSet<InodeId>) -> Result<Vec<Delegation>, ViewError> {
     let (Some(first), Some(last)) = (files.first(), files.last()) else { return Ok(Vec::new()) };
-    if first == last {
-        return Ok(journal_of(view, *first)?.iter().map(as_delegation).collect());
+    // One scan serves a listing, unless the journals of other files outnumber its own files.
+    if files.len() > MAX_LOOKUPS {
+        let mut found = in_range(view, &key::journals_between(*first, *last), files.len())?;
+        if found.len() < files.len() {
+            found.retain(|journal| files.contains(&journal.directory));
+            return Ok(found);
+        }
     }
-    let mut found = in_range(view, &key::journals_between(*first, *last))?;
-    found.retain(|journal| files.contains(&journal.directory));
-    Ok(found)
+    let journals = files.iter().filter_map(|file| journal_of(view, *file).transpose());
+    journals.map(|journal| Ok(as_delegation(&journal?))).collect()
 }
 
 /// Returns the journals of the files that have a name below a directory.
@@ -57,8 +64,8 @@ pub(crate) fn below(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegatio
     Ok(found)
 }
 
-fn in_range(view: &impl View, range: &key::Range) -> Result<Vec<Delegation>, ViewError> {
-    let page = view.page(range, usize::MAX)?;
+fn in_range(view: &impl View, range: &key::Range, limit: usize) -> Result<Vec<Delegation>, ViewError> {
+    let page = view.page(range, limit)?;
     page.iter().map(|(key, value)| codec::decode(key, value).map(|journal| as_delegation(&journal))).collect()
 }
 

@@ -89,10 +89,17 @@ impl<'a, V: View> Past<'a, V> {
 
     /// Returns the next key from `from` on that has a preserved value for this snapshot, and that value.
     fn next_preserved(&self, rows: &mut RowCursor, from: &[u8]) -> Result<Option<(Vec<u8>, PreservedRow)>, ViewError> {
+        let mut skipped = 0;
         while let Some((preserved_key, value)) = rows.next(self.view)? {
             let (key, snapshot) = key::preserved_of(&preserved_key)?;
             if key >= from && snapshot >= self.snapshot {
                 return Ok(Some((key.to_vec(), codec::decode(&preserved_key, &value)?)));
+            }
+            skipped += 1;
+            // A key may have a row for each of a thousand snapshots.
+            if skipped >= SMALLEST_PAGE {
+                let later = key::preserved_since(self.directory, key, self.snapshot);
+                rows.skip_to(if key >= from { later.from } else { later.to });
             }
         }
         Ok(None)
@@ -176,6 +183,14 @@ impl RowCursor {
     fn new(range: Range, expected: usize) -> Self {
         let page_size = expected.saturating_add(1).clamp(SMALLEST_PAGE, LARGEST_PAGE);
         Self { range: Some(range), page_size, page: VecDeque::new() }
+    }
+
+    /// Lets the next page begin at a key, and makes it small. The rows that were already read are still returned.
+    fn skip_to(&mut self, key: Vec<u8>) {
+        if let Some(range) = self.range.as_mut().filter(|range| range.from < key) {
+            range.from = key;
+            self.page_size = SMALLEST_PAGE;
+        }
     }
 
     fn next(&mut self, view: &impl View) -> Result<Option<Row>, ViewError> {
