@@ -156,8 +156,11 @@ struct DatanodeTable {
 }
 
 impl DatanodeTable {
-    fn replace_rows(&mut self, rows: BTreeMap<NodeId, NodeRow>) {
+    /// Returns whether rows were only added.
+    fn replace_rows(&mut self, rows: BTreeMap<NodeId, NodeRow>) -> bool {
+        let mut only_adds = true;
         for old in self.rows.values().filter(|old| rows.get(&old.id) != Some(old)) {
+            only_adds = false;
             self.hosts.remove(&(old.host.clone(), old.id));
             for storage in &old.storages {
                 self.owners.remove(storage);
@@ -168,6 +171,7 @@ impl DatanodeTable {
             self.owners.extend(new.storages.iter().map(|storage| (*storage, new.id)));
         }
         self.rows = rows;
+        only_adds
     }
 
     fn row_of_host(&self, host: &str) -> Option<&NodeRow> {
@@ -261,8 +265,12 @@ impl Datanodes {
     pub(crate) fn load(&self, rows: Vec<NodeRow>) {
         let (mut known, now) = (self.known(), self.clock.now());
         known.listed = rows.iter().map(|row| (row.id, known.listed.get(&row.id).copied().unwrap_or(now))).collect();
-        known.replace_rows(rows.into_iter().map(|row| (row.id, row)).collect());
-        self.topology.invalidate();
+        let is_large = known.owners.len() > SMALL_CLUSTER;
+        if known.replace_rows(rows.into_iter().map(|row| (row.id, row)).collect()) && is_large {
+            self.topology.note_arrival();
+        } else {
+            self.topology.invalidate();
+        }
     }
 
     /// Takes the public keys of the state.
@@ -273,8 +281,11 @@ impl Datanodes {
 
     /// Takes the drained volumes of the state.
     pub(crate) fn load_drains(&self, volumes: BTreeSet<StorageId>) {
-        self.known().draining_volumes = volumes;
-        self.topology.invalidate();
+        let mut known = self.known();
+        if known.draining_volumes != volumes {
+            known.draining_volumes = volumes;
+            self.topology.invalidate();
+        }
     }
 
     /// Takes the storage classes of the state.
@@ -363,9 +374,11 @@ impl Datanodes {
         let was_restarted = before.is_some() && !same;
         // An earlier heartbeat may arrive after the notice.
         let stopped = stopping || same && before.as_ref().is_some_and(|before| before.stopped);
-        let is_unchanged = |before: &DatanodeEntry| self.is_running(before) && before.has_volumes(&storages, &volumes);
-        if !same || stopped || !before.as_ref().is_some_and(is_unchanged) || owners.len() <= SMALL_CLUSTER {
+        let has_other_volumes = before.as_ref().is_some_and(|before| !before.has_volumes(&storages, &volumes));
+        if stopped || has_other_volumes || owners.len() <= SMALL_CLUSTER {
             self.topology.invalidate();
+        } else if !same || !before.as_ref().is_some_and(|before| self.is_running(before)) {
+            self.topology.note_arrival();
         }
         let former_volumes = before.as_ref().map(|before| before.former_volumes(&volumes)).unwrap_or_default();
         let (mut stability, load) = before.map(|before| (before.stability, before.load)).unwrap_or_default();

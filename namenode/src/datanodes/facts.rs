@@ -35,6 +35,7 @@ impl Datanodes {
     /// Returns the facts for a plan of moves, given the bytes that blocks list on each volume. The last report of a volume may be older than
     /// the last moves to it, so bytes that it does not include yet are subtracted from the free space.
     pub(crate) fn balance_facts(&self, listed: &BTreeMap<StorageId, u64>) -> Facts {
+        self.topology.require_arrivals();
         let shared = self.repair_facts();
         let reports: BTreeMap<_, _> = self
             .known()
@@ -82,7 +83,7 @@ impl Datanodes {
             views(facts, &silences, [self.dead_after, self.repair_after, self.rebuild_delay]);
         let mut outages = volumes.outages;
         outages.nodes.extend(silences.iter().filter(|(_, silence)| **silence > self.dead_after).map(|(node, _)| node));
-        Topology { health, repair, delayed, outages, version }
+        Topology { health, repair, delayed, outages, version, by_room: Default::default() }
     }
 
     /// Returns the rack rule of blocks that have none of their own.

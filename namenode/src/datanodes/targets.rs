@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use namespace::placement::{self, Candidate, Policy};
-use namespace::repair::{Availability, Facts, Liveness, Purpose};
+use namespace::repair::{Availability, Facts, Liveness, Member, Purpose};
 use namespace::row::BlockLocation;
 use namespace::space::{self, VolumeSpace};
 use namespace::stripes;
@@ -121,14 +121,15 @@ impl Datanodes {
         worst: Liveness,
     ) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
         let PlacementRequest { replicas, least, block_size, writer_host, spread, medium, seed, .. } = *request;
-        let facts = self.health_facts();
+        let topology = self.topology();
+        let facts = &topology.health;
         let rule = spread.unwrap_or(self.policy);
         let wanted = (replicas.into(), medium);
         let only_host = request.only_node.and_then(|node| Some(self.known().rows.get(&node)?.host.clone()));
         let writer_host = only_host.as_deref().or(writer_host);
         let fits = |volume: &Candidate| request.allows(volume) && facts.room(volume, purpose) >= block_size;
         if let Some(targets) =
-            placement::sample(&facts, wanted, writer_host, rule, seed, fits).filter(|_| replicas >= least)
+            placement::sample(facts, wanted, writer_host, rule, seed, fits).filter(|_| replicas >= least)
         {
             return Ok(targets);
         }
@@ -136,8 +137,12 @@ impl Datanodes {
         let with_room = |volume: &Candidate| Candidate { free: facts.room(volume, purpose), ..volume.clone() };
         let mut have = 0;
         for liveness in [Liveness::Alive, worst] {
-            let candidates: Vec<_> =
-                serving_volumes(&facts, liveness).filter(|volume| fits(volume)).map(with_room).collect();
+            let serving = topology.with_room(purpose, block_size).filter(|member| is_serving(member, facts, liveness));
+            let candidates: Vec<_> = serving
+                .map(|member| &member.candidate)
+                .filter(|volume| request.allows(volume))
+                .map(with_room)
+                .collect();
             let targets = media::place(&candidates, wanted, writer_host, rule, seed);
             have = targets.len();
             if have >= usize::from(least) {
@@ -150,8 +155,11 @@ impl Datanodes {
 
 /// Returns the volumes in service. Those of a datanode that has not reported yet are suspect, and have no space.
 fn serving_volumes(facts: &Facts, worst: Liveness) -> impl Iterator<Item = &Candidate> {
-    let running = facts.members.values().filter(move |member| member.liveness <= worst).map(|member| &member.candidate);
-    running.filter(|volume| facts.availability(volume.location) == Availability::InService)
+    facts.members.values().filter(move |member| is_serving(member, facts, worst)).map(|member| &member.candidate)
+}
+
+fn is_serving(member: &Member, facts: &Facts, worst: Liveness) -> bool {
+    member.liveness <= worst && facts.availability(member.candidate.location) == Availability::InService
 }
 
 fn space_of<'a>(facts: &Facts, volume: &'a Candidate, bytes: ByteSize) -> VolumeSpace<'a> {

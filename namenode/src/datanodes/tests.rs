@@ -300,3 +300,24 @@ fn pipeline_has_at_most_16_targets() {
     let lengths = [16, 17, 32].map(|replicas| datanodes.targets(&wish(replicas, &[])).map(|targets| targets.len()));
     assert_eq!(lengths, [Ok(16), Ok(16), Ok(16)]);
 }
+
+#[test]
+fn large_cluster_sees_a_stop_at_once_and_an_arrival_before_a_balance() {
+    let datanodes = datanodes(&Settings::default());
+    datanodes.load((1..=100).map(row).collect());
+    assert!((1..=100).all(|node| datanodes.hear(heartbeat(node, 500))));
+    assert_eq!(datanodes.topology().outages.nodes, [].into());
+    assert!(datanodes.hear(Heartbeat { stopping: true, ..heartbeat(7, 500) }));
+    assert_eq!(datanodes.topology().outages.nodes, [NodeId::new(7)].into());
+    datanodes.load((1..=101).map(row).collect());
+    assert_eq!(datanodes.balance_facts(&BTreeMap::new()).members.len(), 101);
+}
+
+#[test]
+fn nearly_full_cluster_ranks_only_the_volumes_with_room() {
+    let datanodes = datanodes(&Settings::default());
+    datanodes.load((1..=200).map(row).collect());
+    assert!((1..=200).all(|node| datanodes.hear(heartbeat(node, if node % 100 == 0 { 100 } else { 99 }))));
+    assert_eq!(datanodes.topology().with_room(namespace::repair::Purpose::Protection, ByteSize::new(100)).count(), 2);
+    assert_eq!(datanodes.targets(&wish(3, &[])).map(|targets| targets.len()), Ok(2));
+}

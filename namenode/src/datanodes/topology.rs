@@ -1,15 +1,17 @@
 //! One immutable picture of all volumes, which every decision shares.
 //!
-//! It is rebuilt at once when a datanode registers, returns, stops or loses a volume. Free space and growing silence appear when it
-//! expires. Its lifetime grows with the number of volumes, so that rebuilding takes a small, constant share of the time.
+//! It is rebuilt at once when a datanode stops or loses a volume. Free space, growing silence, and datanodes that join or return appear
+//! when it expires. Its lifetime grows with the number of volumes, so that rebuilding takes a small, constant share of the time.
 
-use std::sync::Arc;
+use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use namespace::margin::Outages;
-use namespace::repair::Facts;
+use namespace::repair::{Facts, Member, Purpose};
 use nonpoison::Mutex;
+use types::{ByteSize, StorageId};
 
 const LIFETIME_PER_VOLUME: Duration = Duration::from_micros(80);
 const MIN_LIFETIME: Duration = Duration::from_millis(20);
@@ -28,27 +30,59 @@ pub(crate) struct Topology {
     pub(crate) outages: Outages,
     /// Changes whenever the set of volumes does.
     pub(crate) version: u64,
+    /// For each [`Purpose`], the volumes by decreasing room.
+    pub(super) by_room: [OnceLock<Vec<(ByteSize, StorageId)>>; 2],
+}
+
+impl Topology {
+    /// Returns the volumes that have room for a block. It does not read the others, so a full cluster refuses a write quickly.
+    pub(super) fn with_room(&self, purpose: Purpose, length: ByteSize) -> impl Iterator<Item = &Member> {
+        let members = &self.health.members;
+        let volumes = self.by_room[purpose as usize].get_or_init(|| {
+            let mut volumes: Vec<_> = members
+                .iter()
+                .map(|(storage, member)| (self.health.room(&member.candidate, purpose), *storage))
+                .collect();
+            volumes.sort_by_key(|(room, _)| Reverse(*room));
+            volumes
+        });
+        volumes.iter().take_while(move |(room, _)| *room >= length).map(|(_, storage)| &members[storage])
+    }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct TopologyCache {
     version: AtomicU64,
+    /// No older version may be used.
+    required: AtomicU64,
     /// With the time at which it expires.
     current: Mutex<Option<(Arc<Topology>, Instant)>>,
 }
 
 impl TopologyCache {
-    /// Must be called after the change, or under the lock that protects it.
+    /// Records a change that the next decision must see. Must be called after the change, or under the lock that protects it.
     pub(super) fn invalidate(&self) {
+        self.note_arrival();
+        self.require_arrivals();
+    }
+
+    /// Records that a datanode has joined or returned. Thousands do so at once after a start, and it is safe to ignore them briefly.
+    pub(super) fn note_arrival(&self) {
         self.version.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Makes the next decision see all changes so far.
+    pub(super) fn require_arrivals(&self) {
+        self.required.fetch_max(self.version.load(Ordering::SeqCst), Ordering::SeqCst);
     }
 
     /// Returns the current topology. `build` receives the version for a new one.
     pub(super) fn get(&self, build: impl FnOnce(u64) -> Topology) -> Arc<Topology> {
         let mut current = self.current.lock();
         let version = self.version.load(Ordering::SeqCst);
+        let required = self.required.load(Ordering::SeqCst);
         let now = Instant::now();
-        let built = match current.as_mut().filter(|(topology, _)| topology.version == version) {
+        let built = match current.as_mut().filter(|(topology, _)| topology.version >= required) {
             Some((topology, expires)) if now < *expires => return topology.clone(),
             Some((topology, expires)) if now < *expires + lifetime(topology) => {
                 // It has only just expired, so other threads use it instead of waiting.

@@ -77,7 +77,7 @@ impl ConditionMonitor {
         state: &impl View,
         mut leaving: BTreeSet<NodeId>,
     ) -> Result<ScanConditions, ViewError> {
-        let Topology { health, repair, delayed, outages, version } = &*ctx.datanodes.topology();
+        let Topology { health, repair, delayed, outages, version, .. } = &*ctx.datanodes.topology();
         if self.version != Some(*version)
             && let Some(volumes) = replica_index::volume_bytes(state)?
         {
