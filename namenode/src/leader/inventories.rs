@@ -4,7 +4,7 @@
 //!    the whole storage is due for a comparison.
 //! 2. Nothing here grows with the number of blocks: a storage has its digests, and a few pages are asked for at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 use namespace::inventory::Page;
@@ -19,8 +19,8 @@ use crate::wire::Deltas;
 const ASK_AGAIN: Duration = Duration::from_secs(5);
 /// Pages that one answer to a heartbeat asks for.
 const PAGES: usize = 16;
-/// The volumes of one comparison. The digests of each take 24 KiB during it.
-const MAX_READY: usize = 4096;
+/// The volumes of one comparison. The digests of each take 8 KiB.
+const MAX_READY: usize = if cfg!(test) { 64 } else { 16_384 };
 
 /// One bucket of one storage.
 pub(super) type InventoryBucket = (StorageId, Bucket);
@@ -43,11 +43,11 @@ struct PendingPage {
 
 #[derive(Debug, Default)]
 struct InventoryState {
-    storages: BTreeMap<StorageId, StorageInventory>,
-    volumes_of_nodes: BTreeMap<NodeId, BTreeSet<StorageId>>,
+    storages: HashMap<StorageId, StorageInventory>,
+    volumes_of_nodes: HashMap<NodeId, BTreeSet<StorageId>>,
     /// The digests of volumes that are due.
     ready: BTreeMap<StorageId, Vec<Digest>>,
-    pages: BTreeMap<StorageId, BTreeMap<Bucket, PendingPage>>,
+    pages: HashMap<StorageId, BTreeMap<Bucket, PendingPage>>,
     /// Set while the task has storages that it has taken and not compared to the end.
     is_comparing: bool,
 }
@@ -140,9 +140,9 @@ impl Inventories {
         !known.is_comparing && storages.iter().all(|storage| known.storages.get(storage).is_some_and(|told| !told.due))
     }
 
-    /// Whether a storage is due and its digests are there.
-    pub(super) fn any_ready(&self) -> bool {
-        !self.known().ready.is_empty()
+    /// Returns the number of volumes that are due and have sent their digests.
+    pub(super) fn count_ready(&self) -> usize {
+        self.known().ready.len()
     }
 
     /// The storages that are due and whose digests are there; they are not due any more.
@@ -233,6 +233,19 @@ mod tests {
         assert_eq!(tell(&inventories, 9, &news(7, 12, &[0, 7])), (vec![gone(7)], 14, false), "one of a later version");
         assert_eq!(tell(&inventories, 9, &news(8, 0, &[])), (vec![], 0, true), "the datanode was started again");
         assert_eq!(tell(&inventories, 9, &news(8, 0, &[])), (vec![], 0, false));
+    }
+
+    #[test]
+    fn volume_beyond_the_limit_stays_due_for_the_next_comparison() {
+        let inventories = Inventories::default();
+        for number in 0..=MAX_READY as u8 {
+            let storage = StorageId::from_bytes([number; 16]);
+            inventories.changed(NODE, &Deltas { storage, ..news(7, 0, &[]) }, |_| true);
+            inventories.summed(storage, Vec::new());
+        }
+        assert!(inventories.wanted(NODE).0.is_empty());
+        assert_eq!(inventories.take_due().len(), MAX_READY);
+        assert_eq!(inventories.wanted(NODE).0, [[MAX_READY as u8; 16]]);
     }
 
     #[test]

@@ -25,7 +25,7 @@ use types::inventory::{Digest, ReplicaChange, Stored};
 use types::{BlockId, StorageId};
 
 use super::repair::{CopyOrder, order_copy};
-use super::{Next, Task};
+use super::{LOOK, Next, Task, Timer};
 use crate::leader::context::Context;
 use crate::leader::events::Events;
 use crate::leader::inventories::InventoryBucket;
@@ -37,8 +37,9 @@ const PAGE: usize = 1000;
 const COLLECTED: u64 = 200_000;
 /// A bucket whose next page does not come for so long is left for the next comparison.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Storages due at about the same time share a pass.
+/// A pass begins when no more digests have arrived for this time, or after the longer one.
 const SETTLE: Duration = Duration::from_millis(200);
+const MAX_SETTLE: Duration = Duration::from_secs(10);
 /// Replicas in one command.
 const DROPPED: usize = 1000;
 /// A comparison that found more to do than it could is made again after so long.
@@ -51,6 +52,8 @@ const INDEX_COST: usize = 12;
 const MAX_WAITING: usize = 100_000;
 /// Buckets whose difference is remembered as harmless. Others are listed at each comparison.
 const MAX_SETTLED: usize = 1_000_000;
+/// Unexpected replicas that wait for the end of a copy of their block. The next comparison finds others.
+const MAX_POSTPONED: usize = 10_000;
 
 /// The comparison of one term.
 pub(super) struct Inventory {
@@ -61,8 +64,12 @@ pub(super) struct Inventory {
     step: Step,
     /// Buckets that differ and are not looked at yet.
     waiting: BTreeMap<InventoryBucket, Waiting>,
-    /// Buckets that differ for good reasons, as long as neither side changes.
-    settled: BTreeMap<InventoryBucket, (Digest, Digest)>,
+    /// Buckets that differ for good reasons, as long as the difference of their digests stays.
+    settled: BTreeMap<InventoryBucket, Digest>,
+    /// A finished pass with differences that are not among the waiting ones yet.
+    summed: Option<Summing>,
+    postponed: Vec<(BlockLocation, Stored)>,
+    poll: Timer,
     /// Something was found that could not be done yet.
     unfinished: bool,
     /// The same, not counting deletions: the state does not describe the disks yet.
@@ -73,15 +80,31 @@ pub(super) struct Inventory {
 struct Waiting {
     /// About how many replicas the state says are in it.
     replicas: u64,
-    /// Of the disk and of the state, if digests told that they differ.
-    digests: Option<(Digest, Digest)>,
+    /// The digest of the disk minus that of the state, if they were compared.
+    difference: Option<Digest>,
 }
 
 enum Step {
-    Idle { ready: Option<Instant> },
+    Idle { ready: Option<DigestArrivals> },
     Summing(Summing),
     Collecting(Collecting),
     Listing(Listing),
+}
+
+/// The digests that wait for a pass.
+struct DigestArrivals {
+    count: usize,
+    first: Instant,
+    last: Instant,
+}
+
+impl DigestArrivals {
+    fn have_ended(&mut self, count: usize, now: Instant) -> bool {
+        if std::mem::replace(&mut self.count, count) != count {
+            self.last = now;
+        }
+        now - self.last >= SETTLE || now - self.first >= MAX_SETTLE
+    }
 }
 
 struct Listing {
@@ -103,6 +126,9 @@ impl Inventory {
             step: Step::Idle { ready: None },
             waiting: BTreeMap::new(),
             settled: BTreeMap::new(),
+            summed: None,
+            postponed: Vec::new(),
+            poll: Timer(now),
             unfinished: false,
             deferred: false,
         }
@@ -118,6 +144,8 @@ struct Orphans {
     strangers: BTreeMap<StorageId, (BlockId, u64)>,
     /// To be listed without a copy order, in safe mode and after a restore.
     adoptions: Vec<Command>,
+    /// Their blocks are being copied.
+    postponed: Vec<(BlockLocation, Stored)>,
     /// There is no room for the order that a replica needs.
     deferred: bool,
 }
@@ -130,6 +158,11 @@ impl Task for Inventory {
     fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
         let facts = ctx.datanodes.repair_facts();
         let mut found = Orphans::default();
+        if self.poll.is_due(LOOK) {
+            for (location, stored) in std::mem::take(&mut self.postponed) {
+                decide(ctx, location, &Difference::Unexpected(stored), &facts, &mut found)?;
+            }
+        }
         for (location, delta) in std::mem::take(&mut events.changes) {
             self.changed(ctx, location, &delta, &facts, &mut found)?;
         }
@@ -147,6 +180,7 @@ impl Task for Inventory {
                 debug!(%error, "cannot add a discovered replica");
             }
         }
+        self.postponed.extend(found.postponed.into_iter().take(MAX_POSTPONED - self.postponed.len()));
         self.deferred |= found.deferred;
         // A volume that has just returned may hold parity that is still to be adopted.
         let may_drop =
@@ -175,9 +209,12 @@ impl Inventory {
                     self.deferred = false;
                     ctx.status.inventories.all_due();
                 }
-                if ctx.status.inventories.any_ready() && self.waiting.len() < MAX_WAITING {
-                    let since = *ready.get_or_insert(now);
-                    if now - since >= SETTLE {
+                let count = ctx.status.inventories.count_ready();
+                let has_room = self.waiting.len() < MAX_WAITING;
+                if has_room && self.summed.is_some() {
+                    self.summed.take_if(|summed| summed.take_differences(&mut self.settled, &mut self.waiting));
+                } else if has_room && count > 0 {
+                    if ready.get_or_insert(DigestArrivals { count, first: now, last: now }).have_ended(count, now) {
                         let disks = ctx.status.inventories.take_due();
                         let cursor = cursor_over(ctx, disks.keys().copied().collect(), facts)?;
                         self.step = Step::Summing(Summing::new(disks, cursor));
@@ -195,9 +232,10 @@ impl Inventory {
                 Ok(())
             }
             Step::Summing(summing) => {
-                if summing.page(&ctx.store.state().snapshot_for_scan())? {
-                    summing.differences(&mut self.settled, &mut self.waiting);
-                    self.step = Step::Idle { ready: None };
+                if summing.page(&ctx.store.state().snapshot_for_scan())?
+                    && let Step::Summing(summed) = std::mem::replace(&mut self.step, Step::Idle { ready: None })
+                {
+                    self.summed = Some(summed);
                 }
                 Ok(())
             }
@@ -241,7 +279,7 @@ impl Inventory {
             ReplicaChange::Deleted { block, .. } => Difference::Missing(*block),
             ReplicaChange::Left { block, generation } => Difference::Left { block: *block, generation: *generation },
             ReplicaChange::BucketMismatch(bucket) => {
-                let waiting = Waiting { replicas: PAGE as u64, digests: None };
+                let waiting = Waiting { replicas: PAGE as u64, difference: None };
                 self.waiting.entry((location.storage, *bucket)).or_insert(waiting);
                 return Ok(());
             }
@@ -273,10 +311,10 @@ impl Inventory {
         match page.until {
             Some(until) => ctx.status.inventories.ask(place, Some(until)),
             None => {
-                if let (false, Some(digests)) = (open.acted, open.collected.digests)
+                if let (false, Some(difference)) = (open.acted, open.collected.difference)
                     && self.settled.len() < MAX_SETTLED
                 {
-                    self.settled.insert(place, digests);
+                    self.settled.insert(place, difference);
                 }
                 listing.open.remove(&place);
             }
@@ -289,8 +327,8 @@ impl Inventory {
 fn collect(ctx: &Context, waiting: &mut BTreeMap<InventoryBucket, Waiting>, facts: &Facts) -> Result<Step, ViewError> {
     let mut expected = BTreeMap::new();
     let mut room = COLLECTED;
-    while let Some((place, Waiting { replicas, digests })) = waiting.pop_first() {
-        expected.insert(place, Collected { digests, expected: BTreeMap::new() });
+    while let Some((place, Waiting { replicas, difference })) = waiting.pop_first() {
+        expected.insert(place, Collected { difference, expected: BTreeMap::new() });
         room = room.saturating_sub(replicas);
         if waiting.first_key_value().is_none_or(|(_, next)| next.replicas > room) {
             break;
@@ -337,6 +375,9 @@ fn decide(
         }
     };
     if ctx.status.orders.is_copying(block) {
+        if let Difference::Unexpected(stored) = difference {
+            found.postponed.push((location, *stored));
+        }
         return Ok(true);
     }
     let held = ctx.store.state();

@@ -1,6 +1,6 @@
 //! The two passes over the blocks of some volumes: one adds up digests, the other collects what the state expects in some buckets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
 use namespace::command::DeletedReplica;
@@ -13,16 +13,19 @@ use tracing::debug;
 use types::inventory::{BUCKETS, Bucket, Digest, Stored};
 use types::{BlockId, StorageId};
 
-use super::{PAGE, Waiting};
+use super::{MAX_WAITING, PAGE, Waiting};
 use crate::leader::inventories::InventoryBucket;
 
-type Sums = Vec<(Digest, u64)>;
-
 pub(super) struct Summing {
-    pub(super) started: Instant,
-    pub(super) cursor: BlockCursor,
-    pub(super) disks: BTreeMap<StorageId, Vec<Digest>>,
-    pub(super) sums: BTreeMap<StorageId, Sums>,
+    started: Instant,
+    cursor: BlockCursor,
+    volumes: HashMap<StorageId, VolumeDifference>,
+}
+
+struct VolumeDifference {
+    /// The digests of the disk, minus the replicas that the state lists.
+    buckets: Vec<Digest>,
+    replicas: u64,
 }
 
 pub(super) struct Collecting {
@@ -34,14 +37,14 @@ pub(super) struct Collecting {
 }
 
 pub(super) struct Collected {
-    pub(super) digests: Option<(Digest, Digest)>,
+    pub(super) difference: Option<Digest>,
     pub(super) expected: BTreeMap<BlockId, ExpectedState>,
 }
 
 impl Summing {
     pub(super) fn new(disks: BTreeMap<StorageId, Vec<Digest>>, cursor: BlockCursor) -> Self {
-        let sums = disks.keys().map(|storage| (*storage, vec![(Digest::default(), 0); BUCKETS])).collect();
-        Self { started: Instant::now(), cursor, disks, sums }
+        let volumes = disks.into_iter().map(|(storage, buckets)| (storage, VolumeDifference { buckets, replicas: 0 }));
+        Self { started: Instant::now(), cursor, volumes: volumes.collect() }
     }
 
     /// True: that was the last page.
@@ -50,38 +53,43 @@ impl Summing {
         for (block, row) in &page {
             let stored = Stored { block: *block, generation: row.generation, length: row.length };
             for location in kept(row) {
-                if let Some(sums) = self.sums.get_mut(&location.storage) {
-                    let (digest, replicas) = &mut sums[Bucket::of(*block).index()];
-                    digest.add(&stored);
-                    *replicas += 1;
+                if let Some(volume) = self.volumes.get_mut(&location.storage) {
+                    volume.buckets[Bucket::of(*block).index()].remove(&stored);
+                    volume.replicas += 1;
                 }
             }
         }
         Ok(self.cursor.is_finished())
     }
 
-    pub(super) fn differences(
-        &self,
-        settled: &mut BTreeMap<InventoryBucket, (Digest, Digest)>,
+    /// Adds the differing buckets of some volumes to `waiting`, while it has room. Returns whether those of all volumes are added.
+    pub(super) fn take_differences(
+        &mut self,
+        settled: &mut BTreeMap<InventoryBucket, Digest>,
         waiting: &mut BTreeMap<InventoryBucket, Waiting>,
-    ) {
-        let mut differing = 0;
-        for (storage, sums) in &self.sums {
-            let disk = &self.disks[storage];
-            for bucket in Bucket::all() {
-                let place = (*storage, bucket);
-                let ((state, replicas), disk) = (sums[bucket.index()], disk[bucket.index()]);
-                if state == disk {
-                    settled.remove(&place);
-                } else if settled.get(&place) != Some(&(disk, state)) {
-                    differing += 1;
-                    settled.remove(&place);
-                    waiting.insert(place, Waiting { replicas: replicas.max(1), digests: Some((disk, state)) });
+    ) -> bool {
+        for (storage, VolumeDifference { buckets, replicas }) in self.volumes.extract_if(|_, _| true).take(PAGE) {
+            let first = Bucket::all().next().expect("there are buckets");
+            let known = settled.range((storage, first)..).take_while(|((of, _), _)| *of == storage);
+            let outdated: Vec<_> = known
+                .filter(|((_, bucket), known)| buckets[bucket.index()] != **known)
+                .map(|(place, _)| *place)
+                .collect();
+            for place in outdated {
+                settled.remove(&place);
+            }
+            for (bucket, difference) in Bucket::all().zip(buckets) {
+                if difference != Digest::default() && !settled.contains_key(&(storage, bucket)) {
+                    let replicas = replicas / BUCKETS as u64 + 1;
+                    waiting.insert((storage, bucket), Waiting { replicas, difference: Some(difference) });
                 }
             }
+            if waiting.len() >= MAX_WAITING {
+                break;
+            }
         }
-        let (storages, took) = (self.sums.len(), self.started.elapsed());
-        debug!(storages, differing, ?took, "storage digests compared");
+        debug!(left = self.volumes.len(), differing = waiting.len(), took = ?self.started.elapsed(), "storage digests compared");
+        self.volumes.is_empty()
     }
 }
 
@@ -129,5 +137,23 @@ impl Collecting {
             self.last_removal = None;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn differences_beyond_the_limit_are_taken_later_unless_they_are_settled() {
+        let volumes = MAX_WAITING / BUCKETS + 3;
+        let storage = |number: usize| StorageId::from_bytes([number as u8; 16]);
+        let disks = (0..volumes).map(|number| (storage(number), vec![Digest::new(1); BUCKETS]));
+        let mut summing = Summing::new(disks.collect(), BlockCursor::all());
+        let mut settled =
+            Bucket::all().zip([1, 2]).map(|(bucket, known)| ((storage(0), bucket), Digest::new(known))).collect();
+        let mut batches = [BTreeMap::new(), BTreeMap::new()];
+        assert_eq!(batches.each_mut().map(|waiting| summing.take_differences(&mut settled, waiting)), [false, true]);
+        assert_eq!((batches[0].len() + batches[1].len(), settled.len()), (volumes * BUCKETS - 1, 1));
     }
 }
