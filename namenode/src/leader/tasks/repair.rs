@@ -109,6 +109,7 @@ impl Task for Repair {
             facts: ctx.stripe_facts(),
             is_held,
             is_braked,
+            keeps_lost: self.conditions.cluster.is_large && self.planner.is_replacing(),
             commands: Vec::new(),
             planned: BTreeSet::new(),
         };

@@ -129,7 +129,7 @@ impl Reported {
                         events.moved.push(MovedReplica { block, generation, source, target: location });
                     }
                     (None, None) => {
-                        info!(%node, %block, "replica copied");
+                        debug!(%node, %block, "replica copied");
                         events.changed.insert(block);
                         ctx.status.counters.done(BackgroundTask::Repair, 1);
                         self.commands.push(Command::AddReplica(AddReplica { block, generation, location }));

@@ -29,6 +29,8 @@ const BACKLOG_TIME: Duration = Duration::from_millis(30);
 /// A failed copy is planned again after this time, unless a scan finds its block earlier.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 const MAX_RETRIES: usize = 100_000;
+/// Lost replicas stay listed until no copy was needed for this time. Their removals would delay the copies.
+const REMOVAL_DELAY: Duration = Duration::from_secs(5);
 
 /// The inputs and the commands of one step.
 pub(super) struct Round<'a> {
@@ -38,6 +40,8 @@ pub(super) struct Round<'a> {
     pub(super) is_held: bool,
     /// Only last replicas of lost datanodes are copied.
     pub(super) is_braked: bool,
+    /// Lost replicas are left for a later survey.
+    pub(super) keeps_lost: bool,
     pub(super) commands: Vec<Command>,
     /// The blocks, and the first parity blocks of the stripes, that were planned. Another plan would not see the commands of the first.
     pub(super) planned: BTreeSet<BlockId>,
@@ -53,6 +57,8 @@ impl Round<'_> {
 pub(super) struct RepairPlanner {
     pub(super) backlog: RepairBacklog,
     pub(super) last_resort: LastResort,
+    /// The last time at which a copy was planned in place of a lost replica.
+    replaced_at: Option<Instant>,
     retries: VecDeque<(Instant, BlockId)>,
     verifications: Verifications,
     stripes: StripeRepair,
@@ -60,6 +66,11 @@ pub(super) struct RepairPlanner {
 }
 
 impl RepairPlanner {
+    /// Returns whether copies are still replacing lost replicas.
+    pub(super) fn is_replacing(&self) -> bool {
+        self.replaced_at.is_some_and(|at| at.elapsed() < REMOVAL_DELAY)
+    }
+
     /// Abandons the orders that are overdue or whose volume is lost, and returns the blocks to plan again.
     pub(super) fn expire(&mut self, ctx: &Context) -> Vec<BlockId> {
         let facts = ctx.datanodes.repair_facts();
@@ -159,6 +170,9 @@ impl RepairPlanner {
         match work {
             RepairStep::Copy { .. } if round.brake_holds(row, urgency) || !self.admit(ctx, block, urgency) => {}
             RepairStep::Copy { sources, target } => {
+                if sources.len() < row.replicas.len() {
+                    self.replaced_at = Some(Instant::now());
+                }
                 order_copy(
                     ctx,
                     &CopyOrder { block, row, sources: &sources, target, urgency, rate: 0, reads: 1 },
@@ -166,6 +180,7 @@ impl RepairPlanner {
                 );
             }
             RepairStep::RemoveExcess { .. } | RepairStep::DropBad { .. } if !ctx.may_delete() => {}
+            RepairStep::RemoveExcess { replica } if round.keeps_lost && facts.live(&replica).is_none() => {}
             RepairStep::RemoveExcess { replica }
                 if repair::to_verify(row, facts, replica)
                     .is_some_and(|staying| !self.verifications.confirm(&ctx.status.orders, block, row, &staying)) => {}
