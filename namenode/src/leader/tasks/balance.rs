@@ -27,7 +27,7 @@ use namespace::stripe::Stripe;
 use namespace::view::ViewError;
 use proto::v1;
 use tracing::{debug, info, warn};
-use types::{BlockId, ByteSize, JobId, NodeId, StorageId};
+use types::{BlockId, ByteSize, JobId, NodeId, StorageId, Timestamp};
 
 use self::columns::ColumnMoves;
 use self::pace::Pace;
@@ -69,6 +69,8 @@ struct Running {
     positions: SearchPositions,
     /// The volumes that the plan is for.
     participants: BTreeSet<StorageId>,
+    /// The time of the facts with which they were last compared.
+    compared_at: Timestamp,
     under_way: BTreeMap<BlockId, Move>,
     columns: ColumnMoves,
     ended: Option<(bool, String)>,
@@ -229,6 +231,7 @@ impl Running {
             poll: Timer(Instant::now()),
             positions: SearchPositions::new(),
             participants: BTreeSet::new(),
+            compared_at: Timestamp::EPOCH,
             under_way: BTreeMap::new(),
             columns: ColumnMoves::default(),
             ended: None,
@@ -320,7 +323,8 @@ impl Running {
         let mut moves = std::mem::take(moves);
         self.pace.yielding = ctx.datanodes.yielding();
         let facts = ctx.datanodes.repair_facts();
-        if balance::participants(&facts) != self.participants && !moves.is_empty() {
+        let are_new = std::mem::replace(&mut self.compared_at, facts.now) != facts.now;
+        if are_new && balance::participants(&facts) != self.participants && !moves.is_empty() {
             info!(job = %self.job, "set of volumes changed; replanning the balance");
             moves.clear();
         }
@@ -336,6 +340,10 @@ impl Running {
         for _ in 0..LOOKED_AT {
             let Some(step) = moves.pop_front() else { break };
             let of_target = on_the_way.entry(step.target.node).or_default();
+            if *of_target >= most || !ctx.may_copy(Urgency::LOWEST) {
+                later.push_back(step);
+                continue;
+            }
             let row = query::block(&state, step.block)?;
             let stripe = row.as_ref().map(|row| Stripe::of_block(&state, row)).transpose()?.flatten();
             let is_sound = |row: &BlockRow| match &stripe {
@@ -347,7 +355,7 @@ impl Running {
                 self.counts.failed_of_plan += 1;
                 continue;
             };
-            if *of_target >= most || !ctx.may_copy(Urgency::LOWEST) || !self.pace.admit(&step, now) {
+            if !self.pace.admit(&step, now) {
                 later.push_back(step);
                 continue;
             }

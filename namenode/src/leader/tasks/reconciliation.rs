@@ -72,9 +72,10 @@ impl Task for Reconciliation {
         for (storage, listing) in self.listings.extract_if(.., |storage, _| !pending.contains_key(storage)) {
             ctx.status.orders.ordered(listing.after, storage);
         }
+        let mut busy: BTreeSet<_> = self.listings.values().map(|listing| listing.location.node).collect();
         for location in pending.values().filter(|location| !self.listed.contains(&location.storage)) {
             self.is_comparing = false;
-            if self.listings.values().all(|listing| listing.location.node != location.node) {
+            if busy.insert(location.node) {
                 let retired = scheduled_inodes(&ctx.store.state().snapshot(), location.storage)?;
                 let listing = Listing { location: *location, after: START, retired };
                 listing.order(ctx);
