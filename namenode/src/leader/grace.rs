@@ -139,6 +139,11 @@ impl Grace {
         self.state().waiting.filter(|(_, fresh)| now < *fresh).map(|(waiting, _)| waiting)
     }
 
+    /// Returns the last count, whatever its age.
+    pub(crate) fn last_count(&self) -> Option<Waiting> {
+        self.state().waiting.map(|(waiting, _)| waiting)
+    }
+
     /// Notes what waits, to be told until `fresh`.
     pub(crate) fn note(&self, waiting: Waiting, fresh: Instant) {
         self.state().waiting = Some((waiting, fresh));

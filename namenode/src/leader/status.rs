@@ -36,6 +36,8 @@ pub(crate) struct LeaderStatus {
     pub(crate) counters: TaskCounters,
     pub(crate) stalled: StalledRecoveries,
     pub(crate) grace: Grace,
+    /// Held while the replicas that wait for deletion are counted.
+    pub(crate) removal_count: Arc<tokio::sync::Mutex<()>>,
     pub(crate) recalls: Recalls,
     pub(crate) restore: RestoreStatus,
 }

@@ -29,8 +29,6 @@ use crate::wire;
 
 /// How long another member may take to lead. The library gives a transfer up after an election timeout.
 const TRANSFER: Duration = Duration::from_secs(3);
-/// Sessions counted; more are told as this many.
-const MAX_SESSIONS: usize = 100_000;
 /// The bytes after which a page of the report on the datanodes ends.
 const REPORT_PAGE: usize = 256 << 10;
 
@@ -569,12 +567,13 @@ fn count(store: &Store) -> Result<Counted, ViewError> {
         Err(QueryError::Refused(_)) => return Ok(Counted::default()),
         Err(QueryError::View(error)) => return Err(error),
     };
+    let totals = query::totals(&state)?;
     Ok(Counted {
         files: usage.files,
         directories: usage.directories,
         bytes: usage.bytes,
-        blocks: query::totals(&state)?.blocks,
-        sessions: query::sessions(&state, None, MAX_SESSIONS)?.len() as u64,
+        blocks: totals.blocks,
+        sessions: totals.sessions,
         safe_mode,
     })
 }

@@ -25,6 +25,8 @@ const TRASH_ROWS: usize = 50_000;
 /// How long a count is told, and how much longer than it took.
 const FRESH: Duration = Duration::from_secs(1);
 const SHARE: u32 = 20;
+/// After a large removal, a report has the previous count if a new one takes longer than this.
+const COUNT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 fn failed(error: ViewError) -> Status {
     Status::internal(error.to_string())
@@ -88,12 +90,9 @@ pub(super) async fn removed(service: &Arc<Service>) -> Result<Option<v1::Removed
     }
     let in_stripes = service.leader.stripes.summary().dead_bytes;
     let overwritten = service.leader.redundancy.overwritten_bytes();
-    let service = Arc::clone(service);
-    let counted = tokio::task::spawn_blocking(move || {
-        let nominal = query::trash_usage(&service.state.store.state().snapshot())?.raw_bytes;
-        Ok::<_, ViewError>((nominal, waiting(&service)?))
-    });
-    let (nominal, waiting) = counted.await.map_err(|error| Status::internal(error.to_string()))?.map_err(failed)?;
+    let nominal = service.read(|service| query::trash_usage(&service.state.store.state().snapshot())).await?.raw_bytes;
+    let waiting = tokio::time::timeout(COUNT_TIMEOUT, count_once(service)).await.ok().transpose()?;
+    let Some(waiting) = waiting.or_else(|| service.leader.grace.last_count()) else { return Ok(None) };
     Ok(Some(v1::RemovedSpace {
         // The sum of the directories is current, and the correction for coded files may be a few seconds old.
         trash: nominal.saturating_add_signed(waiting.trash_correction),
@@ -104,6 +103,17 @@ pub(super) async fn removed(service: &Arc<Service>) -> Result<Option<v1::Removed
         until: waiting.until.map_or(0, Timestamp::nanos),
         uploads: waiting.uploads,
     }))
+}
+
+/// Runs one count at a time, which continues if the caller stops waiting.
+async fn count_once(service: &Arc<Service>) -> Result<Waiting, Status> {
+    let turn = service.leader.removal_count.clone().lock_owned().await;
+    service
+        .read(move |service| {
+            let _turn = turn;
+            waiting(service)
+        })
+        .await
 }
 
 /// The replicas that wait on running datanodes. Those who ask often get the same answer, the longer the more it takes.
