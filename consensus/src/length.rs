@@ -34,9 +34,7 @@ impl Length {
 
     /// Cut up to here, the log has about `keep` bytes left; zero when it has no more anyway.
     pub(crate) fn floor(&self, keep: u64) -> u64 {
-        let long = |(_, before): &&(u64, u64)| self.total - before > keep;
-        let last_long = self.marks.iter().take_while(long).count();
-        match last_long {
+        match self.marks.partition_point(|(_, before)| self.total - before > keep) {
             0 => 0,
             count => self.marks.get(count).or(self.marks.back()).map_or(0, |(index, _)| index - 1),
         }
@@ -45,8 +43,8 @@ impl Length {
     /// About the bytes that a cut up to `index` frees.
     pub(crate) fn up_to(&self, index: u64) -> u64 {
         let first = self.marks.front().map_or(0, |(_, before)| *before);
-        let mark = self.marks.iter().rev().find(|(marked, _)| *marked <= index + 1);
-        mark.map_or(0, |(_, before)| before - first)
+        let count = self.marks.partition_point(|(marked, _)| *marked <= index + 1);
+        count.checked_sub(1).map_or(0, |last| self.marks[last].1 - first)
     }
 }
 

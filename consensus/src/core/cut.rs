@@ -5,6 +5,11 @@ use tracing::{debug, warn};
 use super::{Core, Output, Progressed};
 
 impl<P, R> Core<P, R> {
+    /// Keeps at least this much log for an absent member from now on.
+    pub fn raise_log_keep(&mut self, bytes: u64) {
+        self.settings.log_keep = self.settings.log_keep.max(bytes);
+    }
+
     /// Cuts the log as far as it may be, even if that is little.
     pub fn cut(&mut self, progressed: Progressed, persisted_by: impl Fn(u64) -> u64) {
         self.known = progressed;

@@ -19,6 +19,8 @@ pub(crate) struct Progress {
     pub(crate) wake_on_apply: AtomicBool,
     /// The last log index in the state on disk.
     pub(crate) persisted: Mark,
+    /// The most bytes that the state has had on disk.
+    pub(crate) state_bytes: Mark,
     /// A leader's word that logs may be cut up to here.
     pub(crate) truncatable: Mark,
     /// Whether the namespace has been formatted, as of the applied index.

@@ -139,6 +139,11 @@ impl Store {
         Ok(self.read_applied(ReadTier::Persisted)?.map_or(0, |applied| applied.index))
     }
 
+    /// Returns the size of the table files, or 0 if RocksDB does not report it.
+    pub(crate) fn bytes_on_disk(&self) -> u64 {
+        self.state().db().property_int_value(rocksdb::properties::LIVE_SST_FILES_SIZE).ok().flatten().unwrap_or(0)
+    }
+
     fn read_applied(&self, tier: ReadTier) -> Result<Option<AppliedState>, StoreError> {
         read_applied(self.state().db(), tier)
     }

@@ -106,3 +106,28 @@ async fn a_snapshot_whose_source_stops_comes_from_the_next_leader() {
     has_everything(&cluster, third, laggard).await;
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_for_an_absent_member_grows_with_the_state() {
+    const FILES: u64 = 400;
+    let settings = Cluster::settings().but(|settings| {
+        settings.log.flush_interval = Duration::from_millis(50);
+        settings.log.log_keep = ByteSize::kib(1);
+    });
+    let mut cluster = Cluster::with(3, settings).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    client.open_session().await;
+    let absent = cluster.leader().await % 3 + 1;
+    cluster.stop(absent).await;
+    for file in 1..=FILES {
+        assert_eq!(code(&client.update(file, put(&format!("/{file}"), &noise(file))).await), None);
+    }
+    let leader = cluster.leader().await;
+    let kept_entries = async || {
+        let status = cluster.status(leader).await;
+        status.last_index + 1 - status.first_index
+    };
+    eventually("the log is cut", || async { kept_entries().await < FILES / 10 }).await;
+    // A twentieth of the state is 20 of these entries, and the cut is exact to 64 KiB.
+    assert!(kept_entries().await >= 10);
+}

@@ -251,6 +251,7 @@ impl Flusher {
         match self.store.flush().and_then(|()| self.store.persisted()) {
             Ok(index) => {
                 debug!(index, "state flushed to disk");
+                self.progress.state_bytes.raise(self.store.bytes_on_disk());
                 self.progress.persisted.raise(index);
             }
             Err(error) => self.failures.abort("flush thread", error),

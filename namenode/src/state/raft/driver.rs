@@ -25,6 +25,8 @@ use crate::member::roster::Roster;
 use crate::metrics::Metrics;
 use crate::queue::{Receiver, Sender};
 
+/// A member keeps a byte of log for this many bytes of state, because a snapshot costs more the larger the state is.
+const STATE_PER_LOG: u64 = 20;
 /// Between two looks at whether members listen elsewhere than is recorded.
 const RECORD: Duration = Duration::from_millis(250);
 /// Inputs taken in before the protocol is stepped on.
@@ -213,6 +215,7 @@ impl Driver {
             self.next_record = now + RECORD;
             self.core.record(now, roster.unrecorded());
         }
+        self.core.raise_log_keep(self.progress.state_bytes.get() / STATE_PER_LOG);
         self.core.advance(now, progressed, |node| roster.persisted(node));
     }
 
