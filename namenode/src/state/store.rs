@@ -39,6 +39,8 @@ const APPLIED: &[u8] = b"applied";
 /// Memory for writes that are not flushed yet, of which there may be [`WRITE_BUFFERS`] on their way to disk.
 const WRITE_BUFFER: usize = 64 << 20;
 const WRITE_BUFFERS: i32 = 3;
+/// The first level holds about four flushes. Each flush spans all keys, and one with many deletions rewrites that whole level at once.
+const FIRST_LEVEL: u64 = 64 << 20;
 const MAX_BACKGROUND_JOBS: usize = 8;
 /// The share of a write buffer for its Bloom filter. Most rows that a command looks up are not in the buffer, and searching it is slow.
 const WRITE_BUFFER_FILTER: f64 = 0.02;
@@ -221,6 +223,7 @@ fn family_options(cache: &Cache) -> Options {
     options.set_block_based_table_factory(&table);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_size(WRITE_BUFFER);
+    options.set_max_bytes_for_level_base(FIRST_LEVEL);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
     options.set_memtable_prefix_bloom_ratio(WRITE_BUFFER_FILTER);
     options.set_memtable_whole_key_filtering(true);
