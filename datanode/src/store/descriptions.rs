@@ -39,7 +39,10 @@ impl Volume {
                 File::open(&self.root)?.sync_all()?;
                 replace_file(&directory, &description::name(parity), &bytes)
             };
-            store().map_err(|error| self.write_failed("storing a description", error))
+            let stored = store();
+            // After the file exists, so that a listing that has missed it reads the directory again.
+            *self.described.lock() = None;
+            stored.map_err(|error| self.write_failed("storing a description", error))
         })
     }
 
@@ -61,12 +64,15 @@ impl Volume {
         self.check_alive()?;
         let mut page = v1::DescriptionPage::default();
         let mut size = 0;
-        for parity in self.described_blocks(after).map_err(during("listing descriptions"))? {
+        let mut cached = self.described.lock();
+        let blocks =
+            cached.take().map_or_else(|| self.described_blocks(), Ok).map_err(during("listing descriptions"))?;
+        for &parity in &blocks[blocks.partition_point(|block| *block <= after)..] {
             let path = self.root.join(DIRECTORY).join(description::name(parity));
             let mut bytes = Vec::new();
             let read = File::open(&path).and_then(|file| file.take(MAX_LENGTH as u64 + 1).read_to_end(&mut bytes));
             match read.ok().and_then(|_| description::decode(&bytes)) {
-                Some(_) if self.finals(parity)?.is_empty() => {}
+                _ if self.finals(parity)?.is_empty() => {}
                 Some(description) => page.descriptions.push(description),
                 None => warn!(path = %path.display(), "the description of a stripe is unreadable"),
             }
@@ -76,17 +82,18 @@ impl Volume {
                 break;
             }
         }
+        *cached = page.until.map(|_| blocks);
         Ok(page)
     }
 
-    fn described_blocks(&self, after: BlockId) -> io::Result<Vec<BlockId>> {
+    fn described_blocks(&self) -> io::Result<Vec<BlockId>> {
         let entries = match fs::read_dir(self.root.join(DIRECTORY)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
         let mut blocks = Vec::new();
         for entry in entries {
-            blocks.extend(entry?.file_name().to_str().and_then(description::parse_name).filter(|block| *block > after));
+            blocks.extend(entry?.file_name().to_str().and_then(description::parse_name));
         }
         blocks.sort_unstable();
         Ok(blocks)

@@ -47,6 +47,8 @@ pub(crate) struct Volume {
     /// Blocks that are being recovered, and under which generation: no older one writes them any more.
     fences: Mutex<BTreeMap<BlockId, GenStamp>>,
     deleted: Mutex<Deleted>,
+    /// The sorted blocks with a description, between the pages of a listing.
+    pub(super) described: Mutex<Option<Vec<BlockId>>>,
     writers: AtomicU32,
     pub(super) write_check: WriteCheck,
     /// Whether the cluster level allows zeros ahead of replicas.
@@ -148,6 +150,7 @@ impl Volume {
             scrubbing: Scrubbing::new(recorded(root, storage)),
             fences: Mutex::default(),
             deleted: Mutex::default(),
+            described: Mutex::default(),
             writers: AtomicU32::new(0),
             write_check: WriteCheck::new(),
             zeros_allowed: AtomicBool::new(false),

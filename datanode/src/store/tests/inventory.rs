@@ -160,3 +160,22 @@ fn a_file_in_writing_that_tells_nothing_is_removed_by_whoever_looks() {
     bench.volume.delete(block(), GenStamp::new(3)).expect("deletes");
     assert!(!path.exists());
 }
+
+#[test]
+fn pages_of_descriptions_include_one_that_is_stored_between_them() {
+    let bench = holding(&[2, 3, 4, 5, 6, 7, 8]);
+    let describe = |stripe| {
+        // Five of them fill a page.
+        let description =
+            proto::v1::StripeDescription { stripe, parity_checksums: vec![0; 60 << 10], ..Default::default() };
+        bench.volume.describe((block_of(stripe), GenStamp::FIRST), &description).expect("stored");
+    };
+    let page = |after| {
+        let page = bench.volume.descriptions(block_of(after)).expect("listed");
+        page.descriptions.iter().map(|description| description.stripe).collect::<Vec<_>>()
+    };
+    [2, 3, 4, 5, 6, 8].into_iter().for_each(describe);
+    assert_eq!([page(1), page(2)], [[2, 3, 4, 5, 6], [3, 4, 5, 6, 8]]);
+    describe(7);
+    assert_eq!([page(6), page(8)], [vec![7, 8], vec![]]);
+}
