@@ -33,7 +33,7 @@ pub(crate) async fn walk(node: Arc<Node>, volume: Arc<Volume>, stop: Cancellatio
     let (mut remembered, begun) = (Instant::now(), Instant::now());
     loop {
         let mut unsettled = 0;
-        for bucket in Bucket::all() {
+        for bucket in Bucket::all().filter(|bucket| !(first && volume.is_counted(*bucket))) {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return remember(&volume).await,

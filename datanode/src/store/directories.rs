@@ -112,7 +112,9 @@ impl Directories {
     /// One of the directories of a block was made just now: if it was there before, somebody took it away.
     pub(super) fn made(&self, block: BlockId) {
         let mut named = self.named.lock();
-        named.retain(|level| !Level::of(block).contains(level));
+        for level in Level::of(block) {
+            named.remove(&level);
+        }
     }
 }
 

@@ -32,6 +32,11 @@ impl Volume {
         sums.buckets.iter().map(held).collect()
     }
 
+    /// Returns whether a bucket has been counted since the volume was opened.
+    pub(crate) fn is_counted(&self, bucket: Bucket) -> bool {
+        self.inventory.sums().buckets[bucket.index()].counted
+    }
+
     /// The digests of all buckets, once every bucket was counted.
     pub(crate) fn digests(&self) -> Option<Vec<Digest>> {
         let sums = self.inventory.sums();
