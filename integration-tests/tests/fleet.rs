@@ -39,11 +39,11 @@ async fn work_for_a_block_is_the_same_with_100_and_1000_datanodes() -> Result<()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repair_beyond_the_limit_of_orders_begins_with_last_replicas() -> Result<()> {
-    let mut fleet = Fleet::start(FleetOptions { rack: 8, blocks: 18_000, ..options(24) }).await?;
+    let mut fleet = Fleet::start(FleetOptions { rack: 8, blocks: 1000, old_blocks: 17_000, ..options(24) }).await?;
     fleet.fill().await?;
     let loss = fleet.run(Scenario::Rack).await?;
     ensure!(loss["lost replicas"] > 15_000.0 && loss["% of other copies ahead of a last replica"] < 5.0, "{loss:?}");
-    Ok(())
+    fleet.command("admin fsck").await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,6 +10,7 @@ mod orders;
 mod scenarios;
 mod session;
 mod site;
+mod stored_state;
 mod table;
 
 pub use options::FleetOptions;

@@ -1,12 +1,15 @@
 //! The namenode processes, and the ways in which an operator observes them.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use proto::v1;
 use proto::v1::admin_client::AdminClient;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -69,7 +72,9 @@ impl NamenodeGroup {
         for member in 0..options.namenodes {
             let config: toml::Table = fs::read_to_string(group.file(member, "toml"))?.parse()?;
             let address = config["namenodes"][member].as_str().context("no address")?;
-            group.endpoints.push(Endpoint::from_shared(format!("http://{address}"))?);
+            group.endpoints.push(
+                Endpoint::from_shared(format!("http://{address}"))?.timeout(Duration::from_secs(options.timeout)),
+            );
             group.web_addresses.push(config["http"]["listen"].as_str().context("no web address")?.to_owned());
             group.processes.push(group.spawn(member)?);
         }
@@ -96,6 +101,17 @@ impl NamenodeGroup {
         Ok(())
     }
 
+    /// Stops the only member in order, calls `change` with the directory of its state, and starts it again.
+    pub(crate) fn change_state(&mut self, change: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+        let [process] = &mut self.processes[..] else { bail!("old blocks need a single namenode") };
+        kill_process(Pid::from_child(process), Signal::TERM)?;
+        ensure!(process.wait()?.success(), "the namenode has not stopped in order");
+        let config: toml::Table = fs::read_to_string(self.file(0, "toml"))?.parse()?;
+        change(&self.directory.path().join(config["namenode"]["dir"].as_str().context("no directory")?).join("state"))?;
+        self.processes[0] = self.spawn(0)?;
+        Ok(())
+    }
+
     /// Returns the position and the status of the leader.
     pub(crate) async fn leader(&self) -> Result<(usize, v1::StatusReply)> {
         for (member, endpoint) in self.endpoints.iter().enumerate() {
@@ -118,6 +134,11 @@ impl NamenodeGroup {
 
     /// Returns the sum of the leader's metrics whose lines begin with this name and labels.
     pub(crate) async fn metric(&self, name: &str) -> Result<f64> {
+        Ok(self.metrics(name).await?.values().sum())
+    }
+
+    /// Returns the values of those metrics, by the rest of their names and labels.
+    pub(crate) async fn metrics(&self, name: &str) -> Result<BTreeMap<String, f64>> {
         let address = &self.web_addresses[self.leader().await?.0];
         let mut connection = TcpStream::connect(address).await?;
         connection.write_all(format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).await?;
@@ -125,7 +146,10 @@ impl NamenodeGroup {
         connection.read_to_string(&mut text).await?;
         ensure!(text.contains("ashlar_namenode_term"), "no metrics: {text}");
         let lines = text.lines().filter_map(|line| line.strip_prefix("ashlar_namenode_")?.strip_prefix(name));
-        Ok(lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum())
+        lines
+            .filter_map(|line| line.rsplit_once(' '))
+            .map(|(rest, value)| Ok((rest.to_owned(), value.parse()?)))
+            .collect()
     }
 
     /// Returns the processor time of all members.

@@ -20,6 +20,12 @@ pub struct FleetOptions {
     /// Blocks with three replicas
     #[arg(long, default_value_t = 200_000)]
     pub blocks: usize,
+    /// Further blocks, which are written directly into the state of a single namenode
+    #[arg(long, default_value_t = 0)]
+    pub old_blocks: usize,
+    /// Blocks in each new file
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u8).range(1..=64))]
+    pub file_blocks: u8,
     /// Further blocks, which are coded 6+3
     #[arg(long, default_value_t = 0)]
     pub coded_blocks: usize,

@@ -241,16 +241,9 @@ impl Fleet {
     }
 
     async fn start_cold(&mut self) -> Result<()> {
-        let watch = self.begin()?;
+        self.begin()?;
         (0..self.options.namenodes).try_for_each(|member| self.namenodes.restart(member))?;
-        let running = self.table.lock().nodes.iter().filter(|node| !node.is_down).count();
-        self.until_status("all datanodes", |status| status.datanodes_alive as usize == running).await?;
-        self.record("seconds to all datanodes", watch.0.elapsed().as_secs_f64());
-        self.until_status("a complete audit", |status| {
-            status.redundancy.as_ref().is_some_and(|counts| counts.scanned_blocks > 0)
-        })
-        .await?;
-        self.record("seconds to the first audit", watch.0.elapsed().as_secs_f64());
+        self.follow_start().await?;
         let copies = self.table.lock().activity.copies.len();
         self.record("copies", copies as f64);
         self.until_counts(0, 0).await

@@ -1,5 +1,6 @@
 //! A simulated client, which commits blocks without sending data.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -100,7 +101,7 @@ impl SimulatedSession {
     }
 
     /// Reads and writes until the stream fails.
-    async fn work(mut self, index: usize) -> Result<()> {
+    async fn work(mut self, index: usize, table: &Mutex<ReplicaTable>) -> Result<()> {
         let path = format!("/sessions/{index}");
         for count in index.. {
             let put = v1::PutInline { destination: destination(&path), ownership: OWNERSHIP, ..Default::default() };
@@ -111,6 +112,7 @@ impl SimulatedSession {
                         .await?
                 }
             };
+            table.lock().operations[0] += 1;
             tokio::time::sleep(OPERATION_INTERVAL).await;
         }
         Ok(())
@@ -118,11 +120,13 @@ impl SimulatedSession {
 }
 
 /// Keeps one session busy. After a change of the leader it opens another, and leaves the old one to expire.
-pub(crate) async fn keep_busy(index: usize, namenodes: Vec<Channel>) {
+pub(crate) async fn keep_busy(index: usize, namenodes: Vec<Channel>, table: Arc<Mutex<ReplicaTable>>) {
     for channel in namenodes.iter().cycle() {
         tokio::time::sleep(OPERATION_INTERVAL.mul_f64((index as f64 * 0.618_034 + 0.1).fract())).await;
-        if let Ok(session) = SimulatedSession::open(channel.clone()).await {
-            let _lost_leader = session.work(index).await;
+        if let Ok(session) = SimulatedSession::open(channel.clone()).await
+            && session.work(index, &table).await.is_err()
+        {
+            table.lock().operations[1] += 1;
         }
     }
 }

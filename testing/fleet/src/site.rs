@@ -19,6 +19,7 @@ use crate::datanode::{DatanodeModel, SimulatedDatanode};
 use crate::namenodes::NamenodeGroup;
 use crate::options::FleetOptions;
 use crate::session::{self, SimulatedSession};
+use crate::stored_state;
 use crate::table::{BLOCK_LENGTH, FleetActivity, PARITY, REPLICAS, ReplicaTable};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -26,7 +27,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const IDLE_TIME: Duration = Duration::from_secs(5);
 /// Each writer fills one directory.
 const WRITERS: usize = 10;
-const BLOCKS_PER_FILE: usize = 64;
 /// Up to this number of blocks, the leader reads all of them after every failure.
 const SMALL_CLUSTER: usize = 10_000;
 const DATA_COLUMNS: usize = 6;
@@ -72,7 +72,8 @@ impl Fleet {
         let port = ReservedPort::new()?;
         let namenodes = NamenodeGroup::start(&options)?;
         let version = String::from_utf8(namenodes.command("--version").await?.stdout)?;
-        let replicas = (options.blocks + options.coded_blocks) * REPLICAS / (options.datanodes * options.volumes);
+        let replicas = (options.blocks + options.old_blocks + options.coded_blocks) * REPLICAS
+            / (options.datanodes * options.volumes);
         let model = DatanodeModel {
             cluster: Vec::new(),
             version: version.split_whitespace().take(2).collect::<Vec<_>>().join("-"),
@@ -96,8 +97,36 @@ impl Fleet {
             _port: port,
         };
         fleet.model.cluster = fleet.until(async || fleet.namenodes.leader().await).await?.1.cluster;
+        let started = Instant::now();
         fleet.add_datanodes(fleet.options.datanodes).await?;
+        fleet.record("seconds to register all datanodes", started.elapsed().as_secs_f64());
+        if fleet.options.old_blocks > 0 {
+            fleet.add_old_blocks().await?;
+        }
         Ok(fleet)
+    }
+
+    async fn add_old_blocks(&mut self) -> Result<()> {
+        ensure!(self.options.rack > 1, "old blocks need two datanodes in a rack");
+        // The lock of the table suspends the datanodes.
+        self.namenodes.change_state(|directory| {
+            stored_state::generate(directory, self.options.old_blocks, &mut self.table.lock(), &mut self.random)
+        })?;
+        self.follow_start().await
+    }
+
+    /// Waits until namenodes that have just started have counted all datanodes and blocks.
+    pub(crate) async fn follow_start(&mut self) -> Result<()> {
+        let started = Instant::now();
+        let running = self.table.lock().nodes.iter().filter(|node| !node.is_down).count();
+        self.until_status("all datanodes", |status| status.datanodes_alive as usize == running).await?;
+        self.record("seconds to all datanodes", started.elapsed().as_secs_f64());
+        self.until_status("a complete audit", |status| {
+            status.redundancy.as_ref().is_some_and(|counts| counts.scanned_blocks > 0)
+        })
+        .await?;
+        self.record("seconds to the first audit", started.elapsed().as_secs_f64());
+        Ok(())
     }
 
     pub(crate) async fn add_datanodes(&mut self, count: usize) -> Result<()> {
@@ -123,6 +152,7 @@ impl Fleet {
             self.command(&format!("admin class set CODED any:{DATA_COLUMNS}+{PARITY}")).await?;
             self.command("fs mkdir /coded").await?;
             self.command("admin policy set class CODED --path /coded").await?;
+            let started = Instant::now();
             let coded = self.write("/coded", coded_blocks).await?.concat();
             // The last blocks may not fill a stripe.
             self.until_none("stripes are not coded", |table| {
@@ -130,6 +160,7 @@ impl Fleet {
             })
             .await?;
             self.until_settled(coded.into_iter().collect()).await?;
+            self.record("seconds to code the stripes", started.elapsed().as_secs_f64());
         }
         self.measure_idle().await?;
         let searches = self.namenodes.metric("placement_searches").await?;
@@ -145,7 +176,7 @@ impl Fleet {
         for first in (0..sessions).step_by(SESSIONS_PER_CONNECTION) {
             let channels: Vec<_> = self.namenodes.endpoints.iter().map(Endpoint::connect_lazy).collect();
             for index in first..sessions.min(first + SESSIONS_PER_CONNECTION) {
-                self.tasks.spawn(session::keep_busy(index, channels.clone()));
+                self.tasks.spawn(session::keep_busy(index, channels.clone(), self.table.clone()));
             }
         }
         // A scenario should not share the leader with the audit that growth beyond a small cluster has started.
@@ -159,11 +190,12 @@ impl Fleet {
     /// Returns the blocks of each writer.
     async fn write(&self, directory: &str, blocks: usize) -> Result<Vec<Vec<BlockId>>> {
         let endpoint = &self.namenodes.endpoints[self.namenodes.leader().await?.0];
+        let per_file = usize::from(self.options.file_blocks);
         let write = async |writer: usize| {
             let mut session = SimulatedSession::open(endpoint.connect().await?).await?;
             let mut written = Vec::new();
-            for file in (writer..blocks.div_ceil(BLOCKS_PER_FILE)).step_by(WRITERS) {
-                let count = BLOCKS_PER_FILE.min(blocks - file * BLOCKS_PER_FILE);
+            for file in (writer..blocks.div_ceil(per_file)).step_by(WRITERS) {
+                let count = per_file.min(blocks - file * per_file);
                 written.extend(session.put(&format!("{directory}/{writer}/{file}"), count, &self.table).await?);
             }
             Ok(written)
@@ -253,6 +285,23 @@ impl Fleet {
         Ok(())
     }
 
+    /// Records the upper bound of the histogram's bucket that has the longest round since the leader started.
+    async fn record_longest_round(&mut self) -> Result<()> {
+        let buckets = self.until(async || self.namenodes.metrics("round_duration_seconds_bucket{le=\"").await).await?;
+        for lane in ["bulk", "urgent"] {
+            let bounds = buckets.iter().filter(|(labels, _)| labels.contains(lane));
+            let bounds: Vec<(f64, f64)> =
+                bounds.filter_map(|(labels, count)| Some((labels.split('"').next()?.parse().ok()?, *count))).collect();
+            let all = bounds.iter().map(|(_, count)| *count).fold(0.0, f64::max);
+            for (name, share) in [("99th percentile", 0.99), ("longest", 1.0)] {
+                let bound =
+                    bounds.iter().filter(|(_, count)| *count >= all * share).map(|(bound, _)| *bound).reduce(f64::min);
+                self.measurements.extend(bound.map(|bound| (format!("{lane} round: {name} below ms"), 1e3 * bound)));
+            }
+        }
+        Ok(())
+    }
+
     /// Consults the oracle, and returns the measurements.
     pub(crate) async fn finish(&mut self) -> Result<Measurements> {
         let mut heartbeats = std::mem::take(&mut self.table.lock().activity.heartbeats);
@@ -260,6 +309,10 @@ impl Fleet {
         if let Some(slow) = heartbeats.get(heartbeats.len() * 99 / 100) {
             self.record("heartbeat: 99th percentile in ms", 1e3 * slow.as_secs_f64());
         }
+        let [operations, failures] = std::mem::take(&mut self.table.lock().operations);
+        self.record("sessions: operations", operations as f64);
+        self.record("sessions: failures", failures as f64);
+        self.record_longest_round().await?;
         self.record("peak memory: MiB", self.namenodes.peak_memory()?);
         self.until(async || self.table.lock().check_placement()).await?;
         Ok(std::mem::take(&mut self.measurements))

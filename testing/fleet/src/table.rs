@@ -21,11 +21,15 @@ pub(crate) struct ReplicaTable {
     pub(crate) nodes: Vec<SimulatedNode>,
     pub(crate) volumes: Vec<SimulatedVolume>,
     pub(crate) blocks: HashMap<BlockId, SimulatedBlock>,
+    /// The lengths that differ from [`BLOCK_LENGTH`].
+    pub(crate) lengths: BTreeMap<BlockId, u64>,
     /// The members and the parity of each stripe that has passed its check.
     pub(crate) stripes: BTreeMap<InodeId, Vec<BlockId>>,
     /// While it is set, no copy finishes.
     pub(crate) holds_copies: bool,
     pub(crate) activity: FleetActivity,
+    /// The operations of busy sessions that have succeeded, and the streams that have failed.
+    pub(crate) operations: [usize; 2],
     pub(crate) violations: Vec<String>,
 }
 
@@ -46,12 +50,13 @@ pub(crate) struct SimulatedVolume {
     pub(crate) first_delta: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct SimulatedBlock {
     pub(crate) volumes: Vec<u32>,
-    pub(crate) length: u32,
     /// Three, one in a stripe, or none after the removal of its file.
     pub(crate) wanted: u8,
+    /// Set while no order has touched a block of the generated state. Its placement needs no check.
+    pub(crate) is_as_generated: bool,
 }
 
 /// The events since a scenario began.
@@ -114,13 +119,17 @@ impl ReplicaTable {
     }
 
     pub(crate) fn stored(&self, block: BlockId) -> Stored {
-        Stored { block, generation: GenStamp::FIRST, length: ByteSize::new(self.blocks[&block].length.into()) }
+        Stored {
+            block,
+            generation: GenStamp::FIRST,
+            length: ByteSize::new(self.lengths.get(&block).copied().unwrap_or(BLOCK_LENGTH)),
+        }
     }
 
     pub(crate) fn store(&mut self, volume: usize, block: BlockId, length: u64) {
         if self.volumes[volume].replicas.insert((Bucket::of(block), block)) {
-            let new = || SimulatedBlock { volumes: Vec::new(), length: length as u32, wanted: 0 };
-            self.blocks.entry(block).or_insert_with(new).volumes.push(volume as u32);
+            self.change(block).push(volume as u32);
+            self.lengths.extend((length != BLOCK_LENGTH).then_some((block, length)));
             self.record(volume, Kind::Stored, block, length);
         }
     }
@@ -133,12 +142,19 @@ impl ReplicaTable {
         if !self.volumes[volume].replicas.remove(&(Bucket::of(block), block)) {
             return;
         }
-        self.blocks.entry(block).and_modify(|block| block.volumes.retain(|other| *other as usize != volume));
+        self.change(block).retain(|other| *other as usize != volume);
         self.record(volume, Kind::Deleted, block, 0);
         self.activity.deletions += 1;
         if self.wanted(block) > 0 && self.live_volumes(block).next().is_none() {
             self.violations.push(format!("the last replica of {block} was deleted from volume {volume}"));
         }
+    }
+
+    /// Returns the volumes of a block, for a change.
+    fn change(&mut self, block: BlockId) -> &mut Vec<u32> {
+        let block = self.blocks.entry(block).or_default();
+        block.is_as_generated = false;
+        &mut block.volumes
     }
 
     fn record(&mut self, volume: usize, kind: Kind, block: BlockId, length: u64) {
@@ -165,7 +181,8 @@ impl ReplicaTable {
             );
             Ok(())
         };
-        let mut replicated = self.blocks.iter().filter(|(_, block)| usize::from(block.wanted) == REPLICAS);
+        let mut replicated =
+            self.blocks.iter().filter(|(_, block)| usize::from(block.wanted) == REPLICAS && !block.is_as_generated);
         replicated.try_for_each(|(block, _)| check(&[*block], REPLICAS, REPLICAS - 1))?;
         self.stripes.values().try_for_each(|blocks| check(blocks, blocks.len(), PARITY))
     }
