@@ -112,7 +112,9 @@ pub(crate) fn open(
         quarantine: member.quarantine.clone(),
         metrics: metrics.clone(),
     };
+    let status = Arc::new(LeaderStatus::new(watches.clone()));
     let observer = ApplyObserver {
+        status: status.clone(),
         datanodes: datanodes.clone(),
         events: events.clone(),
         locks: locks.clone(),
@@ -133,7 +135,6 @@ pub(crate) fn open(
     let (audit, audit_thread) =
         AuditLog::start(settings.audit.audit, settings.audit_target(), &store, metrics.audit.clone(), failures)?;
     let sessions = Arc::new(Sessions::new(clock));
-    let status = Arc::new(LeaderStatus::new(watches.clone()));
     let context = leader::Context::new(
         raft.handle(),
         store.clone(),

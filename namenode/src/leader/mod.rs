@@ -11,6 +11,7 @@
 //! 6. Every step that gives up redundancy carries the outages, and `apply` refuses it if it would lower a margin.
 
 mod brake;
+mod candidates;
 mod context;
 mod counters;
 mod events;

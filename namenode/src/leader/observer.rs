@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use namespace::candidates::WorkCandidates;
 use namespace::changes::InodeChange;
 use namespace::class::ClassTable;
 use namespace::query::KeyedNode;
 use namespace::row::NodeRow;
 use namespace::token_key::TokenKey;
+use namespace::view::{ViewError, Write};
 use types::{BlockId, InodeId, SessionId, StorageId};
 
-use super::Event;
+use super::{Event, LeaderStatus};
 use crate::clients::locks::LockQueue;
 use crate::clients::watches::Watches;
 use crate::datanodes::Datanodes;
@@ -24,6 +26,7 @@ use crate::state::raft::{Group, Observer};
 pub(crate) struct ApplyObserver {
     pub(crate) datanodes: Arc<Datanodes>,
     pub(crate) events: Sender<Event>,
+    pub(crate) status: Arc<LeaderStatus>,
     pub(crate) locks: Arc<LockQueue>,
     pub(crate) roster: Arc<Roster>,
     pub(crate) quarantine: Quarantine,
@@ -53,6 +56,13 @@ impl Observer for ApplyObserver {
 
     fn classes_changed(&mut self, classes: ClassTable) {
         self.datanodes.load_classes(classes);
+    }
+
+    fn stored(&mut self, writes: &[Write]) -> Result<(), ViewError> {
+        if self.status.candidates.is_open() {
+            self.status.candidates.add(WorkCandidates::written_by(writes, &self.datanodes.classes())?);
+        }
+        Ok(())
     }
 
     fn is_watched(&self) -> bool {

@@ -10,6 +10,7 @@ use proto::v1;
 use types::{ClusterLevel, InodeId};
 
 use super::brake::RepairBrake;
+use super::candidates::CandidateQueues;
 use super::counters::TaskCounters;
 use super::grace::Grace;
 use super::inventories::Inventories;
@@ -28,6 +29,7 @@ use crate::settings::Settings;
 pub(crate) struct LeaderStatus {
     pub(crate) orders: DatanodeOrders,
     pub(crate) brake: RepairBrake,
+    pub(super) candidates: CandidateQueues,
     pub(crate) inventories: Inventories,
     pub(crate) redundancy: Redundancy,
     pub(crate) stripes: StripeStatus,
@@ -84,12 +86,14 @@ impl LeaderStatus {
         self.clear();
         self.grace.begin(deletions);
         self.counters.begin();
+        self.candidates.open();
     }
 
     /// This member does not lead.
     pub(super) fn clear(&self) {
         self.orders.clear();
         self.brake.clear();
+        self.candidates.close();
         self.inventories.clear();
         self.redundancy.clear();
         self.stripes.clear();

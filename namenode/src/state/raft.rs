@@ -32,6 +32,7 @@ use std::time::Duration;
 use consensus::{AppliedState, StartError};
 use crossbeam_channel::{Sender as Notice, TrySendError};
 use namespace::command::{Reply, Request};
+use namespace::view::{ViewError, Write};
 use telemetry::Queue as Waiting;
 use tokio::sync::watch;
 use types::{BlockId, ClusterId, InodeId, SessionId, StorageId};
@@ -331,6 +332,8 @@ pub(crate) trait Observer: Send + 'static {
     fn keys_changed(&mut self, keys: Vec<namespace::token_key::TokenKey>);
     /// Receives changed storage classes.
     fn classes_changed(&mut self, classes: namespace::class::ClassTable);
+    /// Receives the writes of a batch once they are visible.
+    fn stored(&mut self, writes: &[Write]) -> Result<(), ViewError>;
     fn garbage_added(&mut self);
     fn locks_released(&mut self, inode: InodeId);
     /// The members are others, or listen elsewhere.

@@ -2,6 +2,7 @@
 
 pub mod availability;
 pub mod balance;
+pub mod candidates;
 pub mod compaction;
 mod facts;
 pub mod inventory;

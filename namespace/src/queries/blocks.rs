@@ -49,7 +49,25 @@ pub fn all_extents(
     after: Option<(InodeId, u64)>,
     limit: usize,
 ) -> Result<Vec<(InodeId, JoinedExtent)>, ViewError> {
-    let mut range = key::all_extents();
+    extents_in(view, key::all_extents(), after, limit)
+}
+
+/// Returns the part of [`all_extents`] that belongs to one file.
+pub fn extents_of_file(
+    view: &impl View,
+    file: InodeId,
+    after: Option<(InodeId, u64)>,
+    limit: usize,
+) -> Result<Vec<(InodeId, JoinedExtent)>, ViewError> {
+    extents_in(view, key::extents(file), after, limit)
+}
+
+fn extents_in(
+    view: &impl View,
+    mut range: key::Range,
+    after: Option<(InodeId, u64)>,
+    limit: usize,
+) -> Result<Vec<(InodeId, JoinedExtent)>, ViewError> {
     if let Some((inode, offset)) = after {
         range = range.after(key::extent(inode, offset));
     }

@@ -18,8 +18,8 @@ mod writers;
 pub use crate::model::rows::nodes;
 pub use crate::rules::classes::latest_commit;
 pub use blocks::{
-    all_extents, block, blocks, due_deletes, garbage_pending, next_volume_with_removals, protected_data, removals,
-    removals_with_lengths, was_handed_out,
+    all_extents, block, blocks, due_deletes, extents_of_file, garbage_pending, next_volume_with_removals,
+    protected_data, removals, removals_with_lengths, was_handed_out,
 };
 pub use classes::{FileBlocks, file_blocks};
 pub use cluster::{cluster, draining_volumes, level, supergroup, time, token_keys, totals};

@@ -1,6 +1,6 @@
 //! Turns replicated blocks into stripes.
 //!
-//! A pass over all blocks plans stripes. For each, the leader allocates the parity blocks, one datanode computes them, and another one
+//! A pass over the blocks plans stripes. For each, the leader allocates the parity blocks, one datanode computes them, and another one
 //! checks them. Only then is the stripe committed, and its surplus replicas are removed.
 //!
 //! 1. Work in progress is known to this leader only. Its session ends with it, and frees the parity that was not committed.
@@ -11,9 +11,10 @@
 mod pass;
 mod replacement;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use namespace::candidates::WorkCandidates;
 use namespace::command::{CommitStripes, PauseTask, TrimStripe};
 use namespace::query;
 use namespace::repair::Facts;
@@ -22,10 +23,10 @@ use namespace::stripe::{CAUCHY_MATRIX, Column, Stripe, parity_length};
 use namespace::stripes::{self, StripePlan, StripeStep};
 use namespace::view::{View, ViewError};
 use tracing::{debug, error, info, warn};
-use types::StripeId;
+use types::{StripeId, Timestamp};
 
 use super::repair::order_descriptions;
-use super::{BackgroundTask, LOOK, Next, Task, Timer};
+use super::{BackgroundTask, LOOK, Next, STEP_TIME, Task, Timer};
 use crate::clock::wall_clock;
 use crate::leader::context::Context;
 use crate::leader::events::{Events, StripeResult};
@@ -34,7 +35,7 @@ use crate::wire::{self, StripeFailure};
 use pass::Pass;
 use replacement::{Replacement, ReplacementId, ReplacementState};
 
-/// A pass takes at most this part of the time, however many blocks there are.
+/// Passes over all blocks take at most this part of the time. The passes between them read only candidates.
 const SHARE: u32 = 20;
 /// Stripes in progress in a small cluster. A larger one has one for every few volumes.
 const MIN_RUNNING: usize = 4;
@@ -47,6 +48,7 @@ const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The erasure coding of one term.
 pub(super) struct Coding {
     due: Instant,
+    full_pass_due: Instant,
     pass: Option<Pass>,
     planned: VecDeque<(StripePlan, Option<ReplacementId>)>,
     session: LeaderSession,
@@ -55,6 +57,10 @@ pub(super) struct Coding {
     next_replacement: ReplacementId,
     /// Committed stripes whose surplus replicas are removed once their parity is described, with the time at which repair takes over.
     untrimmed: BTreeMap<StripeId, Instant>,
+    /// Those of them that have got a description.
+    described: BTreeSet<StripeId>,
+    /// The results of datanodes that wait for their turn.
+    results: BTreeMap<StripeId, StripeResult>,
     poll: Timer,
 }
 
@@ -85,11 +91,13 @@ impl Task for Coding {
         }
         self.trim_described(ctx, events)?;
         if self.pass.is_none() && Instant::now() >= self.due {
-            self.pass = Some(Pass::new());
+            // The pass computes the ages of blocks from the same time.
+            let candidates = ctx.status.candidates.take_blocks(ctx.datanodes.health_facts().now);
+            self.pass = Some(Pass::new((Instant::now() < self.full_pass_due).then_some(candidates)));
         }
         let offered = if self.has_room() { replacement::take_offers(ctx) } else { Vec::new() };
         if self.pass.is_none() && self.is_idle() && offered.is_empty() {
-            return Ok(Next::Wait);
+            return Ok(Next::now_if(!self.described.is_empty()));
         }
         let facts = ctx.datanodes.health_facts();
         if let Some((replacement, plans)) = Replacement::plan(ctx, offered, &facts, events)? {
@@ -97,30 +105,20 @@ impl Task for Coding {
             self.replacements.insert(self.next_replacement, replacement);
             self.planned.extend(plans.into_iter().map(|plan| (plan, Some(self.next_replacement))));
         }
-        let is_own = |result: &mut StripeResult| self.running.contains_key(&result.stripe());
-        for result in events.stripes.extract_if(.., is_own).collect::<Vec<_>>() {
-            self.advance(ctx, result, &facts)?;
-        }
+        self.take_results(ctx, events, &facts)?;
         self.expire(ctx, &facts);
         let is_scanning = self.scan(ctx, &facts)?;
-        while self.running.len() < most_running(&facts)
-            && let Some((plan, replacement)) = self.planned.pop_front()
-        {
-            if !self.begin(ctx, &plan, replacement, &facts)? {
-                self.abandon(replacement);
-            }
-        }
+        let can_begin = self.begin_planned(ctx, &facts)?;
         self.end_replacements(ctx, &facts, events)?;
         self.session.maintain(ctx, self.is_idle());
         // Replacements may follow each other without a gap.
         let is_converting = self.planned.iter().any(|(_, of)| of.is_none())
             || self.running.values().any(|running| running.replacement.is_none());
         if let Some(pass) = self.pass.take_if(|pass| !is_converting && pass.is_complete()) {
-            self.due = Instant::now() + ctx.settings.coding.coding_interval.max(pass.work_time().saturating_mul(SHARE));
-            ctx.status.stripes.set_obstacles(pass.into_obstacles());
+            self.end_pass(ctx, pass);
         }
         self.report(ctx);
-        Ok(Next::now_if(is_scanning))
+        Ok(Next::now_if(is_scanning || can_begin || !self.results.is_empty() || !self.described.is_empty()))
     }
 }
 
@@ -130,6 +128,7 @@ impl Coding {
         let (planned, running, replacements) = Default::default();
         Self {
             due,
+            full_pass_due: due,
             pass: None,
             planned,
             session,
@@ -137,7 +136,21 @@ impl Coding {
             replacements,
             next_replacement: 0,
             untrimmed: BTreeMap::new(),
+            described: BTreeSet::new(),
+            results: BTreeMap::new(),
             poll: Timer(Instant::now()),
+        }
+    }
+
+    fn end_pass(&mut self, ctx: &Context, pass: Pass) {
+        let now = Instant::now();
+        let rested = now + pass.work_time().saturating_mul(SHARE);
+        let blocks = pass.leftovers.iter().map(|block| (Timestamp::EPOCH, *block)).collect();
+        ctx.status.candidates.add(WorkCandidates { blocks, ..WorkCandidates::default() });
+        self.due = now + ctx.settings.coding.coding_interval;
+        if pass.is_full() {
+            self.full_pass_due = rested;
+            ctx.status.stripes.set_obstacles(pass.into_obstacles());
         }
     }
 
@@ -175,6 +188,40 @@ impl Coding {
         self.planned
             .extend(pass.advance(&ctx.store.state().snapshot_for_scan(), facts)?.into_iter().map(|plan| (plan, None)));
         Ok(true)
+    }
+
+    /// Begins planned stripes while there is room. Returns whether it has stopped only for lack of time.
+    fn begin_planned(&mut self, ctx: &Context, facts: &Facts) -> Result<bool, ViewError> {
+        let started = Instant::now();
+        while self.running.len() < most_running(facts)
+            && let Some((plan, replacement)) = self.planned.pop_front()
+        {
+            if !self.begin(ctx, &plan, replacement, facts)? {
+                self.abandon(replacement);
+            }
+            if started.elapsed() >= STEP_TIME {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn take_results(&mut self, ctx: &Context, events: &mut Events, facts: &Facts) -> Result<(), ViewError> {
+        for result in events.stripes.extract_if(.., |result| self.running.contains_key(&result.stripe())) {
+            let id = result.stripe();
+            if self.running[&id].worker.storage == result.replica.storage {
+                // At once, or the order would be repeated while its result waits.
+                ctx.status.orders.withdraw(id.parity_block(0));
+                self.results.entry(id).or_insert(result);
+            }
+        }
+        let started = Instant::now();
+        while started.elapsed() < STEP_TIME
+            && let Some((_, result)) = self.results.pop_first()
+        {
+            self.advance(ctx, result, facts)?;
+        }
+        Ok(())
     }
 
     /// Allocates the parity of a stripe and orders its encoding. Returns whether that was possible.
@@ -222,13 +269,10 @@ impl Coding {
     /// Orders the check after the encoding, and commits the stripe after the check.
     fn advance(&mut self, ctx: &Context, result: StripeResult, facts: &Facts) -> Result<(), ViewError> {
         let id = result.stripe();
-        let Some(conversion) =
-            self.running.get_mut(&id).filter(|running| running.worker.storage == result.replica.storage)
-        else {
+        let Some(conversion) = self.running.get_mut(&id) else {
             return Ok(());
         };
         let Conversion { stripe, worker, .. } = conversion;
-        ctx.status.orders.withdraw(id.parity_block(0));
         match result.outcome {
             Ok(_) if result.is_check => self.accept(ctx, id)?,
             Ok(checksums) if checksums.len() == stripe.code.parity() => {
@@ -278,8 +322,12 @@ impl Coding {
     /// Continues with the new stripes that have just got a description.
     fn trim_described(&mut self, ctx: &Context, events: &Events) -> Result<(), ViewError> {
         self.untrimmed.retain(|_, until| Instant::now() < *until);
-        for block in &events.changed {
-            let id = StripeId::new(block.inode().get());
+        let changed = events.changed.iter().map(|block| StripeId::new(block.inode().get()));
+        self.described.extend(changed.filter(|id| self.untrimmed.contains_key(id)));
+        let started = Instant::now();
+        while started.elapsed() < STEP_TIME
+            && let Some(id) = self.described.pop_first()
+        {
             if self.untrimmed.remove(&id).is_some() {
                 self.describe_or_trim(ctx, id)?;
             }

@@ -1,6 +1,6 @@
 //! Joins the short extents of files that were written in small pieces, and frees blocks that are largely unused.
 //!
-//! A pass over all extents finds runs that are worth it (`namespace::compaction`). For each, a block is allocated in advance by a
+//! A pass over the extents finds runs that are worth it (`namespace::compaction`). For each, a block is allocated in advance by a
 //! session of the leader's own, and every datanode that is to have a replica of it gathers the bytes for itself. When they are
 //! there, `JoinExtents` puts the block in the place of what the file still holds of the run.
 //!
@@ -14,6 +14,7 @@ mod pass;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use namespace::candidates::WorkCandidates;
 use namespace::command::{BlockDone, Command, JoinExtents, NewBlock};
 use namespace::compaction::ExtentRun;
 use namespace::margin::{self, Margin};
@@ -25,7 +26,7 @@ use proto::v1;
 use tracing::{debug, error, info, warn};
 use types::{BlockId, GenStamp, StorageId};
 
-use super::{BackgroundTask, Next, Task};
+use super::{BackgroundTask, Next, STEP_TIME, Task};
 use crate::clock::wall_clock;
 use crate::datanodes::PlacementRequest;
 use crate::leader::context::Context;
@@ -48,6 +49,8 @@ const CLIENT: &str = "compaction of the leading namenode";
 /// The compaction of one term.
 pub(super) struct Compaction {
     due: Instant,
+    /// Until then, passes read only the files that have changed.
+    full_pass_due: Instant,
     pass: Option<Pass>,
     waiting: VecDeque<(RunKind, ExtentRun)>,
     session: LeaderSession,
@@ -67,6 +70,7 @@ impl Compaction {
     pub(super) fn new(now: Instant, interval: Duration) -> Self {
         Self {
             due: now + interval,
+            full_pass_due: now,
             pass: None,
             waiting: VecDeque::new(),
             session: LeaderSession::new(CLIENT),
@@ -105,22 +109,26 @@ impl Task for Compaction {
                 *result = Some(checksum);
             }
         }
-        self.finish_joins(ctx);
+        let can_finish = self.finish_joins(ctx);
         self.look_for_runs(ctx)?;
         let most_running = || {
             (ctx.datanodes.repair_facts().members.len() / VOLUMES_PER_RUN)
                 .clamp(MIN_RUNNING, namespace::MAX_PENDING / 2)
         };
+        let started = Instant::now();
         while !self.waiting.is_empty()
+            && started.elapsed() < STEP_TIME
             && self.running.len() < most_running()
             && let Some((kind, run)) = self.waiting.pop_front()
         {
             self.begin_join(ctx, kind, run)?;
         }
+        let can_begin = !self.waiting.is_empty() && self.running.len() < most_running();
         let is_idle = self.is_idle();
         self.session.maintain(ctx, is_idle);
         ctx.status.counters.left(BackgroundTask::Compaction, self.waiting.len() + self.running.len());
-        Ok(Next::now_if(self.pass.as_ref().is_some_and(Pass::is_scanning) && self.waiting.len() < WAITING))
+        let can_scan = self.pass.as_ref().is_some_and(Pass::is_scanning) && self.waiting.len() < WAITING;
+        Ok(Next::now_if(can_finish || can_begin || can_scan))
     }
 }
 
@@ -131,16 +139,27 @@ impl Compaction {
         let reclaimed = ctx.status.grace.reclaimed();
         let is_requested = reclaimed > ctx.status.grace.compacted();
         if self.is_idle() && (now >= self.due || is_requested) {
-            self.pass = Some(Pass::new(now, reclaimed));
+            let files = ctx.status.candidates.take_files();
+            let is_full = is_requested || now >= self.full_pass_due;
+            self.pass = Some(Pass::new(now, reclaimed, (!is_full).then_some(files)));
         }
         let Some(pass) = self.pass.as_mut().filter(|_| self.waiting.len() < WAITING) else { return Ok(()) };
         if pass.is_scanning() {
-            self.waiting.extend(pass.advance(&ctx.store.state().snapshot_for_scan())?);
+            let runs = pass.advance(&ctx.store.state().snapshot_for_scan())?;
+            // A run may have to wait for its writer, so the next pass looks again.
+            let files = runs.iter().map(|(_, run)| run.inode).collect();
+            ctx.status.candidates.add(WorkCandidates { files, ..WorkCandidates::default() });
+            self.waiting.extend(runs);
         } else if self.waiting.is_empty() && self.running.is_empty() {
-            let expects_sparse =
-                ctx.level >= margin::SINCE && (is_requested || ctx.status.redundancy.has_sparse_blocks());
+            let expects_sparse = ctx.level >= margin::SINCE
+                && (is_requested || !pass.is_full() || ctx.status.redundancy.has_sparse_blocks());
             if !(expects_sparse && pass.seek_sparse()) {
-                self.due = pass.next_due(now, ctx.settings.compaction.compaction_interval);
+                let interval = ctx.settings.compaction.compaction_interval;
+                self.due = pass.next_due(now, interval);
+                if pass.is_full() {
+                    self.full_pass_due = self.due;
+                    self.due = self.due.min(now + interval);
+                }
                 ctx.status.grace.set_compacted(pass.reclaimed);
                 self.pass = None;
             }
@@ -204,10 +223,10 @@ impl Compaction {
         Ok(())
     }
 
-    /// Ends the joins of which all is known, or whose time is over.
-    fn finish_joins(&mut self, ctx: &Context) {
+    /// Ends the joins of which all is known, or whose time is over. Returns whether it has stopped for lack of time.
+    fn finish_joins(&mut self, ctx: &Context) -> bool {
         if self.running.is_empty() {
-            return;
+            return false;
         }
         let (now, facts) = (Instant::now(), ctx.datanodes.repair_facts());
         let is_lost =
@@ -233,7 +252,11 @@ impl Compaction {
                     self.session.release(ctx, vec![block]);
                 }
             }
+            if now.elapsed() >= STEP_TIME {
+                return true;
+            }
         }
+        false
     }
 }
 

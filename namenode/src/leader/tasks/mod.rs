@@ -37,6 +37,9 @@ use crate::settings::Settings;
 /// Between two looks at what changes by the passing of time alone.
 const LOOK: Duration = Duration::from_secs(1);
 
+/// A task that waits for a proposal for each item takes no further item in a step after this time.
+const STEP_TIME: Duration = Duration::from_millis(20);
+
 /// Background work of the leader. It begins with a term and is dropped with it.
 pub(super) trait Task {
     /// Under which name operators see and pause it. None: it always runs and is not listed.

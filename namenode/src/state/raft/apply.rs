@@ -160,6 +160,7 @@ impl Applier {
             ticket(Ok(Answers { applied: self.state.index, outcomes }));
         }
         self.observe(executed.effects);
+        self.observer.stored(&writes).map_err(|error| error.to_string())?;
         if self.progress.wake_on_apply.swap(false, Ordering::AcqRel) {
             // A full inbox needs no waking.
             let _ = self.wake.try_send(Input::Wake);

@@ -15,6 +15,9 @@ impl Observer for Nobody {
     fn classes_changed(&mut self, _: namespace::class::ClassTable) {}
     fn nodes_changed(&mut self, _: Vec<NodeRow>, _: Vec<namespace::query::KeyedNode>, _: BTreeSet<StorageId>) {}
     fn keys_changed(&mut self, _: Vec<namespace::token_key::TokenKey>) {}
+    fn stored(&mut self, _: &[Write]) -> Result<(), ViewError> {
+        Ok(())
+    }
     fn garbage_added(&mut self) {}
     fn locks_released(&mut self, _: InodeId) {}
     fn regrouped(&mut self, _: &Group) {}

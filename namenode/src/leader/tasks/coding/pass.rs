@@ -1,12 +1,12 @@
-//! One pass over all blocks, which plans stripes for those that are due to be coded.
+//! One pass over all blocks or over some candidates, which plans stripes for those that are due to be coded.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use namespace::class::StorageGoal;
 use namespace::query;
 use namespace::repair::Facts;
-use namespace::row::BlockState;
+use namespace::row::{BlockRow, BlockState};
 use namespace::stripes::{self, CodingCandidate, CodingObstacle, StripePlan};
 use namespace::view::{View, ViewError};
 use types::BlockId;
@@ -23,6 +23,10 @@ const WINDOW: usize = 8192;
 const CARRIED: usize = WINDOW / 4;
 
 pub(super) struct Pass {
+    /// The blocks that are still to be read, unless the pass reads all.
+    candidates: Option<BTreeSet<BlockId>>,
+    /// Blocks that wait for others to fill a stripe.
+    pub(super) leftovers: Vec<BlockId>,
     after: Option<BlockId>,
     is_complete: bool,
     /// By class, the age of the stage, and the rack policy.
@@ -38,14 +42,20 @@ struct Window {
 }
 
 impl Pass {
-    pub(super) const fn new() -> Self {
+    pub(super) const fn new(candidates: Option<BTreeSet<BlockId>>) -> Self {
         Self {
+            candidates,
+            leftovers: Vec::new(),
             after: None,
             is_complete: false,
             windows: BTreeMap::new(),
             obstacles: Obstacles::new(),
             work_time: Duration::ZERO,
         }
+    }
+
+    pub(super) const fn is_full(&self) -> bool {
+        self.candidates.is_none()
     }
 
     pub(super) const fn is_complete(&self) -> bool {
@@ -67,11 +77,25 @@ impl Pass {
         self.obstacles.entry((plan.goal.class, obstacle)).or_default().add(blocks, plan.bytes);
     }
 
+    fn read_page(&mut self, state: &impl View) -> Result<Vec<(BlockId, BlockRow)>, ViewError> {
+        let Some(candidates) = &mut self.candidates else {
+            let page = query::blocks(state, self.after, PAGE)?;
+            self.after = page.last().map(|(block, _)| *block);
+            self.is_complete = page.len() < PAGE;
+            return Ok(page);
+        };
+        let mut page = Vec::new();
+        for block in std::iter::from_fn(|| candidates.pop_first()).take(PAGE) {
+            page.extend(query::block(state, block)?.map(|row| (block, row)));
+        }
+        self.is_complete = candidates.is_empty();
+        Ok(page)
+    }
+
     /// Reads one page, and returns the stripes of the windows that it fills or ends.
     pub(super) fn advance(&mut self, state: &impl View, facts: &Facts) -> Result<Vec<StripePlan>, ViewError> {
         let started = Instant::now();
-        let page = query::blocks(state, self.after, PAGE)?;
-        (self.after, self.is_complete) = (page.last().map(|(block, _)| *block), page.len() < PAGE);
+        let page = self.read_page(state)?;
         for (block, row) in page.iter().filter(|(_, row)| row.state == BlockState::Committed && row.stripe.is_none()) {
             let goal = facts.goal(row);
             let Some(choice) = goal.stage.code else { continue };
@@ -91,6 +115,7 @@ impl Pass {
             plans.extend(planned);
             let carried = if self.is_complete { 0 } else { left.len().min(CARRIED) };
             for candidate in left.split_off(carried) {
+                self.leftovers.extend((self.leftovers.len() < CARRIED).then_some(candidate.block));
                 self.obstacles
                     .entry((goal.class, CodingObstacle::TooFewBlocks))
                     .or_default()
