@@ -203,6 +203,10 @@ async fn upgrade_and_rollback_disturb_no_client() -> Result<()> {
     for command in commands("Finish")? {
         succeeds(&cluster, new, &command)?;
     }
+    until("the leader has indexed the old replicas", async || {
+        Ok(metric(cluster.web_address("nn1")?, "replica_index_complete").await? == 1)
+    })
+    .await?;
     the_old_program_is_refused(&mut cluster, old).await?;
     load.progress().await.context("clients of both versions with a finalized cluster")?;
     load.finish(&cluster).await?;
