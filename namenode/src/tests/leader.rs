@@ -94,6 +94,49 @@ async fn replicas_of_a_removed_file_are_deleted_and_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refusal_of_a_waiting_writer_plans_its_copy_again() {
+    let settings = Cluster::settings().but(|settings| settings.repair.scan_interval = Duration::from_secs(3600));
+    let cluster = Cluster::with(1, settings).await;
+    let mut nodes = Vec::new();
+    for host in 1..=3 {
+        nodes.push(NodeClient::register(&cluster, host).await);
+        nodes[usize::from(host) - 1].heartbeat(&cluster, vec![]).await;
+    }
+    let mut client = Client::connect(&cluster, 0).await;
+    client.open_session().await;
+    let Answer::Created(created) = client.update(1, client::create("/file")).await else { panic!("must create") };
+    let inode = created.attributes.expect("set").inode;
+    let short = created.block.expect("asked for");
+    let replicas = vec![short.targets[0].storage.clone()];
+    let previous = Some(v1::BlockDone { block: short.block, generation: short.generation, length: 1000, replicas });
+    let add = v1::op::Kind::AddBlock(v1::AddBlock { inode, previous, ..Default::default() });
+    let Answer::Block(empty) = client.update(2, add).await else { panic!("must add") };
+    let last = Some(v1::BlockDone { block: empty.block, generation: empty.generation, ..Default::default() });
+    let complete = v1::op::Kind::Complete(v1::Complete { inode, last, publish: None, mtime: None });
+
+    // Every copy fails. Repair alone would try again only every ten seconds, which is too rarely for the deadline.
+    let start = std::time::Instant::now();
+    let mut sequence = 2;
+    let mut attempts = 0;
+    let mut results = vec![Vec::new(); nodes.len()];
+    while attempts < 10 {
+        assert!(start.elapsed() < DEADLINE, "only {attempts} copies were ordered");
+        sequence += 1;
+        assert_eq!(client::code(&client.update(sequence, complete.clone()).await), Some(types::Code::NoDatanodes));
+        for (node, results) in nodes.iter().zip(&mut results) {
+            let mut tasks = node.heartbeat(&cluster, std::mem::take(results)).await;
+            tasks.retain(|task| matches!(task.kind, Some(TaskKind::Copy(_))));
+            attempts += tasks.len();
+            let error = Some(proto::error(types::Code::Io, "the disk is busy"));
+            let failed = |task| v1::TaskResult { task: Some(task), error: error.clone(), ..Default::default() };
+            results.extend(tasks.into_iter().map(failed));
+        }
+        pause().await;
+    }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_replicas_of_a_lost_datanode_are_made_anew() {
     let cluster = Cluster::with(1, hasty()).await;
     let mut nodes = Vec::new();

@@ -157,6 +157,12 @@ impl Applier {
             self.observer.keys_changed(keys);
         }
         for consensus::ProposalReplies { ticket, outcomes } in executed.answers {
+            for outcome in &outcomes {
+                // A writer may be waiting for a copy that a former leader had planned. An audit would find it only after hours.
+                if let Err(namespace::Error::NotEnoughReplicas { block, .. }) = outcome {
+                    self.observer.replication_short(*block);
+                }
+            }
             ticket(Ok(Answers { applied: self.state.index, outcomes }));
         }
         self.observe(executed.effects);
