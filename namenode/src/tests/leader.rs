@@ -98,7 +98,8 @@ async fn refusal_of_a_waiting_writer_plans_its_copy_again() {
     let settings = Cluster::settings().but(|settings| settings.repair.scan_interval = Duration::from_secs(3600));
     let cluster = Cluster::with(1, settings).await;
     let mut nodes = Vec::new();
-    for host in 1..=3 {
+    // The datanodes that have left the pipeline cannot take a copy yet.
+    for host in 1..=5 {
         nodes.push(NodeClient::register(&cluster, host).await);
         nodes[usize::from(host) - 1].heartbeat(&cluster, vec![]).await;
     }
