@@ -130,4 +130,5 @@ async fn log_for_an_absent_member_grows_with_the_state() {
     eventually("the log is cut", || async { kept_entries().await < FILES / 10 }).await;
     // A twentieth of the state is 20 of these entries, and the cut is exact to 64 KiB.
     assert!(kept_entries().await >= 10);
+    cluster.stop_all().await;
 }
