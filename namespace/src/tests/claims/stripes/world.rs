@@ -15,12 +15,14 @@ use crate::command::{
 use crate::model::class::ClassTable;
 use crate::model::margin::Outages;
 use crate::model::stripe::{CAUCHY_MATRIX, ProtectedData, Stripe, StripeRow};
-use crate::model::{BlockLocation, BlockRow, NodeRow, StripeError, Write, codec, key};
+use crate::model::system::IndexCoverage;
+use crate::model::{BlockLocation, BlockRow, NodeRow, Overlay, StripeError, Write, codec, key};
 use crate::planning::availability;
 use crate::planning::media;
 use crate::planning::placement::{self, Candidate};
 use crate::planning::repair::{self, Availability, Facts, Liveness, Member, RepairStep};
 use crate::planning::stripes::{self, CodingCandidate, RetirementLimits, StripeFacts, StripePlan, StripeStep};
+use crate::rules::replica_index;
 
 pub(super) struct World {
     pub(super) cluster: Cluster,
@@ -187,7 +189,10 @@ impl World {
             writes.push(Write { key: key::node(location.node), value: Some(codec::encode(&row)) });
             outages.nodes.extend((!availability::is_dependable(location, &self.facts)).then_some(location.node));
         }
-        self.cluster.state.store(writes);
+        let mut rows = Overlay::new(&self.cluster.state);
+        rows.absorb(writes);
+        replica_index::follow_writes(&mut rows, Some(IndexCoverage::COMPLETE)).expect("readable");
+        self.cluster.state.store(rows.into_writes());
         command.keeping_margin(self.facts.policy, || outages)
     }
 
