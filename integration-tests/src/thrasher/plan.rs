@@ -42,6 +42,14 @@ pub enum Step {
 }
 
 impl Step {
+    /// Returns the number that selects a replica, if the step damages one.
+    pub const fn damage_seed(self) -> Option<u64> {
+        match self {
+            Self::Flip(seed) | Self::Lose(seed) => Some(seed),
+            _ => None,
+        }
+    }
+
     pub const fn name(self) -> &'static str {
         match self {
             Self::Kill(_) => "kill",

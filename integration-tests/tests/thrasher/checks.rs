@@ -67,7 +67,7 @@ async fn settled(cluster: &Cluster, client: &Client) -> Result<()> {
 }
 
 async fn differences(cluster: &Cluster, client: &Client) -> Result<Vec<String>> {
-    let OnDisk { complete, unfinished } = disks::look(cluster)?;
+    let OnDisk { complete, unfinished } = disks::look(&cluster.root())?;
     let mut left: Vec<String> = unfinished.iter().map(|path| format!("unfinished: {}", path.display())).collect();
     for name in names(client).await? {
         match client.stat(&path(&name)).await {

@@ -6,8 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use integration_tests::containers;
 use integration_tests::thrasher::{DATANODES, Replica, Replicas, SeededRng};
-use integration_tests::{Cluster, containers};
 
 /// Where a header says how long the replica is.
 const LENGTH_AT: u64 = 72;
@@ -29,10 +29,10 @@ pub(crate) fn name(datanode: usize) -> String {
 }
 
 /// Looks at all disks; files may come and go meanwhile.
-pub(crate) fn look(cluster: &Cluster) -> Result<OnDisk> {
+pub(crate) fn look(cluster_root: &Path) -> Result<OnDisk> {
     let mut found = OnDisk::default();
     for datanode in 0..DATANODES {
-        let root = cluster.root().join(name(datanode));
+        let root = cluster_root.join(name(datanode));
         let (mut replicas, mut shared) = (Vec::new(), Vec::new());
         walk(&root.join("final"), &mut |path| replicas.push(path))?;
         walk(&root.join("containers"), &mut |path| shared.push(path))?;

@@ -5,6 +5,7 @@
 //! `ASHLAR_THRASHER_SECONDS` makes it longer, `ASHLAR_THRASHER_SEED` makes the same faults and choices come again.
 
 mod checks;
+mod corruption;
 mod disks;
 mod history;
 mod journal;

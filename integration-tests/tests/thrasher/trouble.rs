@@ -1,14 +1,13 @@
 //! Carries the plan out.
 
-use std::io;
-use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use integration_tests::Cluster;
-use integration_tests::thrasher::{Damage, SeededRng, Step, Stripes, stripes_in};
-use serde_json::Value;
+use integration_tests::thrasher::{SeededRng, Step};
 
+use crate::corruption::Corruption;
 use crate::disks;
 use crate::world::World;
 
@@ -21,28 +20,28 @@ enum Out {
 struct Trouble<'a> {
     cluster: &'a mut Cluster,
     leader: Option<Out>,
-    damage: Damage,
-    /// The stripes as of the last complete check.
-    stripes: Stripes,
-    dice: SeededRng,
 }
 
 /// Does every step at its time, or as soon after as those before it are done.
 pub(crate) async fn make(
     cluster: &mut Cluster,
-    world: &World,
+    world: &Arc<World>,
     steps: Vec<(Duration, Step)>,
     dice: SeededRng,
 ) -> Result<()> {
-    let mut trouble = Trouble { cluster, leader: None, damage: Damage::default(), stripes: Stripes::new(), dice };
-    for (at, step) in steps {
+    let (damages, outages): (Vec<_>, Vec<_>) = steps.into_iter().partition(|(_, step)| step.damage_seed().is_some());
+    let corruption = Corruption::new(cluster, dice);
+    let shared = Arc::clone(world);
+    let corruption = tokio::task::spawn_blocking(move || corruption.run(&shared, damages));
+    let mut trouble = Trouble { cluster, leader: None };
+    for (at, step) in outages {
         // As the plan has it: what is to happen here is that time passes.
         tokio::time::sleep(at.saturating_sub(world.elapsed())).await;
         if trouble.step(step).await.with_context(|| format!("{step:?} at {at:?}"))? {
             world.fault(step.name());
         }
     }
-    Ok(())
+    corruption.await?
 }
 
 impl Trouble<'_> {
@@ -78,37 +77,8 @@ impl Trouble<'_> {
             },
             // Who would follow may have just come back, and not be ready: then the leader goes on.
             Step::HandOver => return Ok(self.cluster.ashlar_raw(&["admin", "raft", "transfer"]).status.success()),
-            Step::Flip(seed) => return self.flip(seed),
-            Step::Lose(seed) => return self.lose(seed),
+            Step::Flip(_) | Step::Lose(_) => bail!("the step is not an outage"),
         }
         Ok(true)
-    }
-
-    /// Returns the file of a replica that may be damaged.
-    fn choose_replica(&mut self, seed: u64) -> Result<Option<PathBuf>> {
-        // Without a leader, the check would delay the following steps.
-        if self.leader.is_none()
-            && let Ok(findings) = serde_json::from_slice::<Vec<Value>>(
-                &self.cluster.ashlar_raw(&["admin", "fsck", "--blocks", "--json"]).stdout,
-            )
-        {
-            self.stripes = stripes_in(&findings)?;
-        }
-        let mut found = disks::look(self.cluster)?.complete;
-        let chosen = self.damage.choose(&found, &self.stripes, &mut self.dice.child(seed));
-        Ok(chosen.and_then(|chosen| found.remove(&chosen)))
-    }
-
-    fn flip(&mut self, seed: u64) -> Result<bool> {
-        let Some(path) = self.choose_replica(seed)? else { return Ok(false) };
-        disks::flip(&path, &mut self.dice)
-    }
-
-    fn lose(&mut self, seed: u64) -> Result<bool> {
-        let Some(path) = self.choose_replica(seed)? else { return Ok(false) };
-        match integration_tests::containers::remove(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            removed => Ok(removed.map(|()| true)?),
-        }
     }
 }

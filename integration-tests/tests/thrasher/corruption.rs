@@ -1,0 +1,77 @@
+//! Damages and removes replicas at the planned times.
+//!
+//! Choosing a replica needs a check of the whole cluster, which can take many seconds. It has its own thread, so that it does not
+//! prolong the outages of processes.
+
+use std::io;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use integration_tests::Cluster;
+use integration_tests::thrasher::{Damage, Replicas, SeededRng, Step, Stripes, stripes_in};
+use serde_json::Value;
+
+use crate::disks;
+use crate::world::World;
+
+/// After a check, the next one waits this many times as long as it took.
+const REST: u32 = 2;
+
+pub(crate) struct Corruption {
+    root: PathBuf,
+    fsck: Command,
+    damage: Damage,
+    /// The stripes as of the last complete check.
+    stripes: Stripes,
+    random: SeededRng,
+}
+
+impl Corruption {
+    pub(crate) fn new(cluster: &Cluster, random: SeededRng) -> Self {
+        let mut fsck = cluster.command();
+        fsck.args(["admin", "fsck", "--blocks", "--json"]);
+        Self { root: cluster.root(), fsck, damage: Damage::default(), stripes: Stripes::new(), random }
+    }
+
+    /// Runs the steps. Those that become due during a check share it.
+    pub(crate) fn run(mut self, world: &World, steps: Vec<(Duration, Step)>) -> Result<()> {
+        let mut steps = steps.into_iter().peekable();
+        let mut rest = Duration::ZERO;
+        while let Some((next, _)) = steps.peek().filter(|_| !world.is_over()) {
+            std::thread::sleep(next.saturating_sub(world.elapsed()).max(rest));
+            let started = Instant::now();
+            let mut replicas = self.check()?;
+            rest = started.elapsed() * REST;
+            while let Some((at, step)) = steps.next_if(|(at, _)| *at <= world.elapsed()) {
+                if self.step(step, &mut replicas).with_context(|| format!("{step:?} at {at:?}"))? {
+                    world.fault(step.name());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Updates the stripes unless the cluster has no leader, and returns the replicas on the disks.
+    fn check(&mut self) -> Result<Replicas> {
+        if let Ok(findings) = serde_json::from_slice::<Vec<Value>>(&self.fsck.output()?.stdout) {
+            self.stripes = stripes_in(&findings)?;
+        }
+        Ok(disks::look(&self.root)?.complete)
+    }
+
+    /// Returns whether a replica was damaged.
+    fn step(&mut self, step: Step, replicas: &mut Replicas) -> Result<bool> {
+        let seed = step.damage_seed().context("the step damages no replica")?;
+        let chosen = self.damage.choose(replicas, &self.stripes, &mut self.random.child(seed));
+        let Some(path) = chosen.and_then(|chosen| replicas.remove(&chosen)) else { return Ok(false) };
+        if matches!(step, Step::Flip(_)) {
+            return disks::flip(&path, &mut self.random);
+        }
+        match integration_tests::containers::remove(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            removed => Ok(removed.map(|()| true)?),
+        }
+    }
+}
