@@ -334,8 +334,8 @@ async fn short_task(node: &Node, queued: Queued, known: &RunningTasks) {
     let outcome = match (&key, &mut task.kind) {
         (&Key::Offer(storage, block, generation), _) => {
             let offered = on_volume(node, storage, move |volume| volume.offer(block, generation)).await;
-            offered.map(|Offered { length, intact, reaches_sync_mark }| {
-                result.offered = Some(v1::Offered { length: length.get(), intact, reaches_sync_mark });
+            offered.map(|Offered { length, intact, reaches_sync_mark, has_all_syncs }| {
+                result.offered = Some(v1::Offered { length: length.get(), intact, reaches_sync_mark, has_all_syncs });
             })
         }
         (&Key::End(storage, block, generation, length), Some(v1::task::Kind::End(end))) => {

@@ -32,6 +32,8 @@ pub(crate) struct Offered {
     pub(crate) intact: bool,
     /// The replica was synced, and verifies at least up to its older sync mark.
     pub(crate) reaches_sync_mark: bool,
+    /// The sync marks prove that the length includes the last sync.
+    pub(crate) has_all_syncs: bool,
 }
 
 impl Volume {
@@ -61,7 +63,11 @@ impl Volume {
             let length = verified(&file, layout, block, 0, extent)?;
             let marks = read_sync_marks(&file)?;
             let reaches_sync_mark = marks.latest.length > 0 && length >= marks.previous.length;
-            Ok(Offered { length: ByteSize::new(length), intact: intact && length == extent.length, reaches_sync_mark })
+            // Plain marks that end at a chunk boundary may be outdated: a later sync at a boundary does not rewrite them.
+            let is_current = marks.digest.is_some() || marks.latest.partial.is_some();
+            let has_all_syncs = reaches_sync_mark && is_current && length >= marks.latest.length;
+            let intact = intact && length == extent.length;
+            Ok(Offered { length: ByteSize::new(length), intact, reaches_sync_mark, has_all_syncs })
         })
     }
 

@@ -64,7 +64,7 @@ fn answer(task: &v1::Task, offers: Option<u64>) -> v1::TaskResult {
     let error = proto::error(Code::NoSuchBlock, "nothing is here");
     let (offered, error) = match (&task.kind, offers) {
         (Some(Task::Offer(_)), Some(length)) => {
-            (Some(v1::Offered { length, intact: true, reaches_sync_mark: false }), None)
+            (Some(v1::Offered { length, intact: true, ..Default::default() }), None)
         }
         (Some(Task::Offer(_)), None) => (None, Some(error)),
         (Some(Task::End(_) | Task::Delete(_)), _) => (None, None),

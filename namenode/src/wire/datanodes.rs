@@ -205,6 +205,7 @@ pub(crate) struct Offered {
     pub(crate) length: ByteSize,
     pub(crate) intact: bool,
     pub(crate) reaches_sync_mark: bool,
+    pub(crate) has_all_syncs: bool,
 }
 
 pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireError> {
@@ -242,8 +243,8 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
             replica: replica(&offer.storage, offer.block, offer.generation, "OfferReplica")?,
             offered: match (error, wire.offered) {
                 (Some(error), _) => Err(error),
-                (None, Some(v1::Offered { length, intact, reaches_sync_mark })) => {
-                    Ok(Offered { length: ByteSize::new(length), intact, reaches_sync_mark })
+                (None, Some(v1::Offered { length, intact, reaches_sync_mark, has_all_syncs })) => {
+                    Ok(Offered { length: ByteSize::new(length), intact, reaches_sync_mark, has_all_syncs })
                 }
                 (None, None) => return Err(wrong("TaskResult.offered", "is missing")),
             },

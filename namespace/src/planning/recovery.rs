@@ -17,6 +17,8 @@ pub struct Offer {
     pub intact: bool,
     /// It reaches its older sync mark, so it has every acknowledged sync unless the last one has decayed.
     pub reaches_sync_mark: bool,
+    /// It reaches its latest sync mark, so it has every acknowledged sync.
+    pub has_all_syncs: bool,
 }
 
 /// What the attempt knows of the block.
@@ -65,9 +67,13 @@ pub fn ending(offers: &[Offer], bounds: Bounds) -> Option<Ending> {
 
 /// Returns the ending of a write journal. Every replica has synced every acknowledged record, so one that is undamaged is enough.
 /// Without such an offer there is no ending, unless the loss is accepted.
+///
+/// A restarted replica with all syncs counts as intact. Otherwise a record that was never acknowledged would cost that replica.
 pub fn journal_ending(offers: &[Offer], bounds: Bounds, accepts_loss: bool) -> Option<Ending> {
     let is_complete = |offer: &Offer| (offer.intact || offer.reaches_sync_mark) && offer.length <= bounds.block_size;
-    ending(offers, bounds).filter(|_| accepts_loss || offers.iter().any(is_complete))
+    let offers: Vec<Offer> =
+        offers.iter().map(|offer| Offer { intact: offer.intact || offer.has_all_syncs, ..*offer }).collect();
+    ending(&offers, bounds).filter(|_| accepts_loss || offers.iter().any(is_complete))
 }
 
 #[cfg(test)]
@@ -82,6 +88,7 @@ mod tests {
             length: ByteSize::new(length),
             intact,
             reaches_sync_mark: false,
+            has_all_syncs: false,
         }
     }
 
@@ -132,6 +139,17 @@ mod tests {
         assert_eq!(length(&[damaged, restarted], false), Some(8));
         assert_eq!(length(&[damaged, offer(3, 7, true)], false), Some(7));
         assert_eq!([length(&[], true), length(&[damaged], true)], [Some(0), Some(4)]);
+    }
+
+    #[test]
+    fn journal_keeps_a_restarted_replica_with_all_syncs() {
+        let survivors = |restarted: Offer| {
+            let ending = journal_ending(&[restarted, offer(2, 9, true)], bounds(0), false).expect("an ending");
+            (ending.length.get(), ending.survivors.len())
+        };
+        let restarted = Offer { reaches_sync_mark: true, ..offer(1, 7, false) };
+        assert_eq!(survivors(Offer { has_all_syncs: true, ..restarted }), (7, 2));
+        assert_eq!(survivors(restarted), (9, 1), "its last sync may have decayed");
     }
 
     proptest! {

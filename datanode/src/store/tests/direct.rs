@@ -62,5 +62,6 @@ fn full_disk_fails_a_direct_write_and_keeps_earlier_ones() {
     let error = volume.append(block(), GenStamp::FIRST, &packets[1..]).expect_err("it does not fit");
     assert_eq!(error.code(), types::Code::NoSpace);
     let offered = volume.offer(block(), GenStamp::new(2)).expect("offers");
-    assert_eq!(offered, Offered { length: ByteSize::new(MIN_LENGTH as u64), intact: true, reaches_sync_mark: false });
+    let length = ByteSize::new(MIN_LENGTH as u64);
+    assert_eq!(offered, Offered { length, intact: true, reaches_sync_mark: false, has_all_syncs: false });
 }

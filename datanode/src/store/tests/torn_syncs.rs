@@ -137,6 +137,29 @@ fn synced_bytes_survive_a_power_cut_after_pipeline_recovery() {
 }
 
 #[test]
+fn restarted_replica_has_all_syncs_unless_the_last_is_damaged() {
+    for (syncs, is_damaged) in HISTORIES.into_iter().flat_map(|syncs| [(syncs, false), (syncs, true)]) {
+        let bench = synced_replica(SYNCED, syncs);
+        if is_damaged {
+            flip(&bench.writing(1), Layout::new(MAX).data(SYNCED as u64 - 1));
+        }
+        let offered = bench.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
+        assert_eq!((offered.intact, offered.has_all_syncs), (false, !is_damaged), "after {syncs} syncs");
+    }
+}
+
+#[test]
+fn outdated_marks_do_not_vouch_for_all_syncs() {
+    let bench = synced_replica(100, 1);
+    for (from, to) in [(100, CHUNK), (CHUNK, 2 * CHUNK)] {
+        bench.append(1, extension(from, to, Flags::SYNC)).expect("syncs");
+    }
+    flip(&bench.writing(1), Layout::new(MAX).data(2 * CHUNK as u64 - 1));
+    let offered = bench.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
+    assert_eq!((offered.length.get(), offered.has_all_syncs), (CHUNK as u64, false));
+}
+
+#[test]
 fn sync_mark_does_not_hide_damage() {
     for syncs in HISTORIES {
         let bench = synced_replica(SYNCED, syncs);

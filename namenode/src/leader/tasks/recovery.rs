@@ -322,9 +322,10 @@ impl Attempt {
             return false;
         }
         match (outcome, &mut self.step) {
-            (Ok(StepOutcome::Offered(Offered { length, intact, reaches_sync_mark })), Step::Offering(offers)) => {
+            (Ok(StepOutcome::Offered(offered)), Step::Offering(offers)) => {
+                let Offered { length, intact, reaches_sync_mark, has_all_syncs } = offered;
                 debug!(%block, %storage, %length, intact, "replica offered for recovery");
-                offers.push(Offer { storage, length, intact, reaches_sync_mark });
+                offers.push(Offer { storage, length, intact, reaches_sync_mark, has_all_syncs });
             }
             (Ok(StepOutcome::Ended(length, tail)), Step::Ending(ending, ended))
                 if length == ending.length && tail.is_some() == self.journal.is_some() =>
@@ -386,8 +387,14 @@ mod tests {
         let block = BlockId::new(InodeId::new(2), 0);
         let replica =
             |number, generation| Replica { storage: storage(number), block, generation: GenStamp::new(generation) };
-        let offered =
-            || Ok(StepOutcome::Offered(Offered { length: ByteSize::new(7), intact: true, reaches_sync_mark: false }));
+        let offered = || {
+            Ok(StepOutcome::Offered(Offered {
+                length: ByteSize::new(7),
+                intact: true,
+                reaches_sync_mark: false,
+                has_all_syncs: false,
+            }))
+        };
         assert!(!attempt.take(&replica(1, 4), offered()), "of an attempt before");
         assert!(!attempt.take(&replica(3, 5), offered()), "of a stranger");
         assert!(!attempt.take(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))), "of another step");
@@ -397,7 +404,13 @@ mod tests {
         let Step::Offering(offers) = &attempt.step else { panic!("{:?}", attempt.step) };
         assert_eq!(
             offers,
-            &[Offer { storage: storage(1), length: ByteSize::new(7), intact: true, reaches_sync_mark: false }]
+            &[Offer {
+                storage: storage(1),
+                length: ByteSize::new(7),
+                intact: true,
+                reaches_sync_mark: false,
+                has_all_syncs: false
+            }]
         );
         assert!(attempt.silent.is_empty());
 
