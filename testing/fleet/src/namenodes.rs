@@ -35,14 +35,15 @@ pub(crate) struct NamenodeGroup {
 impl NamenodeGroup {
     pub(crate) fn start(options: &FleetOptions) -> Result<Self> {
         let directory = TempDir::with_prefix("fleet-")?;
-        let mut init = Command::new(&options.program);
+        let program = options.formatted_by.as_ref().unwrap_or(&options.program);
+        let mut init = Command::new(program);
         init.arg("init").arg(directory.path()).args([
             "--namenodes",
             &options.namenodes.to_string(),
             "--datanodes",
             "3",
         ]);
-        let output = init.output().with_context(|| format!("cannot run {}", options.program.display()))?;
+        let output = init.output().with_context(|| format!("cannot run {}", program.display()))?;
         ensure!(output.status.success(), "init failed: {}", String::from_utf8_lossy(&output.stderr));
         let mut settings = Vec::from(
             ["dead_after", "repair_after", "rebuild_delay"].map(|name| format!("{name}={}s", options.dead_after)),
@@ -61,7 +62,7 @@ impl NamenodeGroup {
         settings.extend(fixed.map(String::from));
         settings.extend(options.set.clone());
         let mut group = Self {
-            program: options.program.clone(),
+            program: program.clone(),
             settings,
             processes: Vec::new(),
             former_seconds: 0.0,
@@ -101,15 +102,36 @@ impl NamenodeGroup {
         Ok(())
     }
 
+    /// Restarts all members with another program.
+    pub(crate) fn replace_program(&mut self, program: &Path) -> Result<()> {
+        program.clone_into(&mut self.program);
+        (0..self.processes.len()).try_for_each(|member| self.restart(member))
+    }
+
     /// Stops the only member in order, calls `change` with the directory of its state, and starts it again.
     pub(crate) fn change_state(&mut self, change: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
         let [process] = &mut self.processes[..] else { bail!("old blocks need a single namenode") };
         kill_process(Pid::from_child(process), Signal::TERM)?;
         ensure!(process.wait()?.success(), "the namenode has not stopped in order");
-        let config: toml::Table = fs::read_to_string(self.file(0, "toml"))?.parse()?;
-        change(&self.directory.path().join(config["namenode"]["dir"].as_str().context("no directory")?).join("state"))?;
+        change(&self.state_directory()?)?;
         self.processes[0] = self.spawn(0)?;
         Ok(())
+    }
+
+    /// Returns the directory with the state of the first member.
+    fn state_directory(&self) -> Result<PathBuf> {
+        let config: toml::Table = fs::read_to_string(self.file(0, "toml"))?.parse()?;
+        Ok(self.directory.path().join(config["namenode"]["dir"].as_str().context("no directory")?).join("state"))
+    }
+
+    /// Returns the size of the first member's table files in MiB, which leaves out its write buffers.
+    pub(crate) fn state_size(&self) -> Result<f64> {
+        let paths =
+            fs::read_dir(self.state_directory()?)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+        let tables = paths.iter().filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
+        // A compaction may have removed a file since the listing.
+        let bytes: u64 = tables.filter_map(|path| path.metadata().ok()).map(|file| file.len()).sum();
+        Ok(bytes as f64 / f64::from(1 << 20))
     }
 
     /// Returns the position and the status of the leader.

@@ -7,6 +7,9 @@ use std::path::PathBuf;
 pub struct FleetOptions {
     /// The `ashlar` program for the namenodes and the commands
     pub program: PathBuf,
+    /// An earlier release that formats the cluster, which then stays at the level of that release
+    #[arg(long, value_name = "PROGRAM")]
+    pub formatted_by: Option<PathBuf>,
     #[arg(long, default_value_t = 1)]
     pub namenodes: usize,
     #[arg(long, default_value_t = 1000)]

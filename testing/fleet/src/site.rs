@@ -97,6 +97,12 @@ impl Fleet {
             _port: port,
         };
         fleet.model.cluster = fleet.until(async || fleet.namenodes.leader().await).await?.1.cluster;
+        if fleet.options.formatted_by.is_some() {
+            // The first change waits until the cluster is formatted.
+            fleet.command("fs mkdir /data").await?;
+            fleet.namenodes.replace_program(&fleet.options.program)?;
+            fleet.until(async || fleet.namenodes.leader().await).await?;
+        }
         let started = Instant::now();
         fleet.add_datanodes(fleet.options.datanodes).await?;
         fleet.record("seconds to register all datanodes", started.elapsed().as_secs_f64());
@@ -314,6 +320,7 @@ impl Fleet {
         self.record("sessions: failures", failures as f64);
         self.record_longest_round().await?;
         self.record("peak memory: MiB", self.namenodes.peak_memory()?);
+        self.record("state on disk: MiB", self.namenodes.state_size()?);
         self.until(async || self.table.lock().check_placement()).await?;
         Ok(std::mem::take(&mut self.measurements))
     }
