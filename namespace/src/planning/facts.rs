@@ -5,6 +5,8 @@ mod summaries;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use indexmap::IndexMap;
+use rustc_hash::FxBuildHasher;
 use types::storage_class::Medium;
 use types::{ByteSize, NodeId, StorageId, Timestamp};
 
@@ -62,7 +64,8 @@ pub enum Purpose {
 /// Every storage that is known; one that is missing counts as dead.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Facts {
-    pub members: BTreeMap<StorageId, Member>,
+    /// A hash table, because a scan looks up each replica many times. It keeps the order of insertion, so plans are reproducible.
+    pub members: IndexMap<StorageId, Member, FxBuildHasher>,
     /// Of nodes that are not in service.
     pub standings: BTreeMap<NodeId, Availability>,
     pub draining_volumes: BTreeSet<StorageId>,
