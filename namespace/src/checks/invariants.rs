@@ -38,6 +38,7 @@ struct Rows {
     sessions: BTreeSet<SessionId>,
     open_files: BTreeSet<(SessionId, InodeId)>,
     pending: BTreeSet<(SessionId, BlockId)>,
+    allowances: BTreeMap<SessionId, u32>,
     garbage: BTreeMap<InodeId, Kind>,
     removals: BTreeSet<(StorageId, BlockId)>,
     /// Scheduled again after they were found on a disk: only for blocks that are gone.
@@ -115,6 +116,7 @@ fn read(state: &MemoryView) -> Rows {
                 if let Some(SessionOwner::Key(owner)) = row.owner {
                     rows.sessions_with_keys.insert((owner, SessionId::new(number(key))));
                 }
+                rows.allowances.extend(row.allowance.map(|allowance| (SessionId::new(number(key)), allowance)));
                 rows.open_said.insert(SessionId::new(number(key)), (!row.ending).then_some(row.open_files));
                 rows.locks_held.insert(SessionId::new(number(key)), (!row.ending).then_some(row.locks));
             }
@@ -591,6 +593,10 @@ fn check_blocks(rows: &Rows, outside_files: &BTreeSet<BlockId>) {
             let held = live.get(block).copied().or(row.preserved.map(|_| 0));
             assert_eq!(held, Some(row.live.get()), "live bytes of {block}");
         }
+    }
+    for (session, allowance) in &rows.allowances {
+        let held = rows.pending.iter().filter(|(owner, _)| owner == session).count();
+        assert!(held + *allowance as usize <= crate::MAX_PENDING, "{session} may allocate too many blocks");
     }
     for (session, block) in &rows.pending {
         assert!(rows.sessions.contains(session), "{block} is of a session that is over");

@@ -30,6 +30,13 @@ pub(crate) struct SessionRow {
     /// The uid of the named writer that it belongs to, whose name is `client`. From level 3 on.
     #[n(6)]
     pub(crate) writer: Option<u32>,
+    /// The number of blocks that it may allocate before its pending blocks are counted again.
+    #[n(7)]
+    pub(crate) allowance: Option<u32>,
+}
+
+impl SessionRow {
+    pub(crate) const ALLOWANCE_SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 
 /// How often a session has a file open; never zero.

@@ -8,8 +8,8 @@ use types::{BlockId, ByteSize, SessionId};
 
 use crate::model::limits::{MAX_ALLOCATED, MAX_PENDING};
 use crate::model::{
-    BlockDone, BlockLocation, BlockRequirements, BlockRow, BlockState, Effect, Error, NewBlock, Outcome, Rows, View,
-    ViewError, key,
+    BlockDone, BlockLocation, BlockRequirements, BlockRow, BlockState, Effect, Error, NewBlock, Outcome, Rows,
+    SessionRow, View, ViewError, key,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, extents, writer};
@@ -24,10 +24,7 @@ pub(crate) fn allocate<V: View>(
     if chains.is_empty() || chains.len() > MAX_ALLOCATED {
         return Err(Error::BadAllocation { count: clamped(chains.len()), limit: clamped(MAX_ALLOCATED) }.into());
     }
-    let held = txn.rows.page(&key::pending_of(session), MAX_PENDING)?.len();
-    if held + chains.len() > MAX_PENDING {
-        return Err(Error::TooManyPending { session, limit: clamped(MAX_PENDING) }.into());
-    }
+    use_allowance(txn, session, clamped(chains.len()))?;
     let inode = txn.next_inode();
     let mut blocks = Vec::new();
     for (number, targets) in (0..).zip(chains) {
@@ -40,6 +37,23 @@ pub(crate) fn allocate<V: View>(
         blocks.push(NewBlock { block, generation: row.generation, targets: row.replicas });
     }
     Ok(blocks)
+}
+
+/// Fails unless a session may have `count` more pending blocks.
+///
+/// Counting them passes over the deleted rows of all its recent blocks, so one count covers as many allocations as possible.
+fn use_allowance<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, count: u32) -> Outcome<()> {
+    let row: SessionRow = txn.rows.need(&key::session(session))?;
+    let limit = clamped(MAX_PENDING);
+    let allowance = match row.allowance {
+        Some(allowance) if allowance >= count => allowance,
+        Some(_) | None => limit - clamped(txn.rows.page(&key::pending_of(session), MAX_PENDING)?.len()),
+    };
+    let left = allowance.checked_sub(count).ok_or(Error::TooManyPending { session, limit })?;
+    if txn.level() >= SessionRow::ALLOWANCE_SINCE {
+        txn.put(key::session(session), &SessionRow { allowance: Some(left), ..row });
+    }
+    Ok(())
 }
 
 /// How a block that becomes part of a file must be.

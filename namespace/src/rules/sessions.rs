@@ -24,6 +24,7 @@ pub(crate) fn open<V: View>(
         open_files: 0,
         owner,
         writer,
+        allowance: None,
     };
     txn.put(key::session(session), &row);
     if let Some(SessionOwner::Key(key)) = &owner {

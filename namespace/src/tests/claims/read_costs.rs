@@ -1,10 +1,12 @@
-//! The rows that one request reads do not grow with the journals of other files, or with the number of snapshots.
+//! The rows that one request reads do not grow with the journals of other files, the snapshots, or the blocks of its session.
 
 use std::cell::Cell;
 
-use types::SnapshotId;
+use types::{ClusterLevel, SnapshotId};
 
 use super::*;
+use crate::command::{AllocateBlocks, ReleaseBlocks, SetLevel};
+use crate::model::limits::MAX_PENDING;
 use crate::model::{MemoryView, Page, PreservedRow, Row, Rows, View, ViewError, Write, codec, key};
 use crate::rules::journals;
 use crate::rules::snapshots::past::Past;
@@ -64,4 +66,28 @@ fn search_for_journals_scans_no_more_rows_than_it_has_files() {
         assert_eq!(found.iter().map(|journal| journal.directory.get()).collect::<Vec<_>>(), files[files.len() - 1..]);
         assert!(view.rows.take() <= files.len());
     }
+}
+
+#[test]
+fn allocation_counts_the_pending_blocks_only_when_the_allowance_is_used_up() {
+    let mut cluster = Cluster::formatted();
+    let session = cluster.open_session();
+    let allocate = |count| AllocateBlocks { wanted: 1, targets: vec![locations(&[1]); count] };
+    let Ok(Reply::Blocks { blocks }) = cluster.by(session, allocate(10)) else { panic!("no blocks") };
+    assert_eq!(cluster.state.session(session).expect("readable").expect("open").allowance, None);
+    cluster.run(SetLevel { level: ClusterLevel::new(4) }).expect("raised");
+    let requests: Vec<_> = (10..MAX_PENDING).map(|_| cluster.request(Some(session), allocate(1))).collect();
+    let mut view = ScanCounter { state: cluster.state, rows: Cell::new(0) };
+    for request in &requests {
+        let applied = crate::apply(&view, request).expect("readable");
+        applied.reply.expect("within the limit");
+        view.state.store(applied.writes);
+    }
+    assert_eq!(view.rows.get(), 10);
+    cluster.state = view.state;
+    assert_eq!(code(cluster.by(session, allocate(1))), Code::TooLarge);
+    cluster.by(session, ReleaseBlocks { blocks: vec![blocks[0].block] }).expect("released");
+    assert_eq!(code(cluster.by(session, allocate(2))), Code::TooLarge);
+    cluster.by(session, allocate(1)).expect("there is room for one");
+    invariants::check(&cluster.state);
 }

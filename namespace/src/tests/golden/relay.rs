@@ -22,8 +22,16 @@ fn relays_keep_their_bytes() {
     let lease =
         LeaseRow { writer: Some(SessionId::new(5)), is_relayed: Some(true), ..LeaseRow::new(SessionId::new(4)) };
     let client = "w".to_owned();
-    let session =
-        SessionRow { client, opened: time, ending: false, locks: 0, open_files: 0, owner: None, writer: Some(6) };
+    let session = SessionRow {
+        client,
+        opened: time,
+        ending: false,
+        locks: 0,
+        open_files: 0,
+        owner: None,
+        writer: Some(6),
+        allowance: None,
+    };
     let found =
         [batch.encode(), codec::encode(&lease), codec::encode(&session), key::writer(6, "w"), key::call(8, 6, call)];
     assert_eq!(found.map(|bytes| hex(&bytes)), GOLDEN);
