@@ -34,7 +34,7 @@ use std::time::{Duration, Instant};
 
 use namespace::view::ViewError;
 use nonpoison::RwLock;
-use tracing::info;
+use tracing::{debug, info};
 
 use crate::queue::Receiver;
 
@@ -53,6 +53,8 @@ use tasks::{NamedTask, Next};
 
 /// How long the thread waits for an event when no task has work left.
 const PAUSE: Duration = Duration::from_millis(100);
+/// A step that takes longer is logged. It delays the other tasks of its lane.
+const SLOW_STEP: Duration = Duration::from_millis(100);
 
 /// A thread that runs the tasks of one lane.
 #[derive(Debug)]
@@ -128,7 +130,11 @@ impl Leader {
             if !self.context.is_held(task.kind()) || task.runs_while_held() {
                 let step_started = Instant::now();
                 is_busy |= task.step(&self.context, events)? == Next::Now;
-                metrics.add_step(name, step_started.elapsed());
+                let took = step_started.elapsed();
+                metrics.add_step(name, took);
+                if took > SLOW_STEP {
+                    debug!(task = name, ?took, "slow step of a background task");
+                }
             }
         }
         metrics.add_round(self.lane.name(), started.elapsed());
