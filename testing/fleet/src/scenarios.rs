@@ -182,7 +182,6 @@ impl Fleet {
     async fn expand(&mut self) -> Result<()> {
         self.add_datanodes(self.options.datanodes.div_ceil(10)).await?;
         self.time_command("dry run", "admin balance --dry-run").await?;
-        self.measure_idle().await?;
         let watch = self.begin()?;
         self.command(&format!("admin balance --no-wait --bandwidth {}GiB", self.options.speedup)).await?;
         self.change_leader().await?;
