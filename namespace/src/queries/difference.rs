@@ -2,13 +2,18 @@
 //!
 //! Every row that differs is in the index of a snapshot between the two, so the cost depends on the changes and not on the size of the
 //! tree. Only entries of directories that are in both states are compared: a directory that came or went is one change.
+//!
+//! A difference is refused if it would show a name that the caller cannot list. Omitting the change would make a restore or a mirror
+//! report a success that it has not had.
 
 use std::collections::BTreeSet;
 
 use types::{InodeId, SnapshotId, Timestamp};
 
 use crate::model::key::Range;
-use crate::model::{Attributes, Body, Data, EntryRef, InodeRow, QueryError, Rows, View, ViewError, Where, key};
+use crate::model::{
+    Attributes, Body, Data, EntryRef, InodeRow, Outcome, QueryError, Rows, View, ViewError, Where, key,
+};
 use crate::queries::files;
 use crate::rules::access::Caller;
 use crate::rules::delegations;
@@ -71,26 +76,27 @@ pub fn difference(
     SnapshotDirectory::of_owner(view, caller, &Where { base: directory, path: Vec::new() })?;
     let before = SnapshotView::open(view, caller, directory, from)?;
     let comparison = match to {
-        Some(to) => Comparison { before, after: SnapshotView::open(view, caller, directory, to)? },
+        Some(to) => Comparison { caller, before, after: SnapshotView::open(view, caller, directory, to)? },
         None => {
             // Reading their rows makes the query wait for the changes that holders have deferred.
             for delegation in delegations::below(view, directory)? {
                 view.directory(delegation.directory)?;
             }
-            Comparison { before, after: SnapshotView::present(view, caller, directory)? }
+            Comparison { caller, before, after: SnapshotView::present(view, caller, directory)? }
         }
     };
     let to = to.unwrap_or(PRESENT);
-    let keys = changed_keys(view, directory, (from.min(to), from.max(to)), after)?;
+    let keys = changed_keys(view, directory, (from.min(to), from.max(to)), &comparison.position(after)?)?;
     let (mut page, mut bytes) = (DifferencePage { changes: Vec::new(), resume: None }, 0);
     for (count, key) in (1..).zip(keys) {
+        let position = comparison.position(&key)?;
         if let Some(change) = comparison.change(&key)? {
             let sides = change.before.iter().chain(&change.after);
             bytes += sides.map(|side| side.size()).sum::<usize>();
             page.changes.push(change);
         }
         if count == PAGE || bytes >= PAGE_BYTES {
-            page.resume = Some(key);
+            page.resume = Some(position);
             break;
         }
     }
@@ -132,14 +138,35 @@ fn changed_keys(
 }
 
 struct Comparison<'a, V> {
+    caller: Caller<'a>,
     before: SnapshotView<'a, V>,
     after: SnapshotView<'a, V>,
 }
 
 impl<V: View> Comparison<'_, V> {
+    /// Returns the position after a key, in a form that neither contains a hidden name nor lets the caller search for one.
+    fn position(&self, key: &[u8]) -> Outcome<Vec<u8>> {
+        let has_name = matches!(key, [b'n' | b'x', rest @ ..] if rest.len() > size_of::<u64>());
+        if !has_name || self.caller.is_unlimited() {
+            return Ok(key.to_vec());
+        }
+        let owner = key::owner_of(key)?;
+        let (Some((old, row)), Some((new, _))) = (self.before.inode(owner)?, self.after.inode(owner)?) else {
+            // No row of this inode is compared, so all of them are skipped.
+            return Ok([&key[..1], &owner.get().saturating_add(1).to_be_bytes()].concat());
+        };
+        for (view, slot) in [(&self.before, old), (&self.after, new)] {
+            match key[0] == b'n' && row.body == Body::Directory {
+                true => view.check_listable(self.caller, owner)?,
+                false => view.check_visible(self.caller, &slot)?,
+            }
+        }
+        Ok(key.to_vec())
+    }
+
     /// A modification can show in several rows. It is reported for the first of these that differs: the times of a directory, the row of
     /// the inode, a long attribute.
-    fn change(&self, key: &[u8]) -> Result<Option<EntryChange>, ViewError> {
+    fn change(&self, key: &[u8]) -> Outcome<Option<EntryChange>> {
         let owner = key::owner_of(key)?;
         if key[0] == b'n' {
             return self.entry_change(&EntryRef { directory: owner, name: key::name_of(key)?.to_vec() });
@@ -158,7 +185,7 @@ impl<V: View> Comparison<'_, V> {
         is_modified.then(|| self.modified(&old, &new)).transpose()
     }
 
-    fn entry_change(&self, slot: &EntryRef) -> Result<Option<EntryChange>, ViewError> {
+    fn entry_change(&self, slot: &EntryRef) -> Outcome<Option<EntryChange>> {
         if !self.before.contains_directory(slot.directory)? || !self.after.contains_directory(slot.directory)? {
             return Ok(None);
         }
@@ -171,8 +198,8 @@ impl<V: View> Comparison<'_, V> {
             }
             (old, new) => Ok(Some(EntryChange {
                 directory: slot.directory,
-                before: old.map(|row| moved(&self.before, &self.after, slot, &row)).transpose()?,
-                after: new.map(|row| moved(&self.after, &self.before, slot, &row)).transpose()?,
+                before: old.map(|row| self.moved(&self.before, &self.after, slot, &row)).transpose()?,
+                after: new.map(|row| self.moved(&self.after, &self.before, slot, &row)).transpose()?,
             })),
         }
     }
@@ -182,34 +209,42 @@ impl<V: View> Comparison<'_, V> {
         Ok(times(&self.before)? != times(&self.after)?)
     }
 
-    fn modified(&self, old: &(EntryRef, InodeRow), new: &(EntryRef, InodeRow)) -> Result<EntryChange, ViewError> {
-        let (before, after) = (side(&self.before, &old.0, &old.1)?, side(&self.after, &new.0, &new.1)?);
+    fn modified(&self, old: &(EntryRef, InodeRow), new: &(EntryRef, InodeRow)) -> Outcome<EntryChange> {
+        let before = self.side(&self.before, &old.0, &old.1)?;
+        let after = self.side(&self.after, &new.0, &new.1)?;
         Ok(EntryChange { directory: InodeId::NONE, before: Some(before), after: Some(after) })
     }
-}
 
-fn side<V: View>(view: &SnapshotView<'_, V>, slot: &EntryRef, row: &InodeRow) -> Result<ChangedEntry, ViewError> {
-    Ok(ChangedEntry { path: view.relative_path(slot)?, attributes: files::attributes(view, row)?, renamed: None })
-}
-
-/// Describes an entry that only one state has, with the name of its inode in the other.
-fn moved<V: View>(
-    own: &SnapshotView<'_, V>,
-    other: &SnapshotView<'_, V>,
-    slot: &EntryRef,
-    row: &InodeRow,
-) -> Result<ChangedEntry, ViewError> {
-    let mut entry = side(own, slot, row)?;
-    if let Some((there, mut other_row)) =
-        other.inode(row.inode)?.filter(|(_, other)| other.links() == 1 && row.links() == 1)
-    {
-        let mut row = row.clone();
-        [&mut row, &mut other_row].into_iter().for_each(|row| row.set_ctime(Timestamp::EPOCH));
-        let is_modified = row.body != Body::Directory && rows_differ(&row, &other_row);
-        let (path, is_listed) = (other.relative_path(&there)?, own.contains_directory(there.directory)?);
-        entry.renamed = Some(RenamedEntry { path, is_listed, is_modified });
+    fn path(&self, view: &SnapshotView<'_, V>, slot: &EntryRef) -> Outcome<Vec<u8>> {
+        view.check_visible(self.caller, slot)?;
+        Ok(view.relative_path(slot)?)
     }
-    Ok(entry)
+
+    fn side(&self, view: &SnapshotView<'_, V>, slot: &EntryRef, row: &InodeRow) -> Outcome<ChangedEntry> {
+        Ok(ChangedEntry { path: self.path(view, slot)?, attributes: files::attributes(view, row)?, renamed: None })
+    }
+
+    /// Describes an entry that only one state has, with the name of its inode in the other.
+    fn moved(
+        &self,
+        own: &SnapshotView<'_, V>,
+        other: &SnapshotView<'_, V>,
+        slot: &EntryRef,
+        row: &InodeRow,
+    ) -> Outcome<ChangedEntry> {
+        let mut entry = self.side(own, slot, row)?;
+        if let Some((there, mut other_row)) =
+            other.inode(row.inode)?.filter(|(_, other)| other.links() == 1 && row.links() == 1)
+        {
+            let mut row = row.clone();
+            [&mut row, &mut other_row].into_iter().for_each(|row| row.set_ctime(Timestamp::EPOCH));
+            let is_modified = row.body != Body::Directory && rows_differ(&row, &other_row);
+            let path = self.path(other, &there)?;
+            let is_listed = own.contains_directory(there.directory)?;
+            entry.renamed = Some(RenamedEntry { path, is_listed, is_modified });
+        }
+        Ok(entry)
+    }
 }
 
 /// Ignores access times, leases, versions, and the layout of extents, which compaction changes.

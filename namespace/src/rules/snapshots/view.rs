@@ -5,8 +5,8 @@
 use types::{ByteSize, InodeId, SnapshotId, Timestamp};
 
 use crate::model::{
-    Body, Data, DirectoryRow, EntryRef, ExtentRow, InodeRow, LinkRow, Outcome, Ownership, Page, Row, Rows, View,
-    ViewError, codec, key,
+    Body, Data, DirectoryRow, EntryRef, ExtentRow, InodeRow, LinkRow, Outcome, Ownership, Page, Right, Row, Rows, View,
+    ViewError, Where, codec, key, path,
 };
 use crate::rules::access::{self, Caller};
 use crate::rules::home::InodeLocation;
@@ -17,6 +17,8 @@ use crate::rules::{resolve, snapshots};
 const TOP_NAME: &[u8] = types::SNAPSHOT_DIRECTORY.as_bytes();
 /// The artificial root lets everybody through and lists nothing.
 const ROOT_OWNERSHIP: Ownership = Ownership { uid: 0, gid: 0, mode: 0o111, umask: None };
+/// The rights to list a directory with the attributes of its entries.
+const LIST: u32 = Right::Read.bit() | Right::Search.bit();
 
 /// The read-only state of one snapshot.
 pub struct SnapshotView<'a, V> {
@@ -76,6 +78,36 @@ impl<'a, V: View> SnapshotView<'a, V> {
         }
         names.reverse();
         Ok(names.join(&b'/'))
+    }
+
+    /// Refuses unless the caller may list one of its directories and those above it, or could grant itself that right.
+    ///
+    /// The error names the topmost directory that fails, so it reveals no name.
+    pub(crate) fn check_listable(&self, caller: Caller<'_>, directory: InodeId) -> Outcome<()> {
+        if caller.is_unlimited() {
+            return Ok(());
+        }
+        let mut refused = None;
+        let mut at = directory;
+        loop {
+            let (row, parent) = access::directory_entry(self, at)?;
+            if !caller.owns(&row) && caller.check_all(&row, LIST, String::new).is_err() {
+                refused = Some(row);
+            }
+            if self.is_top(at) {
+                break;
+            }
+            at = parent;
+        }
+        let Some(row) = refused else { return Ok(()) };
+        let DirectoryRow { parent, name, .. } = self.need(&key::directory(row.inode))?;
+        let path = self.relative_path(&EntryRef { directory: parent, name })?;
+        Ok(caller.check_all(&row, LIST, || path::show(&Where { base: self.top.inode, path }))?)
+    }
+
+    /// Refuses unless the caller may know the path of an entry.
+    pub(crate) fn check_visible(&self, caller: Caller<'_>, slot: &EntryRef) -> Outcome<()> {
+        if *slot == self.top_slot() { Ok(()) } else { self.check_listable(caller, slot.directory) }
     }
 
     fn top_slot(&self) -> EntryRef {

@@ -245,3 +245,88 @@ fn a_renamed_snapshot_leaves_its_schedule() {
     let kept = found.expect("allowed").snapshots.pop().expect("listed");
     assert_eq!((kept.id, kept.every_nanos, kept.is_protected), (snapshot.id, None, true));
 }
+
+/// Returns the paths in a difference, or its error, and checks that no position of a page has a secret name.
+fn difference_of_owner(cluster: &Cluster, (directory, from): (InodeId, SnapshotId)) -> Result<Vec<String>, String> {
+    let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new() };
+    let mut paths = Vec::new();
+    let mut position = Some(Vec::new());
+    while let Some(after) = position {
+        assert!(!String::from_utf8_lossy(&after).contains("secret"));
+        let page = query::difference(&cluster.state, Caller::from(Some(&owner)), directory, (from, None), &after)
+            .map_err(|error| error.to_string())?;
+        let sides = page.changes.into_iter().filter_map(|change| change.after.or(change.before));
+        paths.extend(sides.map(|side| String::from_utf8(side.path).expect("text")));
+        position = page.resume;
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+#[test]
+fn difference_reveals_no_name_that_the_caller_cannot_list() {
+    let directory = |path, uid, mode| -> Command {
+        Mkdir { place: at(path), ownership: Ownership { uid, mode, ..OWNER }, parents: true }.into()
+    };
+    let chmod =
+        |path, mode| -> Command { change(path, AttrChange { mode: Some(mode), ..AttrChange::default() }).into() };
+    let secrets = || (0..9).map(|number| put(to(&format!("/top/a/private/secret{number}")), b""));
+    let cases: [(Vec<Command>, Option<&[&str]>); 8] = [
+        (vec![put(to("/top/a/new"), b"")], Some(&["", "new"])),
+        (vec![chmod("/top/a/own", 0), delete("/top/a/own/file")], Some(&["own", "own/file"])),
+        (secrets().chain([delete("/top/a/private")]).collect(), Some(&["", "private"])),
+        (secrets().collect(), None),
+        (vec![put(to("/top/a/private/secret/file"), b"")], None),
+        (vec![chmod("/top/a/private/secret", 0o700)], None),
+        (vec![delete("/top/a/private/secret"), chmod("/top/a/private", 0o755)], None),
+        (
+            vec![
+                delete("/top/a/private"),
+                directory("/top/a/private", 7, 0o711),
+                rename("/top/a/own/file", "/top/a/private/secret", false),
+            ],
+            None,
+        ),
+    ];
+    for (commands, expected) in cases {
+        let (mut cluster, _) = with_directory();
+        let setup = [
+            directory("/top/a/private", 7, 0o711),
+            directory("/top/a/private/secret", 7, 0o755),
+            directory("/top/a/own", OWNER.uid, 0o755),
+            put(to("/top/a/own/file"), b""),
+        ];
+        setup.into_iter().for_each(|command| drop(cluster.run(command).expect("created")));
+        let snapshot = cluster.snapshot("s");
+        commands.iter().for_each(|command| drop(cluster.run(command.clone()).expect("changed")));
+        match (difference_of_owner(&cluster, snapshot), expected) {
+            (Ok(paths), Some(expected)) => assert_eq!(paths, expected),
+            (Err(error), None) => assert!(error.contains("private: permission denied"), "{error}"),
+            (result, _) => panic!("{result:?} after {commands:?}"),
+        }
+    }
+}
+
+#[test]
+fn position_of_a_difference_is_no_oracle_for_hidden_names() {
+    let (mut cluster, _) = with_directory();
+    let ownership = Ownership { uid: 7, mode: 0o700, ..OWNER };
+    cluster.run(Mkdir { place: at("/top/a/private"), ownership, parents: false }).expect("created");
+    let (directory, from) = cluster.snapshot("s");
+    cluster.run(put(to("/top/a/private/m"), b"")).expect("stored");
+    let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new() };
+    let page =
+        |after: &[u8]| query::difference(&cluster.state, Caller::from(Some(&owner)), directory, (from, None), after);
+    for name in [b"a", b"z"] {
+        let after = crate::model::key::entry(cluster.stat("/top/a/private").inode, name);
+        assert!(matches!(page(&after), Err(QueryError::Refused(Error::AccessDenied { .. }))));
+    }
+    for number in [0, 1, 2, 3, 4, 5, 6, u64::MAX] {
+        for tag in *b"nx" {
+            let rubbish = [&[tag][..], &number.to_be_bytes(), b"\xff/"].concat();
+            for length in 0..=rubbish.len() {
+                assert!(matches!(page(&rubbish[..length]), Ok(_) | Err(QueryError::Refused(_))));
+            }
+        }
+    }
+}
