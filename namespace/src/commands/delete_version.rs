@@ -1,13 +1,16 @@
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
-use types::VersionId;
+use types::{ClusterLevel, VersionId};
 
 use crate::commands::operation::Operation;
 use crate::model::{AuditSubject, AuditedOperation, Condition, Outcome, Reply, View};
 use crate::rules::bucket::{self, Key};
 use crate::rules::transaction::Transaction;
-use crate::rules::versions::{KeyVersions, changes};
+use crate::rules::versions::{self, KeyVersions, changes};
+
+/// The level from which [`versions::check_purge`] applies.
+const PURGE_CHECK_SINCE: ClusterLevel = ClusterLevel::new(4);
 
 /// Deletes one version of an object, or a delete marker, permanently. It succeeds if the version does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -46,6 +49,9 @@ impl Operation for DeleteVersion {
         if key.is_directory || changes::versioning_of(txn, &bucket)?.is_none() {
             changes::delete_current(txn, &bucket, &key, found.file, Duration::from_nanos(self.keep_nanos))?;
         } else {
+            if txn.level() >= PURGE_CHECK_SINCE {
+                versions::check_purge(&txn.rows, txn.caller, &found, &bucket, &key)?;
+            }
             changes::delete_version(txn, &bucket, &key, (all, found), self.bypass_governance)?;
         }
         Ok(Reply::Version { version })

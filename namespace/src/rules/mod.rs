@@ -23,6 +23,7 @@ pub(crate) mod incidents;
 pub(crate) mod inode_numbers;
 pub(crate) mod jobs;
 pub(crate) mod journals;
+mod key_end;
 pub mod key_listing;
 pub(crate) mod locks;
 pub(crate) mod margins;

@@ -12,10 +12,11 @@ use types::{ClusterLevel, InodeId};
 use crate::model::limits::{MAX_OBJECT_EXTENTS, MAX_PART_LIST, MAX_PARTS, MAX_XATTR_VALUE};
 use crate::model::{
     BlockRequirements, Body, BucketRow, Error, ExtentRow, GarbageRow, InodeRow, Outcome, PartRow, QueryError,
-    QuotaKind, Right, Rows, UploadName, UploadRow, View, ViewError, codec, key,
+    QuotaKind, Rows, UploadName, UploadRow, View, ViewError, codec, key,
 };
 use crate::rules::access::{self, Caller};
 use crate::rules::bucket::{self, Key};
+use crate::rules::key_end::KeyEnd;
 use crate::rules::transaction::Transaction;
 use crate::rules::{extents, garbage, resolve, xattr};
 
@@ -40,26 +41,13 @@ pub(crate) fn check_put(view: &impl View, caller: Caller<'_>, bucket: &BucketRow
     if key.is_directory {
         return Err(Error::IsDirectory { place: key.show() }.into());
     }
-    let names = key.path.names();
-    let (last, parents) = names.split_last().expect("a key has at least one name");
-    let mut directory = bucket.inode;
-    for (at, name) in parents.iter().enumerate() {
-        directory = match view.entry(directory, name.as_bytes())? {
-            Some(row) if row.body == Body::Directory => {
-                caller.check(&row, Right::Search, || key.show_names(at + 1))?;
-                row.inode
-            }
-            Some(_) => return Err(Error::NotDirectory { place: key.show_names(at + 1) }.into()),
-            None => return caller.check_add(view, directory, || key.show_names(at)),
-        };
-    }
-    let parent = || key.show_names(names.len() - 1);
-    match view.entry(directory, last.as_bytes())? {
-        None => caller.check_add(view, directory, parent),
-        Some(row) if row.body == Body::Directory && bucket::unlisted_tree(view, &row)?.is_none() => {
+    let end = KeyEnd::find(view, caller, bucket, key)?;
+    match &end.entry {
+        Some(_) if !end.is_complete => Err(Error::NotDirectory { place: key.show_names(end.depth + 1) }.into()),
+        Some(row) if row.body == Body::Directory && bucket::unlisted_tree(view, row)?.is_none() => {
             Err(Error::IsDirectory { place: key.show() }.into())
         }
-        Some(row) => caller.check_remove(view, directory, &row, parent, || key.show()),
+        Some(_) | None => end.check_change(view, caller, key),
     }
 }
 

@@ -21,6 +21,7 @@ use crate::model::{
 };
 use crate::rules::access::{self, Caller};
 use crate::rules::bucket::{self, Key};
+use crate::rules::key_end::KeyEnd;
 
 /// Returns the versioning state of a bucket, if it was ever configured.
 pub(crate) fn versioning(view: &impl View, bucket: InodeId) -> Result<Option<Versioning>, ViewError> {
@@ -163,6 +164,20 @@ pub(crate) fn check_access(
         Some((_, row)) if caller.uid() != row.uid => check_bucket_owner(view, caller, bucket, key.bucket()),
         Some(_) | None => Ok(()),
     }
+}
+
+/// Refuses the permanent deletion of a version unless the caller owns it or the bucket, and may also delete its key.
+pub(crate) fn check_purge(
+    view: &impl View,
+    caller: Caller<'_>,
+    found: &StoredVersion,
+    bucket: &BucketRow,
+    key: &Key,
+) -> Outcome<()> {
+    if caller.uid() != found.version.uid {
+        check_bucket_owner(view, caller, bucket.inode, key.bucket())?;
+    }
+    KeyEnd::find(view, caller, bucket, key)?.check_change(view, caller, key)
 }
 
 pub(crate) fn not_found(key: &Key) -> VersionError {

@@ -333,3 +333,33 @@ fn lifecycle_aborts_old_uploads() {
     assert_eq!(counts, [2, 1]);
     assert_eq!(code(cluster.run(rule(|_| {}))), Code::InvalidArgument);
 }
+
+#[test]
+fn deletion_by_id_needs_ownership_and_the_right_to_delete_the_key() {
+    let chmod = |mode| SetAttr { place: at("/b"), change: AttrChange { mode: Some(mode), ..AttrChange::default() } };
+    for (level, key) in [(3, "k"), (4, "k"), (4, "gone/k")] {
+        let mut cluster = with_bucket_at(ClusterLevel::new(level), &[Versioning::Enabled]);
+        let mut version_of = |command: Command| match cluster.run_as_uid(7, command) {
+            Ok(Reply::Object { version: Some(version), .. } | Reply::Version { version }) => version.id,
+            other => panic!("{other:?}"),
+        };
+        let old = version_of(publish(key, None).into());
+        let marker = version_of(delete_key(key).into());
+        let other = cluster.put_version("other", None).id;
+        let refusal = |code| (level == 4).then_some(code);
+        let delete = |cluster: &mut Cluster, key, version| {
+            cluster.run_as_uid(7, delete_version(key, version, false)).err().map(|error| error.code())
+        };
+        assert_eq!(delete(&mut cluster, "other", other), refusal(Code::NotPermitted));
+        cluster.run(chmod(0o755)).expect("changed");
+        for version in [old, marker] {
+            assert_eq!(delete(&mut cluster, key, version), refusal(Code::Denied));
+        }
+        cluster.run(chmod(0o777)).expect("changed");
+        for version in [old, marker] {
+            assert_eq!(delete(&mut cluster, key, version), None);
+        }
+        cluster.run_as_uid(OWNER.uid, delete_version("other", other, false)).expect("the bucket's owner");
+        assert_eq!(cluster.versions(), []);
+    }
+}

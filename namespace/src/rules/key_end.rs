@@ -1,0 +1,47 @@
+//! The directory that decides who may write or delete a key, whether or not an object is at that key.
+
+use types::InodeId;
+
+use crate::model::{Body, BucketRow, InodeRow, Outcome, Right, Rows, View};
+use crate::rules::access::Caller;
+use crate::rules::bucket::Key;
+
+/// The last existing directory on the path of a key.
+pub(crate) struct KeyEnd {
+    directory: InodeId,
+    /// The number of the key's names that lead to it.
+    pub(crate) depth: usize,
+    /// Its entry with the next name.
+    pub(crate) entry: Option<InodeRow>,
+    /// Set if that name is the last one of the key.
+    pub(crate) is_complete: bool,
+}
+
+impl KeyEnd {
+    /// Follows a key through directories that the caller must be allowed to search.
+    pub(crate) fn find(view: &impl View, caller: Caller<'_>, bucket: &BucketRow, key: &Key) -> Outcome<Self> {
+        let names = key.path.names();
+        let mut directory = bucket.inode;
+        let mut depth = 0;
+        loop {
+            let is_complete = depth + 1 == names.len();
+            match view.entry(directory, names[depth].as_bytes())? {
+                Some(row) if row.body == Body::Directory && !is_complete => {
+                    depth += 1;
+                    caller.check(&row, Right::Search, || key.show_names(depth))?;
+                    directory = row.inode;
+                }
+                entry => return Ok(Self { directory, depth, entry, is_complete }),
+            }
+        }
+    }
+
+    /// Refuses unless the caller may remove the entry, or add one if there is none.
+    pub(crate) fn check_change(&self, view: &impl View, caller: Caller<'_>, key: &Key) -> Outcome<()> {
+        let parent = || key.show_names(self.depth);
+        match &self.entry {
+            Some(row) => caller.check_remove(view, self.directory, row, parent, || key.show()),
+            None => caller.check_add(view, self.directory, parent),
+        }
+    }
+}
