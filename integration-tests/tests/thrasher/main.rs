@@ -67,6 +67,8 @@ async fn what_was_acknowledged_outlives_every_fault() -> Result<()> {
     let seed = number("ASHLAR_THRASHER_SEED")?.unwrap_or(by_time);
     let duration = number("ASHLAR_THRASHER_SECONDS")?.map_or(DURATION, Duration::from_secs);
     println!("ASHLAR_THRASHER_SEED={seed} ASHLAR_THRASHER_SECONDS={}", duration.as_secs());
+    // The error of a writer names only the last datanode that its pipeline has lost.
+    tracing_subscriber::fmt().with_env_filter("client::files::writer=warn").with_ansi(false).with_test_writer().init();
 
     let mut cluster = Cluster::start(options()).await?;
     let world = Arc::new(World::default());
