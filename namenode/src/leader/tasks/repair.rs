@@ -12,11 +12,12 @@ mod copies;
 mod last_resort;
 mod planner;
 mod scan;
+mod schedule;
 mod stripes;
 mod verification;
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use namespace::command::{Command, SetService};
 use namespace::replica_index::BlockCursor;
@@ -33,13 +34,8 @@ use conditions::{ConditionMonitor, ScanConditions};
 pub(super) use copies::{CopyOrder, order_copy};
 use planner::{RepairPlanner, Round};
 use scan::{Scan, ScanKind};
+use schedule::ScanSchedule;
 pub(super) use stripes::order_descriptions;
-
-/// After a scan, the next one waits for this multiple of its time. A survey does not wait if its conditions have changed.
-const AUDIT_PAUSE: u32 = 10;
-const SURVEY_PAUSE: u32 = 4;
-/// The time between two short surveys, unless `scan_interval` is less.
-const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The repair of one term.
 pub(super) struct Repair {
@@ -56,29 +52,6 @@ pub(super) struct Repair {
     counted: BTreeSet<StorageId>,
     /// The volumes that were lost last. Only they can have new last replicas.
     newly_lost: BTreeSet<StorageId>,
-}
-
-struct ScanSchedule {
-    running: Option<Scan>,
-    due: Instant,
-    /// The time at which the next scan may begin if it is requested.
-    earliest: Instant,
-    is_requested: bool,
-}
-
-impl ScanSchedule {
-    const fn new(now: Instant) -> Self {
-        Self { running: None, due: now, earliest: now, is_requested: false }
-    }
-
-    fn is_due(&self, now: Instant) -> bool {
-        self.running.is_none() && now >= if self.is_requested { self.earliest } else { self.due }
-    }
-
-    fn begin(&mut self, scan: Scan) {
-        self.running = Some(scan);
-        self.is_requested = false;
-    }
 }
 
 impl Task for Repair {
@@ -116,7 +89,11 @@ impl Task for Repair {
         self.planner.plan_events(&mut round, events)?;
         // The state is released before the proposals, which may wait for the installation of a snapshot.
         let has_backlog = self.plan(&mut round, &ctx.store.state().snapshot_for_scan())?;
-        ctx.status.counters.left(BackgroundTask::Repair, self.pending(ctx));
+        let pending = self.pending(ctx);
+        ctx.status.counters.left(BackgroundTask::Repair, pending);
+        if pending == 0 {
+            self.survey.end_copies();
+        }
         if let Some(scan) = self.survey.running.take_if(|scan| scan.is_finished()) {
             self.end_survey(ctx, scan);
         }
@@ -237,8 +214,7 @@ impl Repair {
         }
         self.counted = volumes.affected;
         self.report_counting(ctx);
-        self.survey.due =
-            Instant::now() + SURVEY_INTERVAL.min(ctx.settings.repair.scan_interval).max(work_time * SURVEY_PAUSE);
+        self.survey.end_survey(Instant::now(), work_time, ctx.settings.repair.scan_interval, self.pending(ctx) > 0);
     }
 
     fn end_audit(&mut self, ctx: &Context, scan: Scan) {
@@ -254,8 +230,7 @@ impl Repair {
         if !self.conditions.cluster.has_index {
             release(ctx, ctx.status.redundancy.set_drains(nodes, &volumes.leaving, &volumes.draining));
         }
-        self.audit.earliest = Instant::now() + work_time * AUDIT_PAUSE;
-        self.audit.due = self.audit.earliest.max(Instant::now() + ctx.settings.repair.scan_interval);
+        self.audit.end_audit(Instant::now(), work_time, ctx.settings.repair.scan_interval);
     }
 }
 
