@@ -17,6 +17,7 @@ from pathlib import Path
 
 import tables
 from cluster import Cluster
+from ports import reserve_ports
 from results import Measurement, report
 
 RACK = 10
@@ -36,20 +37,24 @@ class RealFleet:
 
     def __init__(self, cluster: Cluster, size: int) -> None:
         self.cluster = cluster
-        self.names = cluster.servers[1 : size + 1]
-        self.spares = cluster.servers[size + 1 :]
+        self.names = [f"dn{number + 1}" for number in range(size)]
+        self.spares = [f"dn{size + number + 1}" for number in range(size // 10)]
         self.source = cluster.root / "source"
         self.blocks = 0
         self.results: list[Measurement] = []
+        # `ashlar init` configures at most 99 datanodes, so all get the top-level settings of its first one.
+        shared = (cluster.root / "node-dn1.toml").read_text().partition("[datanode]")[0]
+        ports = reserve_ports(2 * len(self.names + self.spares))
         for number, name in enumerate(self.names + self.spares):
-            self.prepare(name, rack=number // RACK)
+            self.prepare(name, shared, rack=number // RACK, port=ports + 2 * number)
         cluster.servers = ["nn1", *self.names]
 
-    def prepare(self, name: str, rack: int) -> None:
+    def prepare(self, name: str, shared: str, rack: int, port: int) -> None:
         config = self.cluster.root / f"node-{name}.toml"
         volumes = self.volumes(name)
-        section = f'volumes = {[str(volume) for volume in volumes]}\nrack = "/rack{rack}"\nreserve = "1MiB"'
-        config.write_text(config.read_text().replace(f'volumes = ["{name}"]', section))
+        settings = {"host": name, "listen": f"127.0.0.1:{port}", "volumes": list(map(str, volumes)), "rack": f"/rack{rack}", "reserve": "1MiB"}
+        section = "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items())
+        config.write_text(f'{shared}[datanode]\n{section}[http]\nlisten = "127.0.0.1:{port + 1}"\n')
         for volume in volumes:
             volume.mkdir()
             subprocess.run(["mount", "--types=tmpfs", f"--options=size={VOLUME_BYTES}", "tmpfs", volume], check=True)
@@ -182,7 +187,7 @@ def main() -> None:
     os.environ.update({f"ASHLAR_NAMENODE__{name.upper()}": value for name, value in SETTINGS.items()})
     with (
         tempfile.TemporaryDirectory(prefix="ashlar-fleet-") as scratch,
-        Cluster(arguments.ashlar, Path(scratch, "cluster"), 1, datanodes=arguments.datanodes * 11 // 10) as cluster,
+        Cluster(arguments.ashlar, Path(scratch, "cluster"), 1, datanodes=REPLICAS) as cluster,
     ):
         fleet = RealFleet(cluster, arguments.datanodes)
         fleet.run()
