@@ -119,3 +119,31 @@ async fn a_whole_rack_is_lost_and_every_file_is_read_and_written() -> Result<()>
     client.close().await?;
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_waits_for_the_last_datanode_of_its_pipeline() -> Result<()> {
+    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
+    let mut cluster = Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let (client, path, pattern) = (cluster.client().await?, Path::parse(b"/written")?, Pattern(4));
+    let mut writer = client.create(&path, CreateOptions::default()).await?;
+    writer.write(pattern.bytes(0, PIECE + 8)).await?;
+    writer.flush().await?;
+
+    cluster.kill("dn1")?;
+    writer.write(pattern.bytes(PIECE as u64 + 8, PIECE)).await?;
+    let restart = async {
+        // The writer raises the generation for each attempt.
+        until("the writer has tried twice", async || {
+            let blocks = cluster.ashlar_raw(&["admin", "fsck", "--blocks", "--json", "/written"]).stdout;
+            let lines: Vec<serde_json::Value> = serde_json::from_slice(&blocks)?;
+            Ok(lines.iter().any(|line| line["block"]["generation"].as_u64() > Some(2)))
+        })
+        .await?;
+        cluster.spawn("dn1")
+    };
+    let (closed, restarted) = tokio::join!(writer.close(), restart);
+    restarted?;
+    closed?;
+    check_content(&mut client.open(&path).await?, pattern, 2 * PIECE as u64 + 8).await?;
+    cluster.finish(&[]).await
+}

@@ -31,13 +31,25 @@ pub struct WriterOptions {
     pub slow_before: Option<SlowHop>,
     /// Whether the first packet follows the setup without waiting for [`Control::Ready`], which saves a round trip.
     pub early_packet: bool,
+    /// Whether the last hop of a pipeline that was ready survives the loss of its connection. The caller limits the attempts.
+    pub keeps_last_hop: bool,
 }
 
 impl WriterOptions {
     /// Packets of 1 MiB; a slow hop is left out as long as another one is there.
     pub fn new(block: BlockId, level: Level, max_length: ByteSize) -> Self {
         let (packet, slow_hop_after) = (MAX_DATA, Duration::from_secs(10));
-        Self { block, level, max_length, packet, least: 1, slow_hop_after, slow_before: None, early_packet: false }
+        Self {
+            block,
+            level,
+            max_length,
+            packet,
+            least: 1,
+            slow_hop_after,
+            slow_before: None,
+            early_packet: false,
+            keeps_last_hop: false,
+        }
     }
 }
 
@@ -86,7 +98,7 @@ pub enum Output {
         length: ByteSize,
         replicas: Vec<StorageId>,
     },
-    /// A hop is lost, or something was damaged on its way and all hops survive; the machine waits for
+    /// A hop is lost, or all survive, because data was damaged in transit or the last hop is kept. The machine waits for
     /// [`Input::Resume`]. Every survivor has at least `acked` bytes.
     Lost {
         failed: Failed,
@@ -460,7 +472,15 @@ impl Writer {
     }
 
     fn lose_first(&mut self, code: Code, reason: String, out: &mut Vec<Output>) {
-        self.lose(Failed::new(self.chain[0].storage, code, reason), out);
+        let failed = Failed::new(self.chain[0].storage, code, reason);
+        let was_ready = self.resumed || self.phase == Phase::Streaming;
+        let may_return = self.chain.len() == 1 && matches!(code, Code::Io | Code::TimedOut);
+        if self.options.keeps_last_hop && may_return && was_ready && self.phase != Phase::Lost {
+            self.phase = Phase::Lost;
+            out.extend([Output::Disconnect, Output::Lost { failed, survivors: self.replicas(), acked: self.acked() }]);
+        } else {
+            self.lose(failed, out);
+        }
     }
 
     fn lose(&mut self, mut failed: Failed, out: &mut Vec<Output>) {

@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
@@ -30,6 +31,9 @@ use crate::model::wire::{self, NewBlock, NextGeneration};
 const SLICES: usize = 24;
 /// Room for what the first hop says; control frames are small.
 const RECEIVE: usize = 16 << 10;
+/// The longest wait for the only datanode that has the acknowledged bytes of a block, and the pause between the attempts.
+const LAST_HOP_TIMEOUT: Duration = Duration::from_secs(30);
+const LAST_HOP_PAUSE: Duration = Duration::from_millis(500);
 
 /// What a pipeline needs to know of its file.
 #[derive(Debug, Clone)]
@@ -99,6 +103,8 @@ pub(super) struct Pipeline {
     lost: Vec<(NodeId, Code)>,
     /// Whether a chain was ready once: from then on the machine holds bytes that only this block can take.
     ready: bool,
+    /// The time of the first failure of the last hop since it acknowledged a packet.
+    waiting_since: Option<Instant>,
     next_ticket: u64,
     flushed: Option<u64>,
     finished: Option<(ByteSize, Vec<StorageId>)>,
@@ -117,7 +123,15 @@ impl Pipeline {
         let slow_hop_after = client.0.config.slow_hop_after;
         let defaults = WriterOptions::new(block, facts.level, facts.block_size);
         let (slow_before, early_packet) = (facts.slow_hop, facts.once);
-        let options = WriterOptions { packet, least, slow_hop_after, slow_before, early_packet, ..defaults };
+        let options = WriterOptions {
+            packet,
+            least,
+            slow_hop_after,
+            slow_before,
+            early_packet,
+            keeps_last_hop: !facts.once,
+            ..defaults
+        };
         let machine = Writer::new(options, (generation, token), targets.clone(), client.0.buffers.clone());
         let mut pipeline = Self {
             client,
@@ -139,6 +153,7 @@ impl Pipeline {
             survivors: Vec::new(),
             lost: Vec::new(),
             ready: false,
+            waiting_since: None,
             next_ticket: 0,
             flushed: None,
             finished: None,
@@ -356,7 +371,7 @@ impl Pipeline {
                     self.outgoing.clear();
                 }
                 Output::Send(frame) => self.queue(frame),
-                Output::Acked { .. } => {}
+                Output::Acked { .. } => self.waiting_since = None,
                 Output::Flushed { ticket, .. } => self.flushed = Some(ticket),
                 Output::Finished { length, replicas } => {
                     self.finished = Some((length, replicas));
@@ -396,7 +411,17 @@ impl Pipeline {
         if !self.ready || self.facts.once {
             return Err(PipelineError::Setup { node, failed });
         }
-        if survivors.contains(&failed.storage) {
+        let mut pause = None;
+        if survivors.contains(&failed.storage) && failed.code != Code::Corrupt {
+            // No other datanode can take over. The first attempt follows at once, because only the connection may be lost.
+            pause = self.waiting_since.map(|_| LAST_HOP_PAUSE);
+            if self.waiting_since.get_or_insert_with(Instant::now).elapsed()
+                >= LAST_HOP_TIMEOUT.min(self.client.0.config.op_timeout)
+            {
+                return Err(self.too_few(0, &failed).into());
+            }
+            warn!(block = %self.block, storage = %failed.storage, reason = %failed, "waiting for the last datanode of a pipeline");
+        } else if survivors.contains(&failed.storage) {
             info!(block = %self.block, reason = %failed, "resending data that was corrupted in transit");
         } else {
             self.lost.extend(node.map(|node| (node, failed.code)));
@@ -414,6 +439,9 @@ impl Pipeline {
         let client = self.client.clone();
         let scope = Scope::Lease(self.facts.session);
         self.renewing = Some(Box::pin(async move {
+            if let Some(pause) = pause {
+                tokio::time::sleep(pause).await;
+            }
             match client.0.metadata.call(v1::op::Kind::NextGeneration(ask), scope).await?.0 {
                 v1::reply::Result::Generation(generation) => wire::next_generation(generation),
                 other => Err(Metadata::unexpected(&other)),

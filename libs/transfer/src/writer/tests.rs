@@ -32,6 +32,7 @@ fn writer() -> Writer {
         slow_hop_after: Duration::from_secs(10),
         slow_before: None,
         early_packet: false,
+        keeps_last_hop: false,
     };
     Writer::new(options, (GenStamp::new(1), token(1)), vec![hop(1), hop(2), hop(3)], Buffers::new(2 * CHUNK, 4))
 }
