@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, Outcome, Reply, SnapshotOrigin, View, Where};
-use crate::rules::snapshots::{SnapshotCause, SnapshotDirectory};
+use crate::rules::snapshots::{SnapshotCause, SnapshotDirectory, schedule};
 use crate::rules::transaction::Transaction;
 
 /// Takes a snapshot of a directory in constant time. Requires its owner.
@@ -24,6 +24,9 @@ impl Operation for CreateSnapshot {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let mut directory = SnapshotDirectory::of_owner(&txn.rows, txn.caller, &self.place)?;
         let snapshot = directory.create(txn, &self.name, SnapshotCause::Request(self.origin))?;
+        if self.origin.is_some() {
+            schedule::end_round(txn, &mut directory)?;
+        }
         Ok(Reply::Snapshot { snapshot })
     }
 }

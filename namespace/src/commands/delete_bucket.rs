@@ -50,7 +50,7 @@ fn end_versioning<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> 
     if row.protection().versioning.is_none() {
         return Ok(());
     }
-    row.set_protection(DirectoryProtection { versioning: None, ..row.protection() });
+    row.set_protection(DirectoryProtection { versioning: None, last_version: None, ..row.protection() });
     txn.put_directory(directory, &row);
     txn.system.versioned_buckets = txn.system.versioned_buckets.filter(|count| *count > 1).map(|count| count - 1);
     accounting::account_guarded(txn, directory, -1)

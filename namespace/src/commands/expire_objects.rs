@@ -30,7 +30,7 @@ impl Operation for ExpireObjects {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let (mut removed, mut refused) = (0, 0);
-        let Some(rules) = BucketRules::load(&txn.rows, &self.bucket)? else {
+        let Some(rules) = BucketRules::load_active(&txn.rows, &self.bucket)? else {
             return Ok(Reply::Expired { removed, refused });
         };
         let (directory, _) = access::directory_entry(&txn.rows, rules.bucket.inode)?;

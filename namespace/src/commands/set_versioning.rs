@@ -7,7 +7,7 @@ use crate::model::{
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::sealing;
-use crate::rules::{accounting, bucket, versions};
+use crate::rules::{accounting, bucket, standby, versions};
 
 /// Enables or suspends the versioning of a bucket, or configures its object lock. Requires its owner.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -53,7 +53,11 @@ impl Operation for SetVersioning {
             *txn.system.versioned_buckets.get_or_insert(0) += 1;
             accounting::account_guarded(txn, inode, 1)?;
         }
-        if self.versioning == Versioning::Enabled && protection.versioning != Some(Versioning::Enabled) {
+        // In the target of a mirror, the files become versions under the ids of their originals.
+        if self.versioning == Versioning::Enabled
+            && protection.versioning != Some(Versioning::Enabled)
+            && !standby::contains(&txn.rows, inode)?
+        {
             sealing::begin(txn, &self.bucket, bucket)?;
         }
         Ok(Reply::Done)

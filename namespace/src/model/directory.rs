@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use minicbor::{Decode, Encode};
 use types::versioning::Versioning;
-use types::{InodeId, Timestamp};
+use types::{InodeId, Timestamp, VersionId};
 
 use crate::model::directory_policy::DirectoryPolicy;
 use crate::model::usage::{Quota, Usage};
@@ -59,6 +59,9 @@ pub(crate) struct DirectoryProtection {
     /// Set on the directory of a bucket.
     #[n(3)]
     pub(crate) versioning: Option<Versioning>,
+    /// The greatest id that the bucket has assigned or imported since level 4.
+    #[n(4)]
+    pub(crate) last_version: Option<VersionId>,
 }
 
 impl DirectoryRow {

@@ -11,7 +11,7 @@ use crate::model::directory::DirectoryRow;
 use crate::model::directory_policy::DirectoryPolicy;
 use crate::model::spread::SpreadRule;
 use crate::model::usage::{Quota, Usage};
-use crate::model::version::FileVersion;
+use crate::model::version::{FileVersion, ObjectState};
 use crate::model::view::ViewError;
 
 /// The lists that an object has.
@@ -112,6 +112,9 @@ pub struct Attributes {
     /// The storage class of a file; absent: the default class of the cluster.
     #[n(24)]
     pub class: Option<ClassId>,
+    /// Only queries set it, because the replies of commands are stored.
+    #[cbor(skip)]
+    pub object: Option<Box<ObjectState>>,
 }
 
 /// The access control lists of an object, where it has any.
@@ -382,6 +385,7 @@ impl InodeRow {
             holes: None,
             spread: None,
             class: None,
+            object: None,
             policy: directory.and_then(|row| row.policy),
             // Mounts ask for the right to write only if a file may have attributes, so a version must not claim to have none.
             no_xattrs: self.xattrs.is_none() && self.version.is_none(),

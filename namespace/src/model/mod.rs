@@ -22,6 +22,7 @@ pub(crate) mod garbage;
 pub mod identity;
 pub mod incident;
 pub(crate) mod inode;
+pub(crate) mod inode_state;
 pub(crate) mod job;
 pub(crate) mod journal;
 pub(crate) mod key;
@@ -92,7 +93,7 @@ pub(crate) use reply::{NewBlock, Reply};
 pub(crate) use rows::Rows;
 pub(crate) use session::{HandlesRow, ResultRow, SessionRow};
 pub(crate) use snapshot::{
-    HoldersRow, PreservedRow, SnapshotOrigin, SnapshotRow, SnapshotSchedule, SnapshotSettings, TreeSnapshot,
+    HoldersRow, PreservedRow, SnapshotOrigin, SnapshotRow, SnapshotSchedule, SnapshotSettings, Standby, TreeSnapshot,
 };
 pub(crate) use spread::SpreadRule;
 pub(crate) use system::SystemRow;
@@ -103,5 +104,7 @@ pub(crate) use upload::{Completion, NewPart, PartContent, PartName, PartRow, Upl
 pub(crate) use usage::{Quota, QuotaKind, Totals, Usage};
 pub(crate) use usage_change::UsageChange;
 pub(crate) use user::{UserOrder, UserRow};
-pub(crate) use version::{ExpiredObject, FileVersion, LifecycleRow, LockChange, ObjectVersion, VersionRow};
+pub(crate) use version::{
+    ExpiredObject, FileVersion, LifecycleRow, LockChange, ObjectVersion, PORTABLE_VERSIONS, VersionRow,
+};
 pub(crate) use view::{CachingView, Page, Row, View, ViewError, Write};

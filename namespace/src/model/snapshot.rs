@@ -36,6 +36,36 @@ pub struct SnapshotSettings {
     /// The name of the newest snapshot with an origin, unless it has been deleted.
     #[n(3)]
     pub mirrored: Option<String>,
+    /// Set while the directory is the target of a mirror. Needs level 4.
+    #[n(4)]
+    pub standby: Option<Standby>,
+}
+
+/// The state of a directory between the first round of a mirror and a failover. Times to live and lifecycle rules in it are inactive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Standby {
+    /// Snapshots with a smaller id may lack what a standby gets: settings, classes and versions.
+    #[n(0)]
+    pub since: SnapshotId,
+    /// Whether the mirror copies storage classes.
+    #[n(1)]
+    pub has_classes: bool,
+    /// Whether a round is unfinished. Schedules wait for its end.
+    #[n(2)]
+    pub is_receiving: bool,
+    /// Whether the round may exceed the quotas below the directory, which are copies. Only the superuser gets that.
+    #[n(3)]
+    pub exceeds_quotas: bool,
+    /// Whether the quota of the directory itself is not a copy, and so always holds.
+    #[n(4)]
+    pub has_own_quota: bool,
+}
+
+impl SnapshotSettings {
+    /// Returns whether the directory is in the middle of a round of a mirror.
+    pub fn is_receiving(&self) -> bool {
+        self.standby.is_some_and(|standby| standby.is_receiving)
+    }
 }
 
 /// An order to take snapshots at regular times.

@@ -3,18 +3,21 @@
 use minicbor::{Decode, Encode};
 use types::lifecycle::LifecycleRule;
 use types::versioning::{ObjectLock, Retention};
-use types::{InodeId, Timestamp, VersionId};
+use types::{ClusterLevel, InodeId, Timestamp, VersionId};
+
+/// The level from which ids follow the clock, snapshots preserve the history of keys, and versions can be imported.
+pub(crate) const PORTABLE_VERSIONS: ClusterLevel = ClusterLevel::new(4);
 
 /// The part of an inode that makes it an immutable version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct FileVersion {
+pub struct FileVersion {
     #[n(0)]
-    pub(crate) id: VersionId,
+    pub id: VersionId,
     /// Whether it is the null version while it is current. For noncurrent versions the key has a row of its own.
     #[n(1)]
-    pub(crate) is_null: bool,
+    pub is_null: bool,
     #[n(2)]
-    pub(crate) lock: ObjectLock,
+    pub lock: ObjectLock,
 }
 
 /// A noncurrent version or a delete marker.
@@ -29,6 +32,34 @@ pub(crate) struct VersionRow {
     /// The owner of the version, or the creator of the marker.
     #[n(2)]
     pub(crate) uid: u32,
+    /// The number in the name of the version's entry, if it is not the id. Imported ids need not be unique in a bucket.
+    #[n(3)]
+    pub(crate) slot: Option<VersionId>,
+    /// Counts the changes of the lock, so that they appear in a difference.
+    #[n(4)]
+    pub(crate) revision: Option<u64>,
+    /// Present, and `true`, for a marker that a transfer has added. It is removed when the key no longer needs it.
+    #[n(5)]
+    pub(crate) is_provisional: Option<bool>,
+}
+
+impl VersionRow {
+    pub(crate) const fn marker(since: Timestamp, uid: u32) -> Self {
+        Self { inode: None, since, uid, slot: None, revision: None, is_provisional: None }
+    }
+}
+
+/// The role of an inode for the object API.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct ObjectState {
+    /// Set if the inode is a version.
+    pub version: Option<FileVersion>,
+    /// Whether a directory exists only for the keys in it.
+    pub is_implicit: bool,
+    /// Whether a directory is a bucket with versioning.
+    pub is_versioned: bool,
+    /// Whether current versions of a bucket above lie below a directory.
+    pub has_versions: bool,
 }
 
 /// A version of an object as clients see it.

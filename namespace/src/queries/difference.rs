@@ -12,7 +12,7 @@ use types::{InodeId, SnapshotId, Timestamp};
 
 use crate::model::key::Range;
 use crate::model::{
-    Attributes, Body, Data, EntryRef, InodeRow, Outcome, QueryError, Rows, View, ViewError, Where, key,
+    Attributes, Body, EntryRef, InodeRow, Outcome, QueryError, Rows, View, ViewError, Where, inode_state, key,
 };
 use crate::queries::files;
 use crate::rules::access::Caller;
@@ -22,11 +22,11 @@ use crate::rules::snapshots::view::SnapshotView;
 use crate::rules::snapshots::{self, SnapshotDirectory};
 
 /// Keys that one answer compares.
-const PAGE: usize = if cfg!(test) { 3 } else { 512 };
+pub(super) const PAGE: usize = if cfg!(test) { 3 } else { 512 };
 /// An answer ends when its paths have this many bytes.
 const PAGE_BYTES: usize = 512 << 10;
 /// The rows whose changes show every difference. A change of extents also changes the row of their file.
-const TAGS: [u8; 4] = *b"dhnx";
+const TAGS: [&[u8]; 4] = [b"d", b"h", b"n", b"x"];
 
 /// One entry that differs. The same inode on both sides was modified.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,24 +69,48 @@ pub fn difference(
     view: &impl View,
     caller: Caller<'_>,
     directory: InodeId,
+    snapshots: (SnapshotId, Option<SnapshotId>),
+    after: &[u8],
+) -> Result<DifferencePage, QueryError> {
+    compare(view, caller, directory, snapshots, after, false)
+}
+
+/// Returns a page as [`difference`] does. A file is also modified if it has become a version, or if its lock has changed.
+pub fn difference_with_versions(
+    view: &impl View,
+    caller: Caller<'_>,
+    directory: InodeId,
+    snapshots: (SnapshotId, Option<SnapshotId>),
+    after: &[u8],
+) -> Result<DifferencePage, QueryError> {
+    compare(view, caller, directory, snapshots, after, true)
+}
+
+fn compare(
+    view: &impl View,
+    caller: Caller<'_>,
+    directory: InodeId,
     (from, to): (SnapshotId, Option<SnapshotId>),
     after: &[u8],
+    with_versions: bool,
 ) -> Result<DifferencePage, QueryError> {
     snapshots::need(view, directory, from)?;
     SnapshotDirectory::of_owner(view, caller, &Where { base: directory, path: Vec::new() })?;
     let before = SnapshotView::open(view, caller, directory, from)?;
     let comparison = match to {
-        Some(to) => Comparison { caller, before, after: SnapshotView::open(view, caller, directory, to)? },
+        Some(to) => {
+            Comparison { caller, with_versions, before, after: SnapshotView::open(view, caller, directory, to)? }
+        }
         None => {
             // Reading their rows makes the query wait for the changes that holders have deferred.
             for delegation in delegations::below(view, directory)? {
                 view.directory(delegation.directory)?;
             }
-            Comparison { caller, before, after: SnapshotView::present(view, caller, directory)? }
+            Comparison { caller, with_versions, before, after: SnapshotView::present(view, caller, directory)? }
         }
     };
     let to = to.unwrap_or(PRESENT);
-    let keys = changed_keys(view, directory, (from.min(to), from.max(to)), &comparison.position(after)?)?;
+    let keys = changed_keys(view, directory, (from, to), &TAGS, &comparison.position(after)?)?;
     let (mut page, mut bytes) = (DifferencePage { changes: Vec::new(), resume: None }, 0);
     for (count, key) in (1..).zip(keys) {
         let position = comparison.position(&key)?;
@@ -110,19 +134,20 @@ impl ChangedEntry {
     }
 }
 
-/// Returns the first keys after `after` in the indexes of the snapshots from `oldest` up to, but not including, `newest`.
-fn changed_keys(
+/// Returns the first [`PAGE`] keys after `after` that begin with one of the prefixes, and whose rows may differ between two snapshots.
+pub(super) fn changed_keys(
     view: &impl View,
     directory: InodeId,
-    (oldest, newest): (SnapshotId, SnapshotId),
+    (from, to): (SnapshotId, SnapshotId),
+    prefixes: &[&[u8]],
     after: &[u8],
 ) -> Result<BTreeSet<Vec<u8>>, ViewError> {
-    let between = Range { from: key::snapshot(directory, oldest), to: key::snapshot(directory, newest) };
+    let between = Range { from: key::snapshot(directory, from.min(to)), to: key::snapshot(directory, from.max(to)) };
     let mut keys: BTreeSet<Vec<u8>> = BTreeSet::new();
     for (snapshot_key, _) in view.page(&between, usize::MAX)? {
         let snapshot = SnapshotId::new(key::inode_of_session(&snapshot_key)?.get());
-        for tag in TAGS {
-            let mut range = key::snapshot_index_with(snapshot, &[tag]).after(key::snapshot_index(snapshot, after));
+        for prefix in prefixes {
+            let mut range = key::snapshot_index_with(snapshot, prefix).after(key::snapshot_index(snapshot, after));
             if let Some(last) = keys.last().filter(|_| keys.len() == PAGE) {
                 range.to = range.to.min(key::snapshot_index(snapshot, last));
             }
@@ -139,6 +164,7 @@ fn changed_keys(
 
 struct Comparison<'a, V> {
     caller: Caller<'a>,
+    with_versions: bool,
     before: SnapshotView<'a, V>,
     after: SnapshotView<'a, V>,
 }
@@ -164,7 +190,7 @@ impl<V: View> Comparison<'_, V> {
         Ok(key.to_vec())
     }
 
-    /// A modification can show in several rows. It is reported for the first of these that differs: the times of a directory, the row of
+    /// A modification can show in several rows. It is reported for the first of these that differs: the row of a directory, the row of
     /// the inode, a long attribute.
     fn change(&self, key: &[u8]) -> Outcome<Option<EntryChange>> {
         let owner = key::owner_of(key)?;
@@ -174,10 +200,10 @@ impl<V: View> Comparison<'_, V> {
         let (Some(old), Some(new)) = (self.before.inode(owner)?, self.after.inode(owner)?) else { return Ok(None) };
         let is_modified = match key[0] {
             // The directory of the snapshots has no entry that could differ.
-            b'd' => self.times_differ(&old.1)? || (self.before.is_top(owner) && rows_differ(&old.1, &new.1)),
+            b'd' => self.directories_differ(&old.1)? || (self.before.is_top(owner) && rows_differ(&old.1, &new.1)),
             b'h' => old.1.names.is_some() && new.1.names.is_some() && rows_differ(&old.1, &new.1),
             _ => {
-                !self.times_differ(&old.1)?
+                !self.directories_differ(&old.1)?
                     && !rows_differ(&old.1, &new.1)
                     && self.before.get(key)? != self.after.get(key)?
             }
@@ -193,7 +219,8 @@ impl<V: View> Comparison<'_, V> {
             (None, None) => Ok(None),
             (Some(old), Some(new)) if old.inode == new.inode => {
                 let is_shared = old.names.is_some() && new.names.is_some();
-                let is_modified = !is_shared && rows_differ(&old, &new) && !self.times_differ(&old)?;
+                let differs = rows_differ(&old, &new) || (self.with_versions && old.version != new.version);
+                let is_modified = !is_shared && differs && !self.directories_differ(&old)?;
                 is_modified.then(|| self.modified(&(slot.clone(), old), &(slot.clone(), new))).transpose()
             }
             (old, new) => Ok(Some(EntryChange {
@@ -204,9 +231,9 @@ impl<V: View> Comparison<'_, V> {
         }
     }
 
-    fn times_differ(&self, row: &InodeRow) -> Result<bool, ViewError> {
-        let times = |view: &SnapshotView<'_, V>| Ok(view.directory_of(row)?.map(|row| (row.mtime, row.ctime)));
-        Ok(times(&self.before)? != times(&self.after)?)
+    fn directories_differ(&self, row: &InodeRow) -> Result<bool, ViewError> {
+        let state = |view: &SnapshotView<'_, V>| Ok(view.directory_of(row)?.as_ref().map(inode_state::of_directory));
+        Ok(state(&self.before)? != state(&self.after)?)
     }
 
     fn modified(&self, old: &(EntryRef, InodeRow), new: &(EntryRef, InodeRow)) -> Outcome<EntryChange> {
@@ -247,18 +274,6 @@ impl<V: View> Comparison<'_, V> {
     }
 }
 
-/// Ignores access times, leases, versions, and the layout of extents, which compaction changes.
 fn rows_differ(old: &InodeRow, new: &InodeRow) -> bool {
-    let essence = |row: &InodeRow| {
-        let mut row = InodeRow { atime: Timestamp::EPOCH, names: None, version: None, ..row.clone() };
-        if let Body::File(file) = &mut row.body {
-            (file.writing, file.holes) = (false, None);
-            match &mut file.data {
-                Data::Blocks { next_block, extents } => (*next_block, *extents) = (0, 0),
-                Data::Inline { next_block, .. } => *next_block = None,
-            }
-        }
-        row
-    };
-    essence(old) != essence(new)
+    inode_state::of_inode(old) != inode_state::of_inode(new)
 }

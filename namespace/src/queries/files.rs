@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use types::{ByteSize, InodeId};
 
+use crate::model::inode_state;
 use crate::model::key::{self, Range};
 use crate::model::stripe;
 use crate::model::{
@@ -317,5 +318,7 @@ pub(crate) fn find(view: &impl View, caller: Caller<'_>, place: &Where) -> Resul
 }
 
 pub(crate) fn attributes(view: &impl View, row: &InodeRow) -> Result<Attributes, ViewError> {
-    Ok(row.attributes(view.directory_of(row)?.as_ref()))
+    let directory = view.directory_of(row)?;
+    let object = inode_state::object_state(row, directory.as_ref());
+    Ok(Attributes { object, ..row.attributes(directory.as_ref()) })
 }

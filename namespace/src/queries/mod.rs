@@ -5,6 +5,7 @@ mod classes;
 mod cluster;
 mod difference;
 mod files;
+mod history;
 mod holders;
 mod identities;
 mod keys;
@@ -23,11 +24,12 @@ pub use blocks::{
 };
 pub use classes::{FileBlocks, file_blocks};
 pub use cluster::{cluster, draining_volumes, level, supergroup, time, token_keys, totals};
-pub use difference::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, difference};
+pub use difference::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, difference, difference_with_versions};
 pub use files::{
     Content, ExtentMap, Listing, MAX_LOCATED, MAX_PAGE, OpenedFile, access, extents, list, list_for, may_watch, open,
     open_even_if_removed, parent, path, stat, xattr, xattr_names,
 };
+pub use history::{HistoryItem, HistoryPage, HistorySelection, HistoryState, history};
 pub use holders::paths_in_snapshots;
 pub use identities::{Identity, KeyedNode, identity, keyed_nodes};
 pub use keys::{
@@ -39,8 +41,8 @@ pub use sessions::{
     recovering_journals, session_summary, sessions, writer,
 };
 pub use snapshots::{
-    SnapshotDirectory, SnapshotSpace, due_snapshots, path_in_snapshot, snapshot_directories, snapshot_directory,
-    snapshot_space, snapshot_totals,
+    InodeNames, SnapshotDirectory, SnapshotSpace, due_snapshots, names_in_snapshot, path_in_snapshot,
+    snapshot_directories, snapshot_directory, snapshot_space, snapshot_totals,
 };
 pub use trash::{TrashItem, coded_trash_correction, trash, trash_is_due, trash_usage};
 pub use uploads::{

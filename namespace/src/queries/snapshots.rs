@@ -5,7 +5,7 @@ use types::{InodeId, SnapshotId, Timestamp};
 use crate::model::snapshot::SnapshotTotals;
 use crate::model::{
     Attributes, BlockRow, PreservedRow, QueryError, Right, Rows, SnapshotSettings, TreeSnapshot, View, ViewError,
-    Where, codec, key, path,
+    Where, codec, key, path, rows,
 };
 use crate::queries::files;
 use crate::rules::access::Caller;
@@ -18,6 +18,8 @@ use crate::rules::snapshots::{self, preserve};
 const DIRECTORY_PAGE: usize = 256;
 /// The work of one answer about space: preserved extents, plus the snapshots that were searched for them.
 const SPACE_PAGE: usize = 4096;
+/// The names of one inode in one answer.
+const NAME_PAGE: usize = if cfg!(test) { 2 } else { 1000 };
 
 /// A directory that allows snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,12 +76,12 @@ pub fn snapshot_directories(
     Ok((found, last.filter(|_| page.len() == DIRECTORY_PAGE)))
 }
 
-/// Returns the directories and intervals of the schedules that are due. Those in the trash are suspended.
+/// Returns the directories and intervals of the schedules that are due. Those in the trash, or in a round of a mirror, are suspended.
 pub fn due_snapshots(view: &impl View, now: Timestamp) -> Result<Vec<(InodeId, u64)>, ViewError> {
     let mut due = Vec::new();
     for (key, value) in view.page(&key::all_snapshot_settings(), usize::MAX)? {
         let (directory, settings): (_, SnapshotSettings) = (key::owner_of(&key)?, codec::decode(&key, &value)?);
-        for schedule in settings.schedules.iter().filter(|schedule| schedule.next <= now) {
+        for schedule in settings.schedules.iter().filter(|schedule| schedule.next <= now && !settings.is_receiving()) {
             if resolve::is_attached(view, directory)? {
                 due.push((directory, schedule.every_nanos));
             }
@@ -141,4 +143,35 @@ pub fn path_in_snapshot<V: View>(
 ) -> Result<Vec<u8>, QueryError> {
     let (slot, _) = resolve::find(view, caller, &Where { base: inode, path: Vec::new() })?;
     Ok(if slot.is_root() { Vec::new() } else { view.relative_path(&slot)? })
+}
+
+/// A page of the names that an inode has in a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InodeNames {
+    /// The directory and the name of each entry.
+    pub names: Vec<(InodeId, Vec<u8>)>,
+    /// The number of names in the snapshot. The link count includes those outside.
+    pub total: u32,
+}
+
+/// Returns the names of an inode in a snapshot, except for the first `skip`.
+pub fn names_in_snapshot<V: View>(
+    view: &SnapshotView<'_, V>,
+    caller: Caller<'_>,
+    inode: InodeId,
+    skip: u32,
+) -> Result<InodeNames, QueryError> {
+    let (slot, row) = resolve::find(view, caller, &Where { base: inode, path: Vec::new() })?;
+    let candidates = if row.names.is_some() { rows::names_of(view, inode)? } else { vec![slot] };
+    let mut found = InodeNames { names: Vec::new(), total: 0 };
+    for slot in candidates {
+        if view.with_history().has_name(inode, &slot)? {
+            if found.total >= skip && found.names.len() < NAME_PAGE {
+                view.check_visible(caller, &slot)?;
+                found.names.push((slot.directory, slot.name));
+            }
+            found.total += 1;
+        }
+    }
+    Ok(found)
 }

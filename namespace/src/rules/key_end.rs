@@ -3,7 +3,7 @@
 use types::InodeId;
 
 use crate::model::{Body, BucketRow, InodeRow, Outcome, Right, Rows, View};
-use crate::rules::access::Caller;
+use crate::rules::access::{self, Caller};
 use crate::rules::bucket::Key;
 
 /// The last existing directory on the path of a key.
@@ -33,6 +33,14 @@ impl KeyEnd {
                 }
                 entry => return Ok(Self { directory, depth, entry, is_complete }),
             }
+        }
+    }
+
+    /// Refuses as [`Self::check_change`] does, but not the owner of the directory, who could grant itself that right.
+    pub(crate) fn check_transfer(&self, view: &impl View, caller: Caller<'_>, key: &Key) -> Outcome<()> {
+        match caller.owns(&access::directory_entry(view, self.directory)?.0) {
+            true => Ok(()),
+            false => self.check_change(view, caller, key),
         }
     }
 

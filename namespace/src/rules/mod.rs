@@ -40,6 +40,7 @@ pub(crate) mod results;
 pub(crate) mod sessions;
 pub(crate) mod snapshots;
 pub(crate) mod source;
+pub(crate) mod standby;
 pub(crate) mod stripes;
 pub(crate) mod transaction;
 pub(crate) mod trash;

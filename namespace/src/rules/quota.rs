@@ -6,8 +6,8 @@
 use types::InodeId;
 
 use crate::model::{Error, Outcome, QuotaKind, Rows, View};
-use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
+use crate::rules::{resolve, standby};
 
 /// Refuses a command that made something grow beyond its quota (invariant 10). Only the end counts: what a command takes from
 /// one place to put it into another is no growth of what holds both.
@@ -29,6 +29,7 @@ fn check(before: &impl View, after: &impl View, directory: InodeId, (files, raw_
         if let Some(limit) = limit
             && needed > limit
             && needed > had
+            && !standby::suspends_quota(after, directory)?
         {
             let place = resolve::path_of(after, directory)?;
             return Err(Error::QuotaExceeded { place, counted, limit, needed }.into());
@@ -42,7 +43,9 @@ pub(crate) fn check_room(view: &impl View, directory: InodeId, raw_bytes: u64) -
     let mut at = directory;
     while let Some(row) = view.directory(at)? {
         let needed = row.usage.raw_bytes.saturating_add(raw_bytes);
-        if let Some(limit) = row.quota.and_then(|quota| quota.raw_bytes).filter(|limit| needed > *limit) {
+        if let Some(limit) = row.quota.and_then(|quota| quota.raw_bytes).filter(|limit| needed > *limit)
+            && !standby::suspends_quota(view, at)?
+        {
             let (place, counted) = (resolve::path_of(view, at)?, QuotaKind::RawBytes);
             return Err(Error::QuotaExceeded { place, counted, limit, needed }.into());
         }

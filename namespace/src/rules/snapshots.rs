@@ -12,6 +12,7 @@ pub(crate) mod holders;
 pub(crate) mod past;
 pub(crate) mod preserve;
 pub(crate) mod release;
+pub(crate) mod schedule;
 pub(crate) mod view;
 
 use types::{InodeId, Name, SNAPSHOT_DIRECTORY, SnapshotId};
@@ -146,7 +147,10 @@ impl SnapshotDirectory {
     pub(crate) fn delete<V: View>(&mut self, txn: &mut Transaction<'_, V>, row: SnapshotRow) -> Result<(), ViewError> {
         let (directory, id) = (self.row.inode, row.snapshot.id);
         txn.remove(key::snapshot_name(directory, &row.snapshot.name));
-        self.settings.mirrored.take_if(|name| *name == row.snapshot.name);
+        // Without its recovery point, the directory is no longer the target of a mirror.
+        if self.settings.mirrored.take_if(|name| *name == row.snapshot.name).is_some() {
+            self.settings.standby = None;
+        }
         txn.put(key::snapshot(directory, id), &SnapshotRow { is_deleted: true, ..row });
         let garbage = GarbageRow { snapshot_of: Some(directory), ..GarbageRow::DIRECTORY };
         garbage::add_garbage(txn, InodeId::new(id.get()), garbage);

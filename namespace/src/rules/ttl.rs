@@ -14,7 +14,7 @@ use types::{InodeId, Timestamp};
 
 use crate::model::{Body, EntryRef, ExpiredFile, InodeRow, Outcome, Rows, View, ViewError, Where, key};
 use crate::rules::transaction::Transaction;
-use crate::rules::{bucket, resolve, tree};
+use crate::rules::{bucket, resolve, standby, tree};
 
 /// A walk over everything that can grow old, in bounded steps. It may be dropped at any time, and begun anew.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -63,9 +63,10 @@ impl Walk {
         let Some((key, _)) = view.page(&range, 1)?.pop() else { return Ok(false) };
         let top = InodeId::new(key::number_of(&key)?);
         self.top = Some(top);
-        // In the trash, or removed and not freed yet, nothing ages.
+        // Nothing ages in the trash, in a removed tree, or in the target of a mirror.
         if let Some(ttl) = view.directory(top)?.and_then(|row| row.ttl())
             && resolve::is_attached(view, top)?
+            && !standby::contains(view, top)?
         {
             self.ttl = ttl;
             self.left.push((top, Vec::new()));
@@ -141,7 +142,7 @@ pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, aged: &ExpiredFile) 
         return Ok(());
     };
     let Some((top, ttl)) = nearest(&txn.rows, slot.directory)? else { return Ok(()) };
-    if !is_aged(&row, ttl, txn.now) {
+    if !is_aged(&row, ttl, txn.now) || standby::contains(&txn.rows, top)? {
         return Ok(());
     }
     let place = Where { base: slot.directory, path: slot.name.clone() };

@@ -3,10 +3,12 @@
 //! 1. The current version of a key is the file at its path. A file that another interface wrote is the null version.
 //! 2. A noncurrent version is an entry of the bucket's directory under a name that no path reaches, so it counts in quotas.
 //!    It has a row under its key, as delete markers do. Newer versions have greater ids.
+//!    From level 4 on, ids follow the clock, so that those of two clusters neither collide nor sort wrongly.
 //! 3. A key has at most one null version. An older one shows its id while a file of another interface is current.
 //! 4. A version belongs to the nearest directory with versioning above it, and only that bucket changes it.
 
 pub(crate) mod changes;
+pub(crate) mod import;
 pub(crate) mod lifecycle;
 pub(crate) mod listing;
 pub(crate) mod lock;
@@ -125,14 +127,14 @@ fn from_history(
         let version = ObjectVersion { id: shown, is_marker: true, is_latest, lock, modified, uid };
         return Ok(StoredVersion { version, file: None, history: Some((id, history)) });
     }
-    let slot = noncurrent_slot(bucket, id);
+    let slot = noncurrent_slot(bucket, id, &history);
     let row: InodeRow = view.need(&key::entry(slot.directory, &slot.name))?;
     let version = describe(view, &row, shown, is_latest)?;
     Ok(StoredVersion { version, file: Some((slot, row)), history: Some((id, history)) })
 }
 
-fn noncurrent_slot(bucket: InodeId, id: VersionId) -> EntryRef {
-    EntryRef { directory: bucket, name: key::noncurrent_name(id) }
+pub(crate) fn noncurrent_slot(bucket: InodeId, id: VersionId, row: &VersionRow) -> EntryRef {
+    EntryRef { directory: bucket, name: key::noncurrent_name(row.slot.unwrap_or(id)) }
 }
 
 /// Returns the id that clients see for a current file.

@@ -230,6 +230,16 @@ fn changes() -> Vec<(Command, &'static str)> {
         (ScheduleSnapshots { place: at("/d"), every_nanos: 1, keep: 1 }.into(), "ScheduleSnapshots /d"),
         (SetVersioning { bucket: text("b"), versioning: Versioning::Enabled }.into(), "SetVersioning b:"),
         (SetLifecycle { bucket: text("b"), rules: Vec::new() }.into(), "SetLifecycle b:"),
+        (standby(true).into(), "BeginMirrorRound /d"),
+        (standby(false).into(), "EndStandby /d"),
+        (SetImplicit { place: at("/d"), is_implicit: true }.into(), "SetImplicit /d"),
+        (ReleaseVersion { place: at("/f") }.into(), "ReleaseVersion /f"),
+        (SealVersion { place: at("/f"), original: None, renumbers: true }.into(), "SealVersion /f"),
+        (super::golden::transfers::import().into(), "ImportVersion k, \"ver_7\""),
+        (
+            PurgeVersion { bucket: INODE, key: b"k".to_vec(), version: VersionId::new(7) }.into(),
+            "PurgeVersion k, \"ver_7\"",
+        ),
         (delete_version().into(), "DeleteVersion b:k, \"ver_7\""),
         (set_lock(LockChange::LegalHold { is_on: true }).into(), "SetLegalHold b:k"),
         (set_lock(LockChange::Retention { retention: None, bypass_governance: false }).into(), "SetRetention b:k"),
@@ -336,6 +346,10 @@ fn steps() -> Vec<(Command, &'static str)> {
         (ExpireTrash { limit: 1 }.into(), "ExpireTrash"),
         (ExpireUpload { directory: INODE, key: b"k".to_vec(), id: INODE }.into(), "ExpireUpload"),
     ]
+}
+
+fn standby(is_standby: bool) -> SetStandby {
+    SetStandby { place: at("/d"), is_standby, has_classes: false, has_own_quota: false }
 }
 
 /// Places as paths or inodes, keys as `bucket:key`, texts in quotes.

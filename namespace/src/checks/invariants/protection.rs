@@ -11,7 +11,7 @@ use crate::model::{
     SnapshotSettings, SystemRow, VersionRow, key,
 };
 use crate::rules::snapshots::preserve;
-use crate::rules::{protection, resolve};
+use crate::rules::{protection, resolve, versions};
 
 pub(super) fn check(state: &MemoryView) {
     let system = state.system().expect("readable").expect("formatted");
@@ -129,8 +129,9 @@ fn check_versions(state: &MemoryView, system: &SystemRow) {
                 assert!(state.rows().contains_key(&key::version(bucket, object, get::<VersionId>(key, value))))
             }
             (_, Some(id)) => {
-                let entry = key::entry(bucket, &key::noncurrent_name(id));
-                listed.extend(get::<VersionRow>(key, value).inode.map(|inode| (entry, inode)));
+                let row = get::<VersionRow>(key, value);
+                let entry = key::entry(bucket, &versions::noncurrent_slot(bucket, id, &row).name);
+                listed.extend(row.inode.map(|inode| (entry, inode)));
             }
         }
     }

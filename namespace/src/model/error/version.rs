@@ -32,5 +32,7 @@ refusals! {
             ("objects cannot be renamed in the bucket {bucket}, which has versioning"),
             remedy ("copy and delete them instead");
         InvalidLifecycle = 14 { 0 reason: String } => Code::InvalidArgument, ("{reason}");
+        CannotImport = 15 { 0 place: String, 1 reason: String } => Code::InvalidArgument,
+            ("cannot import a version of {place}: {reason}");
     }
 }

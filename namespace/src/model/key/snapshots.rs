@@ -6,7 +6,7 @@ use super::{Range, Reader, number, tagged};
 use crate::model::view::ViewError;
 
 /// The tags of the rows that describe a tree, in byte order. The inode that such a key begins with is its *owner*.
-pub(crate) const TREE_TAGS: [u8; 7] = *b"dehinpx";
+pub(crate) const TREE_TAGS: [u8; 8] = *b"dehinpxy";
 
 /// Returns whether snapshots preserve the row of a key.
 pub(crate) fn is_tree_row(key: &[u8]) -> bool {

@@ -32,6 +32,10 @@ impl<'a, V: View> Past<'a, V> {
         Self { view, directory, snapshot, members: RefCell::new([(directory, true)].into()) }
     }
 
+    pub(crate) const fn present(&self) -> &'a V {
+        self.view
+    }
+
     pub(crate) fn contains(&self, inode: InodeId) -> Result<bool, ViewError> {
         Ok(self.name_of_file(inode)?.is_some() || self.contains_directory(inode)?)
     }

@@ -6,8 +6,8 @@
 use types::{BlockId, ByteSize, InodeId, SnapshotId, Timestamp};
 
 use crate::model::{
-    BlockRow, DirectoryRow, ExtentRow, LinkRow, PreservedExtents, PreservedRow, Rows, View, ViewError, Write, codec,
-    key,
+    BlockRow, DirectoryRow, ExtentRow, LinkRow, PORTABLE_VERSIONS, PreservedExtents, PreservedRow, Rows, View,
+    ViewError, Write, codec, key,
 };
 use crate::rules::extents;
 use crate::rules::snapshots::holders::{self, HolderIndex};
@@ -19,7 +19,8 @@ pub(crate) fn preserve_writes<V: View>(txn: &mut Transaction<'_, V>) -> Result<(
     let before = txn.rows.base();
     let mut index = HolderIndex::new(before, totals.newest);
     let mut held = Vec::new();
-    for (key, value) in key::TREE_TAGS.into_iter().flat_map(|tag| txn.rows.writes_of(tag)) {
+    let tags = key::TREE_TAGS.into_iter().filter(|tag| *tag != b'y' || txn.level() >= PORTABLE_VERSIONS);
+    for (key, value) in tags.flat_map(|tag| txn.rows.writes_of(tag)) {
         let holders = index.of(key::owner_of(key)?)?;
         if !holders.is_empty() && key::is_tree_row(key) {
             held.push((Write { key: key.to_vec(), value: value.map(<[u8]>::to_vec) }, holders));

@@ -2,11 +2,14 @@
 //!
 //! It hides every inode outside the snapshot, and places the snapshot's directory below an otherwise empty root.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
 use types::{ByteSize, InodeId, SnapshotId, Timestamp};
 
 use crate::model::{
     Body, Data, DirectoryRow, EntryRef, ExtentRow, InodeRow, LinkRow, Outcome, Ownership, Page, Right, Row, Rows, View,
-    ViewError, Where, codec, key, path,
+    ViewError, codec, key,
 };
 use crate::rules::access::{self, Caller};
 use crate::rules::home::InodeLocation;
@@ -24,6 +27,8 @@ const LIST: u32 = Right::Read.bit() | Right::Search.bit();
 pub struct SnapshotView<'a, V> {
     past: Past<'a, V>,
     top: InodeRow,
+    /// The directories that have passed [`Self::check_listable`]. A view serves one caller.
+    listable: RefCell<BTreeSet<InodeId>>,
 }
 
 impl<V> std::fmt::Debug for SnapshotView<'_, V> {
@@ -37,14 +42,14 @@ impl<'a, V: View> SnapshotView<'a, V> {
     pub fn open(view: &'a V, caller: Caller<'_>, directory: InodeId, snapshot: SnapshotId) -> Outcome<Self> {
         let row = snapshots::need(view, directory, snapshot)?;
         caller.check_way(view, directory)?;
-        Ok(Self { past: Past::new(view, directory, snapshot), top: row.top })
+        Ok(Self { past: Past::new(view, directory, snapshot), top: row.top, listable: RefCell::default() })
     }
 
     /// Shows the present content of a directory in the same way.
     pub(crate) fn present(view: &'a V, caller: Caller<'_>, directory: InodeId) -> Outcome<Self> {
         resolve::base_directory(view, caller, directory)?;
         let (top, _) = access::directory_entry(view, directory)?;
-        Ok(Self { past: Past::new(view, directory, PRESENT), top })
+        Ok(Self { past: Past::new(view, directory, PRESENT), top, listable: RefCell::default() })
     }
 
     pub(crate) fn inode(&self, inode: InodeId) -> Result<Option<(EntryRef, InodeRow)>, ViewError> {
@@ -55,6 +60,11 @@ impl<'a, V: View> SnapshotView<'a, V> {
         };
         let Some(slot) = slot else { return Ok(None) };
         Ok(self.entry(slot.directory, &slot.name)?.map(|row| (slot, row)))
+    }
+
+    /// Returns the rows of the snapshot with the history of its buckets, which ordinary queries do not see.
+    pub(crate) const fn with_history(&self) -> &Past<'a, V> {
+        &self.past
     }
 
     pub(crate) fn is_top(&self, inode: InodeId) -> bool {
@@ -87,22 +97,29 @@ impl<'a, V: View> SnapshotView<'a, V> {
         if caller.is_unlimited() {
             return Ok(());
         }
+        let mut passed = Vec::new();
         let mut refused = None;
         let mut at = directory;
-        loop {
+        while !self.listable.borrow().contains(&at) {
             let (row, parent) = access::directory_entry(self, at)?;
             if !caller.owns(&row) && caller.check_all(&row, LIST, String::new).is_err() {
                 refused = Some(row);
             }
+            passed.push(at);
             if self.is_top(at) {
                 break;
             }
             at = parent;
         }
-        let Some(row) = refused else { return Ok(()) };
+        let Some(row) = refused else {
+            self.listable.borrow_mut().extend(passed);
+            return Ok(());
+        };
         let DirectoryRow { parent, name, .. } = self.need(&key::directory(row.inode))?;
-        let path = self.relative_path(&EntryRef { directory: parent, name })?;
-        Ok(caller.check_all(&row, LIST, || path::show(&Where { base: self.top.inode, path }))?)
+        let below = self.relative_path(&EntryRef { directory: parent, name })?;
+        let top = resolve::path_of(self.past.present(), self.top.inode)?;
+        let place = || format!("{}/{}", top.trim_end_matches('/'), String::from_utf8_lossy(&below));
+        Ok(caller.check_all(&row, LIST, place)?)
     }
 
     /// Refuses unless the caller may know the path of an entry.
@@ -165,7 +182,7 @@ impl<V: View> View for SnapshotView<'_, V> {
                 Ok(slot.map(|slot| codec::encode(&LinkRow { parent: slot.directory, name: slot.name })))
             }
             Some(b'h') if self.past.name_of_file(key::owner_of(key)?)?.is_none() => Ok(None),
-            // Leases, and the versions of buckets, belong to the present.
+            // Leases belong to the present, and so does the content of noncurrent versions.
             Some(b'l' | b'y') => Ok(None),
             _ => self.past.get(key),
         }

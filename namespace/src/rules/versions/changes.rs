@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use types::versioning::{ObjectLock, Retention, Versioning};
-use types::{InodeId, VersionId};
+use types::{InodeId, Timestamp, VersionId};
 
 use crate::model::{
     Body, BucketRow, Data, DirectoryProtection, DirectoryRow, EntryRef, Error, FileVersion, InodeRow, LockChange,
-    ObjectVersion, Outcome, QueryError, Rows, UsageChange, VersionError, VersionRow, View, ViewError, key,
+    ObjectVersion, Outcome, PORTABLE_VERSIONS, QueryError, Rows, UsageChange, VersionError, VersionRow, View,
+    ViewError, key,
 };
 use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::bucket::{self, Key};
@@ -45,7 +46,7 @@ pub(crate) fn put<V: View>(
     let mut all = KeyVersions::load(&txn.rows, txn.caller, bucket, key)?;
     supersede(txn, &mut all, versioning, bucket, key)?;
     if versioning != Versioning::Suspended {
-        row.version = Some(Box::new(FileVersion { id: next_id(txn), is_null: false, lock }));
+        row.version = Some(Box::new(FileVersion { id: next_id(txn, bucket.inode)?, is_null: false, lock }));
         count_version(txn, slot.directory, 1)?;
     }
     tree::place_in_slot(txn, &key.place(bucket), true, &slot, row)?;
@@ -91,8 +92,8 @@ fn add_marker<V: View>(
     let mut all = KeyVersions::load(&txn.rows, txn.caller, bucket, key)?;
     let parent = all.current.as_ref().map(|(slot, _)| slot.directory);
     supersede(txn, &mut all, versioning, bucket, key)?;
-    let id = next_id(txn);
-    txn.put(key::version(all.bucket, &all.key, id), &VersionRow { inode: None, since: txn.now, uid: txn.caller.uid() });
+    let id = next_id(txn, all.bucket)?;
+    txn.put(key::version(all.bucket, &all.key, id), &VersionRow::marker(txn.now, txn.caller.uid()));
     if versioning == Versioning::Suspended {
         set_null(txn, &mut all, Some(id));
     }
@@ -152,17 +153,28 @@ fn supersede<V: View>(
     }
     let is_null = all.is_current_null();
     let Some((slot, row)) = all.current.take() else { return Ok(()) };
-    let (id, row) = seal(txn, &slot, row)?;
+    let (id, row) = seal(txn, all.bucket, &slot, row)?;
     count_version(txn, slot.directory, -1)?;
-    relocate(txn, &row, &slot, &noncurrent_slot(all.bucket, id))?;
-    txn.put(
-        key::version(all.bucket, &all.key, id),
-        &VersionRow { inode: Some(row.inode), since: txn.now, uid: row.uid },
-    );
+    let history_slot = add_row(txn, all, id, &row, txn.now);
+    relocate(txn, &row, &slot, &history_slot)?;
     if is_null {
         set_null(txn, all, Some(id));
     }
     Ok(())
+}
+
+/// Adds the row of a noncurrent version, and returns the slot for its inode.
+pub(super) fn add_row<V: View>(
+    txn: &mut Transaction<'_, V>,
+    all: &KeyVersions,
+    id: VersionId,
+    file: &InodeRow,
+    since: Timestamp,
+) -> EntryRef {
+    let slot = (txn.level() >= PORTABLE_VERSIONS).then(|| VersionId::new(file.inode.get()));
+    let row = VersionRow { inode: Some(file.inode), slot, ..VersionRow::marker(since, file.uid) };
+    txn.put(key::version(all.bucket, &all.key, id), &row);
+    noncurrent_slot(all.bucket, id, &row)
 }
 
 /// Moves the newest noncurrent version back to the path of its key, unless a marker hides it.
@@ -186,7 +198,11 @@ fn promote<V: View>(txn: &mut Transaction<'_, V>, bucket: &BucketRow, key: &Key,
     Ok(count_version(txn, slot.directory, 1)?)
 }
 
-fn remove<V: View>(txn: &mut Transaction<'_, V>, all: &mut KeyVersions, found: &StoredVersion) -> Outcome<()> {
+pub(super) fn remove<V: View>(
+    txn: &mut Transaction<'_, V>,
+    all: &mut KeyVersions,
+    found: &StoredVersion,
+) -> Outcome<()> {
     match found.history {
         Some((id, _)) => {
             txn.remove(key::version(all.bucket, &all.key, id));
@@ -209,6 +225,7 @@ fn remove<V: View>(txn: &mut Transaction<'_, V>, all: &mut KeyVersions, found: &
 /// its blocks, so that those stay writable.
 pub(super) fn seal<V: View>(
     txn: &mut Transaction<'_, V>,
+    bucket: InodeId,
     slot: &EntryRef,
     row: InodeRow,
 ) -> Outcome<(VersionId, InodeRow)> {
@@ -222,14 +239,14 @@ pub(super) fn seal<V: View>(
         txn.put_link(sealed.inode, slot.directory, &slot.name);
         accounting::account(txn, slot.directory, EntryCountChange::TOUCHED, change)?;
     }
-    let id = next_id(txn);
+    let id = next_id(txn, bucket)?;
     sealed.version = Some(Box::new(FileVersion { id, is_null: true, lock: ObjectLock::default() }));
     txn.put_entry(slot.directory, &slot.name, &sealed);
     count_version(txn, slot.directory, 1)?;
     Ok((id, sealed))
 }
 
-fn copy<V: View>(txn: &mut Transaction<'_, V>, original: &InodeRow) -> Outcome<InodeRow> {
+pub(super) fn copy<V: View>(txn: &mut Transaction<'_, V>, original: &InodeRow) -> Outcome<InodeRow> {
     let mut row = InodeRow { inode: txn.next_inode(), names: None, xattrs: None, ..original.clone() };
     for attribute in original.xattrs.iter().flatten() {
         let value = xattr::stored(&txn.rows, original, &attribute.name)?.unwrap_or_default();
@@ -246,7 +263,7 @@ fn copy<V: View>(txn: &mut Transaction<'_, V>, original: &InodeRow) -> Outcome<I
     Ok(row)
 }
 
-fn relocate<V: View>(
+pub(super) fn relocate<V: View>(
     txn: &mut Transaction<'_, V>,
     row: &InodeRow,
     from: &EntryRef,
@@ -264,7 +281,11 @@ fn listed(slot: &EntryRef, change: EntryCountChange) -> EntryCountChange {
 }
 
 /// Counts a current version in the directories between it and its bucket.
-fn count_version<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId, change: i64) -> Result<(), ViewError> {
+pub(super) fn count_version<V: View>(
+    txn: &mut Transaction<'_, V>,
+    directory: InodeId,
+    change: i64,
+) -> Result<(), ViewError> {
     let mut at = directory;
     loop {
         let mut row: DirectoryRow = txn.rows.need(&key::directory(at))?;
@@ -311,8 +332,29 @@ pub(super) fn set_null<V: View>(txn: &mut Transaction<'_, V>, all: &mut KeyVersi
     all.null = id;
 }
 
-fn next_id<V: View>(txn: &mut Transaction<'_, V>) -> VersionId {
-    VersionId::new(txn.next_inode().get())
+pub(super) fn next_id<V: View>(txn: &mut Transaction<'_, V>, bucket: InodeId) -> Result<VersionId, ViewError> {
+    if txn.level() < PORTABLE_VERSIONS {
+        return Ok(VersionId::new(txn.next_inode().get()));
+    }
+    let last = txn.rows.need::<DirectoryRow>(&key::directory(bucket))?.protection().last_version;
+    // The ids of lower levels are inode numbers.
+    let least = last.map_or(0, |last| last.get() + 1).max(txn.system.next_inode.get());
+    let id = VersionId::new(least.max(txn.now.nanos()));
+    record_id(txn, bucket, id)?;
+    Ok(id)
+}
+
+/// Makes all later ids of a bucket greater than this one.
+pub(super) fn record_id<V: View>(
+    txn: &mut Transaction<'_, V>,
+    bucket: InodeId,
+    id: VersionId,
+) -> Result<(), ViewError> {
+    let mut row: DirectoryRow = txn.rows.need(&key::directory(bucket))?;
+    let protection = row.protection();
+    row.set_protection(DirectoryProtection { last_version: protection.last_version.max(Some(id)), ..protection });
+    txn.put_directory(bucket, &row);
+    Ok(())
 }
 
 /// Changes the retention or the legal hold of a version.
@@ -344,8 +386,12 @@ pub(crate) fn change_lock<V: View>(
     if row.version.is_none() {
         set_null(txn, &mut all, None);
     }
-    let (_, mut row) = seal(txn, &slot, row)?;
+    let (_, mut row) = seal(txn, all.bucket, &slot, row)?;
     row.version.iter_mut().for_each(|version| version.lock = lock);
     txn.put_entry(slot.directory, &slot.name, &row);
+    if let Some((id, history)) = found.history.filter(|_| txn.level() >= PORTABLE_VERSIONS) {
+        let revision = Some(history.revision.unwrap_or(0).wrapping_add(1));
+        txn.put(key::version(all.bucket, &all.key, id), &VersionRow { revision, ..history });
+    }
     Ok(())
 }

@@ -19,7 +19,7 @@ use crate::rules::transaction::Transaction;
 use crate::rules::versions::listing::{self, VersionItem};
 use crate::rules::versions::transition::DueTransition;
 use crate::rules::versions::{KeyVersions, StoredVersion, changes, lock};
-use crate::rules::{open_for_writing, upload, xattr};
+use crate::rules::{open_for_writing, standby, upload, xattr};
 
 /// Uploads in one step of a walk. Each can have 10,000 parts, which the command frees.
 const UPLOAD_PAGE: usize = 8;
@@ -42,6 +42,14 @@ impl BucketRules {
         let Some(row) = view.row::<LifecycleRow>(&key::lifecycle(name))? else { return Ok(None) };
         let bucket = bucket::find(view, name)?.filter(|bucket| bucket.inode == row.directory);
         Ok(bucket.map(|bucket| Self { name: name.to_owned(), bucket, rules: row.rules }))
+    }
+
+    /// Returns the rules of a bucket unless it is the target of a mirror.
+    pub(crate) fn load_active(view: &impl View, name: &str) -> Result<Option<Self>, ViewError> {
+        match Self::load(view, name)? {
+            Some(rules) if !standby::contains(view, rules.bucket.inode)? => Ok(Some(rules)),
+            Some(_) | None => Ok(None),
+        }
     }
 
     /// Returns the action that is due for a version. A removal takes precedence.
@@ -192,7 +200,7 @@ impl LifecycleWalk {
             (self.bucket, self.position) = (key::text_of(&key)?, WalkPosition::Versions(Vec::new(), None));
         }
         let position = std::mem::take(&mut self.position);
-        let expired = match (BucketRules::load(view, &self.bucket)?, position) {
+        let expired = match (BucketRules::load_active(view, &self.bucket)?, position) {
             (Some(rules), WalkPosition::Versions(after, version)) => {
                 self.versions(view, &rules, (&after, version), now)
             }
@@ -213,7 +221,7 @@ impl LifecycleWalk {
         (key, version, last): (Vec<u8>, VersionId, u64),
         now: Timestamp,
     ) -> Outcome<Option<ExpiredObject>> {
-        let Some(rules) = BucketRules::load(view, &self.bucket)? else { return Ok(None) };
+        let Some(rules) = BucketRules::load_active(view, &self.bucket)? else { return Ok(None) };
         let due = rules.due_action(view, &Key::parse(&rules.name, &key)?, version, now)?;
         let Some(DueAction::Transition(transition)) = due else { return Ok(None) };
         let page = transition.next_page(view, last)?;

@@ -35,7 +35,7 @@ pub(crate) fn step<V: View>(txn: &mut Transaction<'_, V>, name: &str, mut bucket
             && protection::versioned_directory(&txn.rows, slot.directory)? == Some(bucket.inode)
         {
             changes::set_null(txn, &mut all, None);
-            changes::seal(txn, &slot, row)?;
+            changes::seal(txn, bucket.inode, &slot, row)?;
         }
     }
     bucket.sealing = page.resume.map(|after| SealingProgress { next_inode, after });

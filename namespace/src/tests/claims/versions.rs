@@ -1,3 +1,4 @@
+mod imports;
 mod older_files;
 
 use types::lifecycle::{Expiration, LifecycleRule, NoncurrentExpiration};

@@ -199,6 +199,7 @@ impl Model {
             holes: None,
             no_xattrs: object.xattrs.is_empty(),
             allows_snapshots: None,
+            object: None,
             quota: self.quotas.get(&inode).copied().filter(|quota| *quota != Quota::default()),
         }
     }

@@ -1,0 +1,26 @@
+use minicbor::{Decode, Encode};
+
+use crate::commands::operation::Operation;
+use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
+use crate::rules::transaction::Transaction;
+use crate::rules::versions::import::TransferredKey;
+
+/// Moves a current version into the history of its key, and leaves an ordinary copy at its path. Requires the right to replace the key.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct ReleaseVersion {
+    #[n(0)]
+    pub place: Where,
+}
+
+impl Operation for ReleaseVersion {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::change("ReleaseVersion").on(&self.place)
+    }
+
+    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+        if let Some(mut key) = TransferredKey::of_file(txn, &self.place)? {
+            key.release(txn)?;
+        }
+        Ok(Reply::Done)
+    }
+}
