@@ -35,6 +35,7 @@ fn main() -> std::io::Result<()> {
         .boxed(".ashlar.v1.Error.parts")
         .boxed(".ashlar.v1.Error.symlink")
         // Few inodes have these, and a listing has a thousand attributes.
+        .boxed(".ashlar.v1.Attributes.object")
         .boxed(".ashlar.v1.Attributes.policy")
         .boxed(".ashlar.v1.Attributes.quota")
         // Secrets: `src/secret.rs` shows them as such.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use clap::builder::TypedValueParser as _;
 use client::{Client, Mirror, MirrorOptions, MirrorRound, TransferProgress};
-use types::{Code, Path};
+use types::{ByteSize, Code, Path};
 
 use crate::base::exit::{Failure, complain, to_stderr};
 use crate::base::output::count;
@@ -18,6 +18,10 @@ use crate::copy::transfer;
 
 /// The longest wait after a round has failed.
 const RETRY: Duration = Duration::from_secs(30);
+/// A directory has at most 1,024 snapshots, and a round needs some of them.
+const MAX_KEPT: u32 = 1000;
+/// With less, the pauses between the chunks of a file would exceed the timeouts of datanodes.
+const MIN_BANDWIDTH: ByteSize = ByteSize::mib(1);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -40,6 +44,15 @@ pub(crate) struct MirrorArgs {
     /// In the first round, replace content of the target that the mirror did not write; it remains in a snapshot
     #[arg(long)]
     force: bool,
+    /// Keep a recovery point of each interval on the target, and of these the newest COUNT; for example 1h:24,1d:7
+    #[arg(long, value_name = "INTERVAL:COUNT", value_delimiter = ',', value_parser = retention)]
+    keep: Vec<(Duration, u32)>,
+    /// Give files and directories the storage classes of their originals
+    #[arg(long)]
+    classes: bool,
+    /// Read at most this much content in a second
+    #[arg(long, value_name = "SIZE", value_parser = bandwidth)]
+    bandwidth: Option<ByteSize>,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -64,6 +77,21 @@ impl Target {
 fn interval(text: &str) -> Result<Duration, String> {
     let every = types::duration::parse(text).map_err(|error| error.to_string())?;
     if every < Duration::from_secs(1) { Err("the interval must be at least 1s".to_owned()) } else { Ok(every) }
+}
+
+fn retention(text: &str) -> Result<(Duration, u32), String> {
+    let (every, count) = text.split_once(':').ok_or("expected an interval, a colon and a count, such as 1h:24")?;
+    let every = interval(every)?;
+    if every.subsec_nanos() != 0 {
+        return Err("the interval must be a whole number of seconds".to_owned());
+    }
+    let count = count.parse().ok().filter(|count| (1..=MAX_KEPT).contains(count));
+    Ok((every, count.ok_or(format!("the count must be between 1 and {MAX_KEPT}"))?))
+}
+
+fn bandwidth(text: &str) -> Result<ByteSize, String> {
+    let rate = text.strip_suffix("/s").unwrap_or(text).parse::<ByteSize>().map_err(|error| error.to_string())?;
+    if rate < MIN_BANDWIDTH { Err(format!("the bandwidth must be at least {MIN_BANDWIDTH}")) } else { Ok(rate) }
 }
 
 /// The reason why a round has not succeeded.
@@ -101,7 +129,10 @@ impl RoundError {
 
 pub(crate) async fn run(args: MirrorArgs) -> Result<(), Failure> {
     let mut options = MirrorOptions::default();
-    (options.every, options.force) = (args.every, args.force);
+    options.every = args.every;
+    options.force = args.force;
+    options.classes = args.classes;
+    options.bandwidth = args.bandwidth;
     loop {
         let started = Instant::now();
         let result = connect_and_copy(&args, options).await;
@@ -152,14 +183,13 @@ async fn connect_and_copy(args: &MirrorArgs, options: MirrorOptions) -> Result<(
 async fn copy(args: &MirrorArgs, options: MirrorOptions, source: &Client, target: &Client) -> Result<(), RoundError> {
     let (from, to) = (&args.directory.path, &args.to.directory);
     let mirror = Mirror::new((source, from), (target, to)).await?;
+    let mirror = args.keep.iter().fold(mirror, |mirror, (every, count)| mirror.keeping(*every, *count));
     let (progress, started) = (TransferProgress::default(), Instant::now());
     let round = transfer::with_progress("mirrored", &progress, mirror.round(options, &progress)).await?;
     if let Some(replaced) = &round.replaced {
         to_stderr(&format!("the replaced content of {to} remains in the snapshot {}\n", replaced.name));
     }
-    if let Some(warning) = transfer::owners_not_kept(&progress) {
-        complain(&warning);
-    }
+    transfer::warn_of_omissions(&progress);
     let (totals, seconds) = (transfer::totals(&progress), started.elapsed().as_secs_f64());
     to_stderr(&format!(
         "mirrored {totals} in {seconds:.1}s; the recovery point is the snapshot {} of {to}\n",
@@ -195,6 +225,14 @@ mod tests {
         assert_eq!((target.config, target.directory.to_string()), ("/etc/a:b.toml".into(), "/x:/y".to_owned()));
         for wrong in ["", ":/data", "standby.toml", "standby.toml:data", "a:/../b"] {
             assert!(Target::parse(wrong.into()).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn retention_needs_whole_seconds_and_a_count() {
+        assert_eq!(retention("1h:24"), Ok((Duration::from_secs(3600), 24)));
+        for wrong in ["", "24", "1h", "1h:", ":24", "1h:0", "1h:-1", "1h:1001", "1500ms:2", "0s:2", "1h:2:3"] {
+            assert!(retention(wrong).is_err(), "{wrong:?}");
         }
     }
 }

@@ -109,8 +109,8 @@ pub use model::options::{
 pub use model::place::Place;
 pub use model::placement::{Copies, DirectoryPolicy, DirectorySetting, InForce, ParseSpreadError, Spread};
 pub use model::snapshot::{
-    Snapshot, SnapshotDirectory, SnapshotOrigin, SnapshotSchedule, SnapshotSpace, SnapshotSummary, is_in_snapshot,
-    snapshots_of,
+    Snapshot, SnapshotDirectory, SnapshotOrigin, SnapshotSchedule, SnapshotSpace, SnapshotSummary, Standby,
+    is_in_snapshot, snapshots_of,
 };
 pub use model::storage_class::{ClassCatalog, ClassProgress};
 pub use replication::mirror::{Mirror, MirrorOptions, MirrorRound};

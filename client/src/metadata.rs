@@ -240,13 +240,18 @@ impl Metadata {
 
     /// Fails below cluster level 3, where an older namenode would ignore the class in a request.
     pub(crate) async fn require_classes(&self) -> Result<(), Fault> {
-        // The level may have been raised since the handshake.
-        if !self.classes.is_supported() {
-            Box::pin(self.classes.refresh_level(self.leader_level())).await;
-        }
-        self.classes.is_supported().then_some(()).ok_or_else(|| {
+        self.has_level(classes::CLASS_LEVEL).await.then_some(()).ok_or_else(|| {
             Fault::refused(Code::NotSupported, "storage classes need cluster level 3; see `ashlar admin upgrade`")
         })
+    }
+
+    /// Returns whether the cluster has reached a level.
+    pub(crate) async fn has_level(&self, level: u32) -> bool {
+        // The level may have been raised since the handshake.
+        if self.classes.level() < level {
+            Box::pin(self.classes.refresh_level(self.leader_level())).await;
+        }
+        self.classes.level() >= level
     }
 
     /// Returns the level that the leader reports on a new stream, if it replies.
@@ -445,6 +450,8 @@ impl Metadata {
             v1::reply::Result::GrantedFile(_) => "a granted file",
             v1::reply::Result::Leases(_) => "leases",
             v1::reply::Result::VersionPage(_) => "version page",
+            v1::reply::Result::HistoryPage(_) => "history page",
+            v1::reply::Result::InodeNames(_) => "names of an inode",
             v1::reply::Result::ClassProgress(_) => "class progress",
         };
         Fault::Protocol { peer: "the namenode".to_owned(), problem: format!("unexpected reply of kind {name:?}") }

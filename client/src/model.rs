@@ -6,6 +6,7 @@ pub(crate) mod content_pin;
 pub(crate) mod error;
 pub(crate) mod lock;
 pub(crate) mod machine;
+pub(crate) mod object_state;
 pub(crate) mod options;
 pub(crate) mod place;
 pub(crate) mod placement;

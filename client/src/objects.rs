@@ -11,6 +11,7 @@ pub mod fuzzing;
 mod listing;
 mod properties;
 mod reader;
+mod recovery;
 mod sparse;
 mod tags;
 mod uploads;
@@ -110,6 +111,24 @@ pub struct Found {
     pub is_inline: bool,
     /// The bytes stored as [`Completion::part_list`], if requested; empty if the object was not uploaded in parts.
     pub part_list: Vec<u8>,
+}
+
+impl Found {
+    /// Returns the source and the options for a copy that has the etag, the properties and the tags of this object.
+    fn into_copy(self, bucket: &str, key: &[u8]) -> (Source, PutOptions) {
+        let source = Source {
+            bucket: bucket.to_owned(),
+            key: key.to_vec(),
+            inode: self.attributes.inode,
+            etag: self.etag.clone(),
+        };
+        let attributes = if self.tags.is_empty() { Vec::new() } else { vec![(TAGS.to_vec(), self.tags)] };
+        // The etag and the checksum do not describe a content that another interface has written.
+        let mut properties = Properties::decode(&self.properties);
+        properties.checksum = properties.checksum.filter(|_| self.as_given);
+        let etag = self.as_given.then_some(self.etag);
+        (source, PutOptions { etag, properties: properties.encode(), attributes, condition: None })
+    }
 }
 
 /// The source of a copy, identified by the version that the caller has seen.
@@ -268,11 +287,20 @@ impl Objects {
 
     /// Returns all buckets, regardless of their owner, ordered by name.
     pub async fn buckets(&self) -> Result<Vec<Bucket>, Error> {
-        let mut all: Vec<Bucket> = Vec::new();
+        Ok(self.buckets_with_versioning().await?.into_iter().map(|(bucket, _)| bucket).collect())
+    }
+
+    /// Returns all buckets, and whether each has versioning.
+    pub(crate) async fn buckets_with_versioning(&self) -> Result<Vec<(Bucket, bool)>, Error> {
+        let describe = |wire: v1::Bucket| {
+            let is_versioned = wire.versioning.is_some();
+            Ok((bucket(wire)?, is_versioned))
+        };
+        let mut all: Vec<(Bucket, bool)> = Vec::new();
         loop {
-            let after = all.last().map(|last| last.name.clone()).unwrap_or_default();
+            let after = all.last().map(|(last, _)| last.name.clone()).unwrap_or_default();
             let page = self.find_buckets(v1::find_buckets::Kind::After(after)).await;
-            let page = page.and_then(|page| page.into_iter().map(bucket).collect::<Result<Vec<_>, _>>());
+            let page = page.and_then(|page| page.into_iter().map(describe).collect::<Result<Vec<_>, Fault>>());
             let page = page.map_err(|fault| Error::new("list", "the buckets", fault))?;
             if page.is_empty() {
                 return Ok(all);
@@ -380,18 +408,8 @@ impl Objects {
         let mut attempts = 0;
         loop {
             let found = self.head(from_bucket, from).await?;
-            let (inode, etag) = (found.attributes.inode, found.etag.clone());
-            let source = Source { bucket: from_bucket.to_owned(), key: from.to_vec(), inode, etag };
-            let attributes = match found.tags {
-                tags if tags.is_empty() => Vec::new(),
-                tags => vec![(TAGS.to_vec(), tags)],
-            };
-            // What was said of another content says nothing of this one.
-            let mut properties = Properties::decode(&found.properties);
-            properties.checksum = properties.checksum.filter(|_| found.as_given);
-            let etag = found.as_given.then_some(found.etag);
-            let condition = condition.clone();
-            let options = PutOptions { etag, properties: properties.encode(), attributes, condition };
+            let (source, options) = found.into_copy(from_bucket, from);
+            let options = PutOptions { condition: condition.clone(), ..options };
             match self.copy(&source, bucket, key, options).await {
                 Err(error) if error.code() == Code::SourceChanged && attempts < ATTEMPTS => attempts += 1,
                 stored => return stored,

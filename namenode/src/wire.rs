@@ -18,6 +18,7 @@ mod reply;
 mod sessions;
 pub(crate) mod snapshots;
 mod stripes;
+pub(crate) mod transfers;
 mod trash;
 mod uploads;
 mod users;
@@ -153,6 +154,12 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         Kind::RenameSnapshot(wire) => snapshots::rename(wire)?,
         Kind::DeleteSnapshot(wire) => snapshots::delete(wire)?,
         Kind::ScheduleSnapshots(wire) => snapshots::schedule(wire)?,
+        Kind::SetStandby(wire) => transfers::set_standby(wire)?,
+        Kind::SetImplicit(wire) => transfers::set_implicit(wire)?,
+        Kind::ReleaseVersion(wire) => transfers::release(wire)?,
+        Kind::SealVersion(wire) => transfers::seal(wire)?,
+        Kind::ImportVersion(wire) => transfers::import(wire)?,
+        Kind::PurgeVersion(wire) => transfers::purge(wire)?,
         Kind::ChangeUser(wire) => users::change(wire)?,
         Kind::SetSupergroup(v1::SetSupergroup { gid }) => Command::SetSupergroup(SetSupergroup { gid }),
         Kind::Create(create) => {

@@ -48,11 +48,12 @@ pub(crate) fn totals(counters: &TransferProgress) -> String {
     format!("{}, {}", count(counters.entries(), "entry", "entries"), Sizes::Human.show(counters.bytes()))
 }
 
-/// Returns a warning if the transfer could not set all owners.
-pub(crate) fn owners_not_kept(counters: &TransferProgress) -> Option<String> {
-    let entries = Some(counters.owners_not_kept()).filter(|entries| *entries > 0)?;
-    Some(format!(
-        "the owner or group of {} differs from the original; only the superuser can set it",
-        count(entries, "entry", "entries")
-    ))
+/// Prints what the transfer could not copy.
+pub(crate) fn warn_of_omissions(counters: &TransferProgress) {
+    let entries = counters.owners_not_kept();
+    if entries > 0 {
+        let entries = count(entries, "entry", "entries");
+        complain(&format!("the owner or group of {entries} differs from the original; only the superuser can set it"));
+    }
+    counters.notices().iter().for_each(|notice| complain(notice));
 }

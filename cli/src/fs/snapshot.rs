@@ -204,9 +204,7 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<(), Failure> {
         to_stderr(&format!("{directory} has not changed since the snapshot {name}\n"));
         return Ok(());
     };
-    if let Some(warning) = transfer::owners_not_kept(&progress) {
-        complain(&warning);
-    }
+    transfer::warn_of_omissions(&progress);
     let undo = format!("ashlar fs snapshot restore {} {}", shell_word(&directory.to_string()), before.name);
     to_stderr(&format!(
         "restored {directory} to the snapshot {name}: {}\nto undo it: {undo}\n",

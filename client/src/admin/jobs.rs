@@ -257,6 +257,9 @@ pub struct BackgroundTask {
     pub left: u64,
     /// The details of the pause; `None` while the task runs.
     pub pause: Option<TaskPause>,
+    /// The names of some things that the task cannot handle. For `lifecycle`, these are buckets.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub blocked: Vec<String>,
 }
 
 /// The start time and the operator of a pause of a background task.
@@ -338,6 +341,7 @@ impl Admin {
             done: wire.done,
             failed: wire.failed,
             left: wire.left,
+            blocked: wire.blocked,
             pause: wire
                 .paused
                 .then(|| TaskPause { since: Timestamp::from_nanos(wire.paused_since), by: wire.paused_by }),

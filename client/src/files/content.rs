@@ -519,7 +519,7 @@ fn extent_map(wire: v1::ExtentMap) -> Result<ExtentMap, Fault> {
     Ok(ExtentMap { attributes, data, count: wire.count, more })
 }
 
-fn longest_block(file: &Attributes) -> usize {
+pub(crate) fn longest_block(file: &Attributes) -> usize {
     usize::try_from(file.block_size.min(MAX_BLOCK).get().max(1)).unwrap_or(usize::MAX)
 }
 

@@ -6,11 +6,11 @@ use serde::Serialize;
 use types::InodeId;
 
 use crate::client::Client;
+use crate::files::status::InodeStatus;
 use crate::metadata::{Metadata, Scope};
-use crate::model::attributes::{Attributes, Kind};
+use crate::model::attributes::Kind;
 use crate::model::error::{Error, Fault, broken};
 use crate::model::snapshot::Snapshot;
-use crate::model::wire;
 
 /// The kind of a [`SnapshotChange`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -49,6 +49,7 @@ pub struct SnapshotDifference {
     to: Option<Snapshot>,
     /// `None` after the last page.
     position: Option<Vec<u8>>,
+    with_versions: bool,
 }
 
 /// One entry that differs, with the attributes that each snapshot shows.
@@ -63,8 +64,15 @@ pub(crate) struct EntryChange {
 #[derive(Debug)]
 pub(crate) struct ChangedEntry {
     pub(crate) path: Vec<u8>,
-    pub(crate) attributes: Attributes,
+    pub(crate) status: InodeStatus,
     renamed: Option<v1::RenamedEntry>,
+}
+
+impl ChangedEntry {
+    /// Returns whether the inode has one name in each state, and they differ.
+    pub(crate) const fn is_renamed(&self) -> bool {
+        self.renamed.is_some()
+    }
 }
 
 impl Client {
@@ -73,7 +81,13 @@ impl Client {
     /// The time depends on the number of changes and not on the size of the directory. Changes are in no particular order. Those to the
     /// present are exact only if nothing changes during the listing.
     pub fn snapshot_difference(&self, from: &Snapshot, to: Option<&Snapshot>) -> SnapshotDifference {
-        SnapshotDifference { client: self.clone(), from: from.clone(), to: to.cloned(), position: Some(Vec::new()) }
+        SnapshotDifference {
+            client: self.clone(),
+            from: from.clone(),
+            to: to.cloned(),
+            position: Some(Vec::new()),
+            with_versions: false,
+        }
     }
 }
 
@@ -86,6 +100,11 @@ impl SnapshotDifference {
     /// - `Code::NotPermitted` if the user does not own the directory.
     pub async fn next_page(&mut self) -> Result<Option<Vec<SnapshotChange>>, Error> {
         Ok(self.next_entries().await?.map(|entries| entries.into_iter().flat_map(describe).collect()))
+    }
+
+    /// Also reports the files that have become versions, or whose locks have changed.
+    pub(crate) fn with_versions(self) -> Self {
+        Self { with_versions: true, ..self }
     }
 
     pub(crate) async fn next_entries(&mut self) -> Result<Option<Vec<EntryChange>>, Error> {
@@ -104,6 +123,7 @@ impl SnapshotDifference {
             from: Some(self.from.reference()),
             to: self.to.as_ref().map(|to| to.id.get()),
             after,
+            with_versions: self.with_versions,
         };
         let page = match self.client.0.metadata.call(Op::CompareSnapshots(compare), Scope::Read).await?.0 {
             v1::reply::Result::Difference(page) => page,
@@ -126,7 +146,7 @@ impl SnapshotDifference {
         if let Some(snapshot) = snapshot {
             self.client.0.metadata.snapshot_inodes().renumber(snapshot.reference(), &mut attributes)?;
         }
-        Ok(ChangedEntry { path: wire.path, attributes: wire::attributes(attributes)?, renamed: wire.renamed })
+        Ok(ChangedEntry { path: wire.path, status: InodeStatus::of(attributes)?, renamed: wire.renamed })
     }
 }
 
@@ -136,7 +156,7 @@ fn describe(EntryChange { directory, before, after }: EntryChange) -> Vec<Snapsh
     let mut add = |change, entry: &ChangedEntry, path: &[u8], from: Option<&[u8]>| {
         changes.push(SnapshotChange {
             change,
-            kind: entry.attributes.kind,
+            kind: entry.status.attributes.kind,
             path: path.to_vec(),
             from: from.map(<[u8]>::to_vec),
         });

@@ -17,13 +17,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proto::v1;
 use transfer::frame::MAX_DATA;
-use types::BlockId;
 
 use crate::client::Client;
 use crate::model::attributes::Attributes;
 use crate::model::content_pin::ContentPin;
 use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
+use crate::model::wire::LocatedBlock;
 use ahead::Ahead;
 pub(crate) use attempt::read_replica;
 use blocks::OpenFile;
@@ -199,19 +199,24 @@ impl FileReader {
         gather::read_bytes(&self.file, offset.min(end), end).await.map_err(|fault| self.failed(fault))
     }
 
+    /// Returns the concatenation of ranges within a file in blocks. Those that lie close together in a block take one request.
+    ///
+    /// `known` are results of [`Self::extent_at`] in their order. The reader caches only a part of a long block map.
+    pub(crate) async fn read_ranges(&self, ranges: &[Range<u64>], known: &[Arc<LocatedBlock>]) -> Result<Bytes, Error> {
+        let mut buffer = vec![0; ranges.iter().map(|range| (range.end - range.start) as usize).sum()];
+        gather::read_ranges(&self.file, ranges, known, &mut buffer).await.map_err(|fault| self.failed(fault))?;
+        Ok(buffer.into())
+    }
+
     pub(crate) fn inline_content(&self) -> Option<&Bytes> {
         self.file.inline()
     }
 
-    /// Returns the block and the offset in it of a byte of a file in blocks, or `None` in a hole, and the end of that extent or hole.
-    pub(crate) async fn storage_at(&self, offset: u64) -> Result<(Option<(BlockId, u64)>, u64), Error> {
-        let (storage, end) = match self.file.locate(offset).await.map_err(|fault| self.failed(fault))? {
-            Piece::Hole { end } => (None, end),
-            Piece::Block(extent) => {
-                (Some((extent.block, extent.block_offset + (offset - extent.offset))), extent.offset + extent.length)
-            }
-        };
-        Ok((storage, end.min(self.file.length())))
+    /// Returns the extent of a byte of a file in blocks, or `None` in a hole, and the end of that extent or hole.
+    pub(crate) async fn extent_at(&self, offset: u64) -> Result<(Option<Arc<LocatedBlock>>, u64), Error> {
+        let piece = self.file.locate(offset).await.map_err(|fault| self.failed(fault))?;
+        let end = piece.end().min(self.file.length());
+        Ok((if let Piece::Block(extent) = piece { Some(extent) } else { None }, end))
     }
 
     /// Puts the next bytes into `rest`; false at the end of the file.

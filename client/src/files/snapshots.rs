@@ -13,7 +13,7 @@ use crate::metadata::{Metadata, Scope, snapshots};
 use crate::model::error::{Error, Fault, broken};
 use crate::model::place::Place;
 use crate::model::snapshot::{
-    Snapshot, SnapshotDirectory, SnapshotOrigin, SnapshotSchedule, SnapshotSpace, SnapshotSummary,
+    Snapshot, SnapshotDirectory, SnapshotOrigin, SnapshotSchedule, SnapshotSpace, SnapshotSummary, Standby,
 };
 use crate::model::wire;
 
@@ -220,6 +220,11 @@ impl Client {
             path: wire.path,
             limit: wire.limit,
             count: wire.count,
+            standby: wire.standby.map(|v1::Standby { since, has_classes, is_receiving }| Standby {
+                is_receiving,
+                has_classes,
+                since: SnapshotId::new(since),
+            }),
             schedules: wire.schedules.into_iter().map(schedule).collect(),
             snapshots: wire
                 .snapshots

@@ -8,11 +8,12 @@ use types::Name;
 use crate::client::Client;
 use crate::files::listing::wire_page;
 use crate::metadata::{Metadata, Scope};
-use crate::model::attributes::{Attributes, Entry};
-use crate::model::error::{Error, Fault};
+use crate::model::attributes::Attributes;
+use crate::model::error::{Error, Fault, broken};
+use crate::model::object_state::ObjectState;
 use crate::model::place::Place;
 use crate::model::storage_class::class_name;
-use crate::model::wire;
+use crate::model::wire::{self, DirectoryLimits};
 
 /// The attributes of an inode, and further properties.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,17 +25,23 @@ pub struct InodeStatus {
     pub allows_snapshots: bool,
     /// The storage class of a file, or the one that a directory itself sets for new files; `None` if it names none.
     pub storage_class: Option<String>,
+    pub(crate) object: ObjectState,
+    /// Unlike the attributes, it has those of a directory in a snapshot too.
+    pub(crate) limits: DirectoryLimits,
 }
 
 impl InodeStatus {
-    fn of(wire: v1::Attributes) -> Result<Self, Fault> {
-        let (allows_snapshots, storage_class) = Self::properties(&wire);
-        Ok(Self { allows_snapshots, storage_class, attributes: wire::attributes(wire)? })
-    }
-
-    fn properties(wire: &v1::Attributes) -> (bool, Option<String>) {
-        let class = wire.policy.as_ref().map_or(&wire.storage_class, |policy| &policy.storage_class);
-        (wire.allows_snapshots, class_name(class))
+    pub(crate) fn of(mut wire: v1::Attributes) -> Result<Self, Fault> {
+        let storage_class =
+            class_name(wire.policy.as_ref().map_or(&wire.storage_class, |policy| &policy.storage_class));
+        let object = wire.object.take().map(|state| ObjectState::of(*state)).transpose()?.unwrap_or_default();
+        Ok(Self {
+            allows_snapshots: wire.allows_snapshots,
+            storage_class,
+            object,
+            limits: DirectoryLimits::of(&wire),
+            attributes: wire::attributes(wire)?,
+        })
     }
 }
 
@@ -69,10 +76,9 @@ impl Client {
     ) -> Result<(Vec<(Name, InodeStatus)>, bool), Error> {
         let at = &at.into();
         let entry = |entry: v1::Entry| {
-            let (allows_snapshots, storage_class) =
-                entry.attributes.as_ref().map(InodeStatus::properties).unwrap_or_default();
-            let Entry { name, attributes } = wire::entry(entry)?;
-            Ok::<_, Fault>((name, InodeStatus { attributes, allows_snapshots, storage_class }))
+            let status = InodeStatus::of(entry.attributes.ok_or_else(|| broken("an entry has no attributes"))?)?;
+            let name = Name::new(&entry.name).map_err(|_| broken("an entry has an invalid name"))?;
+            Ok::<_, Fault>((name, status))
         };
         let page = wire_page(self, at, after.to_vec(), false).await;
         page.and_then(|(entries, more)| Ok((entries.into_iter().map(entry).collect::<Result<_, _>>()?, more)))

@@ -145,6 +145,11 @@ impl Client {
 }
 
 impl SparseWriter {
+    /// Returns the attributes that the file had when it was created.
+    pub(crate) const fn attributes(&self) -> &Attributes {
+        &self.file.file
+    }
+
     /// Writes `data` at `offset`. Each call stores its own blocks, so large writes are more efficient.
     pub async fn write_at(&self, offset: u64, data: Bytes) -> Result<(), Error> {
         self.file.write_at(offset, data).await.map_err(|fault| Error::new("write", &self.to, fault))

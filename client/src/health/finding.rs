@@ -91,6 +91,8 @@ pub enum Cause {
     Restored,
     /// The leader did not report the snapshots, so their space, schedules and mirrors were not checked.
     UncheckedSnapshots,
+    /// The lifecycle rules of a bucket cannot remove objects that have expired.
+    StuckLifecycle,
     // Symptoms. They are findings of their own only if none of the above explains them.
     /// The cluster refuses writes because no block can be placed.
     WritesRefused,
@@ -147,6 +149,7 @@ impl Cause {
             Self::StuckFile => "stuck file",
             Self::LostWrites => "lost writes",
             Self::LateSnapshot => "late snapshot",
+            Self::StuckLifecycle => "stuck lifecycle",
             Self::LateMirror => "late mirror",
             Self::RefusedHost => "refused host",
             Self::Certificate => "certificate",

@@ -90,6 +90,7 @@ impl Assessment {
         self.check_files(&mut found);
         self.check_kept_writes(&mut found);
         self.check_snapshots(&mut found);
+        self.check_lifecycle(&mut found);
         self.check_incidents(&mut found);
         self.check_reconciliation(&mut found);
         self.check_writes(&mut found);
@@ -146,6 +147,16 @@ impl Assessment {
                 );
                 found.push(finding.run(format!("ashlar admin job resume {}", task.name)));
             }
+        }
+    }
+
+    fn check_lifecycle(&self, found: &mut Vec<HealthFinding>) {
+        for task in self.tasks.iter().filter(|task| task.name == "lifecycle" && !task.blocked.is_empty()) {
+            let what =
+                format!("lifecycle rules cannot remove expired objects in these buckets: {}", task.blocked.join(", "));
+            let way_out =
+                "rules act with the rights of the bucket's owner; let that user write to all directories of the bucket";
+            found.push(HealthFinding::notice(Cause::StuckLifecycle, what, way_out));
         }
     }
 

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use types::InodeId;
 
 /// The cluster level that introduces storage classes.
-const CLASS_LEVEL: u32 = 3;
+pub(super) const CLASS_LEVEL: u32 = 3;
 const LEVEL_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_FILES: usize = 16_384;
 
@@ -42,8 +42,8 @@ impl ClassState {
         }
     }
 
-    pub(super) fn is_supported(&self) -> bool {
-        self.level.load(Ordering::Relaxed) >= CLASS_LEVEL
+    pub(super) fn level(&self) -> u32 {
+        self.level.load(Ordering::Relaxed)
     }
 
     pub(super) fn record_reply(&self, reply: &Reply) {

@@ -208,6 +208,11 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         Op::DeleteSnapshot(op) => [op.place.as_mut(), None],
         Op::ScheduleSnapshots(op) => [op.place.as_mut(), None],
         Op::FindSnapshots(op) => [op.place.as_mut(), None],
+        Op::SetStandby(op) => [op.place.as_mut(), None],
+        Op::SetImplicit(op) => [op.place.as_mut(), None],
+        Op::ReleaseVersion(op) => [op.place.as_mut(), None],
+        Op::SealVersion(op) => [op.place.as_mut(), None],
+        Op::ImportVersion(op) => [op.content.as_mut(), None],
         // By bucket and key: a symbolic link is no object, and on the way to none.
         Op::Publish(_)
         | Op::DeleteKey(_)
@@ -217,6 +222,8 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         | Op::SetVersioning(_)
         | Op::SetObjectLock(_)
         | Op::SetLifecycle(_)
+        | Op::PurgeVersion(_)
+        | Op::ReadHistory(_)
         | Op::ReadSnapshot(_)
         | Op::CompareSnapshots(_)
         | Op::DeleteBucket(_)

@@ -91,6 +91,20 @@ pub struct SnapshotDirectory {
     pub schedules: Vec<SnapshotSchedule>,
     /// Its snapshots, oldest first. In a [`SnapshotSummary`], only the newest one that a mirror has taken.
     pub snapshots: Vec<Snapshot>,
+    /// Set while it is the target of a mirror, until a failover.
+    pub standby: Option<Standby>,
+}
+
+/// The state of a directory that is the target of a mirror. Times to live and lifecycle rules in it are inactive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Standby {
+    /// Whether a round is unfinished. Snapshot schedules wait for its end.
+    pub is_receiving: bool,
+    /// Whether the mirror copies storage classes.
+    pub has_classes: bool,
+    /// Snapshots with a smaller id may lack settings, classes and versions.
+    pub(crate) since: SnapshotId,
 }
 
 /// The snapshots of a cluster.

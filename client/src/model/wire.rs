@@ -20,6 +20,7 @@ use crate::model::machine;
 use crate::model::options::{AttrChange, CreateOptions};
 use crate::model::place::Place;
 use crate::model::placement;
+use crate::model::snapshot::is_in_snapshot;
 
 pub(crate) fn place(place: &Place) -> v1::Where {
     let path = if place.path.is_root() { Vec::new() } else { place.path.to_bytes() };
@@ -100,6 +101,9 @@ pub(crate) fn attributes(wire: v1::Attributes) -> Result<Attributes, Fault> {
         return Err(broken("an object has inode 0"));
     }
     let replication = u8::try_from(wire.replication).map_err(|_| broken("a replication is out of range"))?;
+    // No quota or expiry applies in a snapshot.
+    let limits =
+        if is_in_snapshot(InodeId::new(wire.inode)) { DirectoryLimits::default() } else { DirectoryLimits::of(&wire) };
     Ok(Attributes {
         inode: InodeId::new(wire.inode),
         kind,
@@ -121,8 +125,8 @@ pub(crate) fn attributes(wire: v1::Attributes) -> Result<Attributes, Fault> {
             bytes: usage.bytes,
             raw_bytes: usage.raw_bytes,
         }),
-        quota: wire.quota.as_deref().copied().map(|v1::Quota { raw_bytes, inodes }| Quota { raw_bytes, inodes }),
-        ttl: wire.ttl.map(Duration::from_nanos),
+        quota: limits.quota,
+        ttl: limits.ttl,
         device: (wire.device != 0).then_some(wire.device),
         target: (kind == Kind::Symlink).then_some(wire.target),
         access_acl: wire.access_acl,
@@ -299,6 +303,20 @@ const MAX_EXCLUDED: usize = 64;
 pub(crate) fn excluded(nodes: impl ExactSizeIterator<Item = NodeId>) -> Vec<u64> {
     let surplus = nodes.len().saturating_sub(MAX_EXCLUDED);
     nodes.skip(surplus).map(NodeId::get).collect()
+}
+
+/// The quota and the time to live that a directory has, or had when a snapshot was taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct DirectoryLimits {
+    pub(crate) quota: Option<Quota>,
+    pub(crate) ttl: Option<Duration>,
+}
+
+impl DirectoryLimits {
+    pub(crate) fn of(wire: &v1::Attributes) -> Self {
+        let quota = wire.quota.as_deref().copied().map(|v1::Quota { raw_bytes, inodes }| Quota { raw_bytes, inodes });
+        Self { quota, ttl: wire.ttl.map(Duration::from_nanos) }
+    }
 }
 
 #[cfg(test)]

@@ -1,84 +1,151 @@
-//! Gives a copy the owner, mode, modification time and extended attributes of its original.
+//! Gives a copy the state and the extended attributes of its original.
 
-use std::collections::BTreeMap;
+use types::acl::{ACCESS_ACL, DEFAULT_ACL};
+use types::{Code, InodeId, Reason};
 
-use types::{InodeId, Reason};
-
-use super::progress::TransferProgress;
+use super::plan::Plan;
+use super::state::{InodeState, Settings, read_xattrs};
 use crate::boxed;
 use crate::client::Client;
+use crate::files::status::InodeStatus;
 use crate::model::attributes::{Attributes, Kind};
 use crate::model::error::Error;
 use crate::model::options::{AttrChange, XattrMode};
+use crate::model::placement::DirectorySetting;
 
 /// The attribute that holds an object's etag: a format byte, then the etag and the change count of the content that it belongs to.
 pub(super) const ETAG: &[u8] = b"trusted.s3.etag";
 const ETAG_FORMAT: u8 = 1;
 
-pub(super) type Xattrs = BTreeMap<Vec<u8>, Vec<u8>>;
-
-/// Adds the rights that an owner needs to change an inode whose attributes are `known`. [`synchronize`] removes them again.
-pub(super) async fn make_writable(client: &Client, inode: InodeId, known: &Attributes) -> Result<(), Error> {
-    let needed = if known.is_directory() { 0o700 } else { 0o600 };
-    if known.mode & needed != needed && known.kind != Kind::Symlink && client.acting_user().uid != 0 {
-        client.set_attr(inode, AttrChange { mode: Some(known.mode | needed), ..AttrChange::default() }).await?;
+/// Adds the rights that its owner needs to change an inode. [`Plan::synchronize`] removes them again.
+pub(super) async fn make_writable(client: &Client, inode: &Attributes) -> Result<(), Error> {
+    let needed = if inode.is_directory() { 0o700 } else { 0o600 };
+    let user = client.acting_user().uid;
+    if inode.mode & needed != needed && inode.kind != Kind::Symlink && user == inode.uid && user != 0 {
+        client.set_attr(inode.inode, AttrChange { mode: Some(inode.mode | needed), ..AttrChange::default() }).await?;
     }
     Ok(())
 }
 
-/// Changes the attributes of `copy` that differ from those of `original`.
-#[boxed(Sync)]
-pub(super) async fn synchronize(
-    (source, original): (&Client, &Attributes),
-    (target, mut copy): (&Client, Attributes),
-    progress: &TransferProgress,
-) -> Result<(), Error> {
-    let inode = copy.inode;
-    // A new owner clears the setuid bit and capabilities, so it comes first.
-    if (copy.uid, copy.gid) != (original.uid, original.gid) {
-        let owner = AttrChange { uid: Some(original.uid), gid: Some(original.gid), ..AttrChange::default() };
-        match target.set_attr(inode, owner).await {
-            Err(error) if matches!(error.reason(), Some(Reason::NotOwner | Reason::NotSuperuser)) => {
-                progress.add_owner_not_kept()
+impl Plan<'_> {
+    /// Changes what differs between a copy and its original.
+    #[boxed]
+    pub(super) async fn synchronize(
+        &self,
+        original: &InodeStatus,
+        copy: InodeStatus,
+        settings: Settings,
+    ) -> Result<(), Error> {
+        let (target, progress) = (self.copier.target, self.copier.progress);
+        let wanted = InodeState::of(original, settings);
+        self.copy_settings(&wanted, &InodeState::of(&copy, settings), &copy.attributes).await?;
+        let mut copy = copy.attributes;
+        let inode = copy.inode;
+        // The check has found that only the time of another user's directory can differ.
+        if !self.target_user.owns(&copy) {
+            if copy.mtime != wanted.mtime {
+                progress.add_notice(
+                    "directories of other users did not get their modification times; only the superuser can set them",
+                );
             }
-            changed => copy = changed?,
+            return Ok(());
         }
+        // A new owner clears the setuid bit and capabilities, so it comes first.
+        if (copy.uid, copy.gid) != wanted.owner {
+            let owner = AttrChange { uid: Some(wanted.owner.0), gid: Some(wanted.owner.1), ..AttrChange::default() };
+            match target.set_attr(inode, owner).await {
+                Err(error) if matches!(error.reason(), Some(Reason::NotOwner | Reason::NotSuperuser)) => {
+                    progress.add_owner_not_kept()
+                }
+                changed => copy = changed?,
+            }
+        }
+        if self.copy_xattrs(&original.attributes, &copy).await? {
+            copy = target.lstat(inode).await?;
+        }
+        // A program must not run with the privileges of a user who never chose that.
+        let keeps_privileges = (copy.uid, copy.gid) == wanted.owner || copy.is_directory();
+        let mode = if keeps_privileges { wanted.mode } else { wanted.mode & 0o1777 };
+        let mode = Some(mode).filter(|mode| *mode != copy.mode && copy.kind != Kind::Symlink);
+        let mtime = Some(wanted.mtime).filter(|mtime| *mtime != copy.mtime);
+        if mode.is_some() || mtime.is_some() {
+            target.set_attr(inode, AttrChange { mode, mtime, ..AttrChange::default() }).await?;
+        }
+        Ok(())
     }
-    let (mut wanted, present) = (read_xattrs(source, original).await?, read_xattrs(target, &copy).await?);
-    if let Some(etag) = wanted.remove(ETAG) {
-        let (from, to) = (source.content_changes(original.inode).await?, target.content_changes(inode).await?);
-        wanted.extend(rebase_etag(&etag, from, to).map(|etag| (ETAG.to_vec(), etag)));
-    }
-    if wanted != present {
-        make_writable(target, inode, &copy).await?;
+
+    /// Returns whether it has changed any.
+    async fn copy_xattrs(&self, original: &Attributes, copy: &Attributes) -> Result<bool, Error> {
+        let (source, target) = (self.copier.source, self.copier.target);
+        let (mut wanted, present) = (read_xattrs(source, original).await?, read_xattrs(target, copy).await?);
+        if let Some(etag) = wanted.remove(ETAG) {
+            let (from, to) = (source.content_changes(original.inode).await?, target.content_changes(copy.inode).await?);
+            wanted.extend(rebase_etag(&etag, from, to).map(|etag| (ETAG.to_vec(), etag)));
+        }
+        if wanted == present {
+            return Ok(false);
+        }
+        make_writable(target, copy).await?;
         for name in present.keys().filter(|name| !wanted.contains_key(*name)) {
-            target.remove_xattr(inode, name).await?;
+            target.remove_xattr(copy.inode, name).await?;
         }
-        for (name, value) in wanted.iter().filter(|(name, value)| present.get(*name) != Some(*value)) {
-            target.set_xattr(inode, name, value, XattrMode::Any).await?;
+        let mut changed: Vec<_> = wanted.into_iter().filter(|(name, value)| present.get(name) != Some(value)).collect();
+        // An access control list sets the mode, which may then forbid the other changes.
+        changed.sort_by_key(|(name, _)| [ACCESS_ACL, DEFAULT_ACL].contains(&name.as_slice()));
+        for (name, value) in changed {
+            target.set_xattr(copy.inode, &name, &value, XattrMode::Any).await?;
         }
-        copy = target.lstat(inode).await?;
+        Ok(true)
     }
-    let has_owner = (copy.uid, copy.gid) == (original.uid, original.gid);
-    // A program must not run with the privileges of a user who never chose that.
-    let mode = if has_owner || original.is_directory() { original.mode } else { original.mode & 0o1777 };
-    let mode = Some(mode).filter(|mode| *mode != copy.mode && copy.kind != Kind::Symlink);
-    let mtime = Some(original.mtime).filter(|mtime| *mtime != copy.mtime);
-    if mode.is_some() || mtime.is_some() {
-        target.set_attr(inode, AttrChange { mode, mtime, ..AttrChange::default() }).await?;
+
+    #[boxed]
+    async fn copy_settings(&self, wanted: &InodeState, present: &InodeState, copy: &Attributes) -> Result<(), Error> {
+        let (target, inode) = (self.copier.target, copy.inode);
+        if wanted.is_implicit != present.is_implicit {
+            self.tolerate("the mark of an implicit directory", target.set_implicit(inode, wanted.is_implicit).await)?;
+        }
+        if wanted.quota != present.quota {
+            self.tolerate("a quota", target.set_quota(inode, wanted.quota.unwrap_or_default()).await)?;
+        }
+        if wanted.ttl != present.ttl {
+            self.tolerate("a time to live", target.set_ttl(inode, wanted.ttl).await)?;
+        }
+        if wanted.class != present.class {
+            self.tolerate(
+                "a storage class",
+                set_class(target, inode, copy.is_directory(), wanted.class.as_deref()).await,
+            )?;
+        }
+        if wanted.policy != present.policy {
+            for setting in [
+                DirectorySetting::Replication(wanted.policy.replication),
+                DirectorySetting::Spread(wanted.policy.spread),
+            ] {
+                self.tolerate("a placement policy", target.set_directory_policy(inode, setting).await)?;
+            }
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// Reports a setting that the user cannot make. The content is worth more than the setting, so the transfer continues.
+    fn tolerate<T>(&self, setting: &str, result: Result<T, Error>) -> Result<(), Error> {
+        let Err(error) = result else { return Ok(()) };
+        let cause = match (error.reason(), error.code()) {
+            (Some(Reason::UnknownClass), _) => "the target does not have that class",
+            (Some(Reason::NotOwner | Reason::NotSuperuser | Reason::StickyDirectory), _)
+            | (_, Code::Denied | Code::TooLarge) => "only the superuser can set it",
+            _ => return Err(error),
+        };
+        self.copier.progress.add_notice(&format!("{setting} was not copied; {cause}"));
+        Ok(())
+    }
 }
 
-/// Returns the extended attributes of an inode, with its access control lists.
-pub(super) async fn read_xattrs(client: &Client, of: &Attributes) -> Result<Xattrs, Error> {
-    let mut xattrs = Xattrs::new();
-    if !of.no_xattrs || of.access_acl || of.default_acl {
-        for name in client.xattr_names(of.inode).await? {
-            xattrs.insert(name.clone(), client.xattr(of.inode, &name).await?);
-        }
+async fn set_class(client: &Client, inode: InodeId, is_directory: bool, class: Option<&str>) -> Result<(), Error> {
+    match is_directory {
+        true => client.set_directory_class(inode, class).await,
+        false => client.set_storage_class(inode, class).await,
     }
-    Ok(xattrs)
 }
 
 /// Binds an etag to the content of the copy. Returns `None` if it did not belong to the content of the original.

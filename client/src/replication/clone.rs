@@ -1,8 +1,9 @@
 //! Copies a snapshot to another directory of the same cluster.
 
+use super::bandwidth::Bandwidth;
 use super::content::ContentCopier;
+use super::plan::{Plan, Purpose};
 use super::progress::TransferProgress;
-use super::transfer;
 use crate::client::Client;
 use crate::model::error::Error;
 use crate::model::snapshot::Snapshot;
@@ -18,7 +19,8 @@ impl Client {
         empty: &Snapshot,
         progress: &TransferProgress,
     ) -> Result<(), Error> {
-        let copier = ContentCopier { source: self, target: self, shares_blocks: true, progress };
-        Box::pin(transfer::apply(copier, None, snapshot, empty)).await
+        let bandwidth = &Bandwidth::default();
+        let copier = ContentCopier { source: self, target: self, shares_blocks: true, bandwidth, progress };
+        Box::pin(Plan::new(copier, Purpose::Restore, (None, snapshot), (empty, b""))).await?.apply().await
     }
 }

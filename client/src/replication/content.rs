@@ -3,42 +3,38 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::{TryStreamExt as _, stream};
 use types::{Code, InodeId, Name};
 
+use super::bandwidth::Bandwidth;
 use super::progress::TransferProgress;
-use super::ranges::{ChangedRange, ChangedRanges};
+use super::ranges::{ChangedRange, ChangedRanges, RangeBatch};
+use crate::boxed;
 use crate::client::Client;
+use crate::files::content::{Edit, longest_block};
 use crate::files::reader::FileReader;
 use crate::model::attributes::Attributes;
 use crate::model::error::Error;
 use crate::model::options::{ContentOptions, CreateOptions};
 
-/// The longest piece of a changed range, which becomes a block. Less than twice as much of one file is in memory.
-const CHUNK: u64 = 8 << 20;
+/// The batches of one file that are copied at a time. Each becomes one block and one commit.
+const CONCURRENT_BATCHES: usize = 4;
 
 /// The two ends of a copy.
 #[derive(Clone, Copy)]
 pub(super) struct ContentCopier<'a> {
     pub(super) source: &'a Client,
     pub(super) target: &'a Client,
-    /// Whether both are one connection. Copies then share blocks, and keep the replication and the storage class of their originals.
+    /// Whether both are one connection. Copies then share blocks, and keep the replication of their originals.
     pub(super) shares_blocks: bool,
+    pub(super) bandwidth: &'a Bandwidth,
     pub(super) progress: &'a TransferProgress,
 }
 
 impl ContentCopier<'_> {
     /// Creates a copy of a file. It appears under its name only when it is complete.
+    #[boxed]
     pub(super) async fn create(&self, original: &Attributes, place: (InodeId, Name)) -> Result<Attributes, Error> {
-        let class = match self.shares_blocks {
-            true => self.source.link_status(original.inode).await?.storage_class,
-            false => None,
-        };
-        let target = &self.target.storing_in(class.map(Into::into));
-        ContentCopier { target, ..*self }.create_file(original, place).await
-    }
-
-    async fn create_file(&self, original: &Attributes, place: (InodeId, Name)) -> Result<Attributes, Error> {
         let length = original.length.get();
         let options = CreateOptions {
             mode: original.mode & 0o777,
@@ -61,12 +57,13 @@ impl ContentCopier<'_> {
         if original.holes.get() > 0 {
             return self.create_sparse(&reader, place, options).await;
         }
-        if length <= CHUNK {
-            return self.target.put(place, self.read(&reader, 0..length).await?, options).await;
+        if length <= self.bandwidth.piece() {
+            self.admit(length).await;
+            return self.target.put(place, reader.bytes_at(0, length as usize).await?, options).await;
         }
         let mut writer = self.target.create(place, options).await?;
         while let Some(chunk) = reader.next_chunk().await? {
-            self.progress.add_bytes(chunk.len() as u64);
+            self.admit(chunk.len() as u64).await;
             writer.write(chunk).await?;
         }
         writer.close().await
@@ -79,16 +76,8 @@ impl ContentCopier<'_> {
         options: CreateOptions,
     ) -> Result<Attributes, Error> {
         let writer = self.target.create_sparse(place, options).await?;
-        let copied = async {
-            let mut changes = ChangedRanges::new(None, reader).await?;
-            while let Some(batch) = changes.next_batch(CHUNK).await? {
-                for chunk in batch.into_iter().flat_map(|change| chunks(change.range)) {
-                    writer.write_at(chunk.start, self.read(reader, chunk).await?).await?;
-                }
-            }
-            Ok(())
-        };
-        match copied.await {
+        let copier = ContentCopier { shares_blocks: false, ..*self };
+        match copier.copy_changes(None, reader, writer.attributes()).await {
             Ok(()) => writer.close(reader.attributes().length.get()).await,
             Err(error) => {
                 writer.abort().await;
@@ -98,66 +87,105 @@ impl ContentCopier<'_> {
     }
 
     /// Changes a copy that has the content of `old` so that it has that of `new`. Both are one file in two snapshots.
-    pub(super) async fn update(&self, old: InodeId, new: InodeId, copy: InodeId) -> Result<(), Error> {
-        let (old, new) = (self.source.open(old).await?, self.source.open(new).await?);
+    #[boxed]
+    pub(super) async fn update(&self, old: InodeId, new: InodeId, copy: &Attributes) -> Result<(), Error> {
+        let (old, new) = tokio::try_join!(self.source.open(old), self.source.open(new))?;
         let (length, options) = (new.attributes().length.get(), ContentOptions::default());
         if new.inline_content().is_some() && new.inline_content() == old.inline_content() {
             return Ok(());
         }
         let old = Some(&old).filter(|old| old.inline_content().is_none() && new.inline_content().is_none());
         if old.is_none() {
-            self.target.truncate(copy, 0, options).await?;
+            self.target.truncate(copy.inode, 0, options).await?;
         }
-        let mut changes = ChangedRanges::new(old, &new).await?;
-        // The first range goes alone, since it may convert an inline copy into blocks.
-        let mut batch_bytes = 0;
-        while let Some(batch) = changes.next_batch(batch_bytes).await? {
-            try_join_all(batch.into_iter().map(|change| self.apply(&new, change, copy))).await?;
-            batch_bytes = if self.shares_blocks { 0 } else { CHUNK };
-        }
+        self.copy_changes(old, &new, copy).await?;
         if old.is_none_or(|old| old.attributes().length.get() != length) {
-            self.target.truncate(copy, length, options).await?;
+            self.target.truncate(copy.inode, length, options).await?;
         }
         Ok(())
     }
 
-    async fn apply(&self, reader: &FileReader, change: ChangedRange, copy: InodeId) -> Result<(), Error> {
-        let ChangedRange { range, is_hole } = change;
-        let length = range.end - range.start;
-        let options = ContentOptions::default();
-        if is_hole {
-            return self.target.punch(copy, range.start, length, options).await.map(drop);
+    /// Writes the ranges in which `new` differs from `old`, or from an empty file.
+    async fn copy_changes(&self, old: Option<&FileReader>, new: &FileReader, copy: &Attributes) -> Result<(), Error> {
+        if let Some(content) = new.inline_content() {
+            self.admit(content.len() as u64).await;
+            return self.target.write_at(copy.inode, 0, content.clone(), ContentOptions::default()).await.map(drop);
         }
-        if self.shares_blocks {
-            match self
-                .target
-                .clone_range(reader.attributes().inode, (range.start, length), copy, range.start, options)
-                .await
-            {
-                Err(error) if is_still_written(&error) => {}
-                cloned => return cloned.map(|_| self.progress.add_bytes(length)),
+        let limit = self.bandwidth.piece().min(longest_block(copy) as u64);
+        let mut changes = ChangedRanges::new(old, new).await?;
+        // The first batch goes alone, since it may convert an inline copy into blocks.
+        let Some(first) = changes.next_batch(limit).await? else { return Ok(()) };
+        self.copy_batch(new, first, copy).await?;
+        let batches = stream::try_unfold(changes, |mut changes| async move {
+            Ok::<_, Error>(changes.next_batch(limit).await?.map(|batch| (batch, changes)))
+        });
+        batches.try_for_each_concurrent(CONCURRENT_BATCHES, |batch| self.copy_batch(new, batch, copy)).await
+    }
+
+    #[boxed]
+    async fn copy_batch(&self, reader: &FileReader, batch: RangeBatch, copy: &Attributes) -> Result<(), Error> {
+        let mut data = Vec::new();
+        for ChangedRange { range, is_hole } in batch.ranges {
+            if is_hole {
+                self.punch(copy, &range).await?;
+            } else if !self.shares_blocks || !self.share(reader, &range, copy).await? {
+                data.push(range);
             }
         }
-        for chunk in chunks(range) {
-            self.target.write_at(copy, chunk.start, self.read(reader, chunk).await?, options).await?;
+        if data.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        self.admit(data.iter().map(|range| range.end - range.start).sum()).await;
+        let content = reader.read_ranges(&data, &batch.extents).await?;
+        match self.write_packed(content.clone(), &data, copy).await {
+            // One commit replaces a limited number of extents. Punching works in steps.
+            Err(error) if error.code() == Code::TooLarge => {
+                for range in &data {
+                    self.punch(copy, range).await?;
+                }
+                self.write_packed(content, &data, copy).await
+            }
+            written => written,
+        }
     }
 
-    async fn read(&self, reader: &FileReader, range: Range<u64>) -> Result<Bytes, Error> {
-        let mut buffer = vec![0; (range.end - range.start) as usize];
-        reader.read_at(range.start, &mut buffer).await?;
-        self.progress.add_bytes(buffer.len() as u64);
-        Ok(buffer.into())
+    /// Stores ranges in one block, and commits them at once.
+    async fn write_packed(&self, content: Bytes, ranges: &[Range<u64>], copy: &Attributes) -> Result<(), Error> {
+        let mut edits = Vec::with_capacity(ranges.len());
+        let mut block_offset = 0;
+        for range in ranges {
+            let length = range.end - range.start;
+            edits.push(Edit::Block { offset: range.start, length, block: 0, block_offset });
+            block_offset += length;
+        }
+        let block = self.target.for_blocks_of(copy.inode).store_block(content, copy.copies(), None).await?;
+        self.target.commit(copy.inode, vec![block], &edits, false, ContentOptions::default()).await.map(drop)
+    }
+
+    /// Returns whether the range could be shared.
+    async fn share(&self, reader: &FileReader, range: &Range<u64>, copy: &Attributes) -> Result<bool, Error> {
+        let (from, length) = (reader.attributes().inode, range.end - range.start);
+        match self
+            .target
+            .clone_range(from, (range.start, length), copy.inode, range.start, ContentOptions::default())
+            .await
+        {
+            Err(error) if is_still_written(&error) => Ok(false),
+            cloned => cloned.inspect(|_| self.progress.add_bytes(length)).map(|_| true),
+        }
+    }
+
+    async fn punch(&self, copy: &Attributes, range: &Range<u64>) -> Result<(), Error> {
+        self.target.punch(copy.inode, range.start, range.end - range.start, ContentOptions::default()).await.map(drop)
+    }
+
+    async fn admit(&self, bytes: u64) {
+        self.bandwidth.admit(bytes).await;
+        self.progress.add_bytes(bytes);
     }
 }
 
 /// A block that was open in the snapshot cannot be shared until its writer has finished it.
 fn is_still_written(error: &Error) -> bool {
     error.code() == Code::InvalidArgument
-}
-
-fn chunks(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
-    let end = range.end;
-    range.step_by(CHUNK as usize).map(move |start| start..end.min(start + CHUNK))
 }

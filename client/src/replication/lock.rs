@@ -3,13 +3,15 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use types::{Code, InodeId};
+use types::{Code, InodeId, SessionId};
 
+use super::attributes::make_writable;
 use super::progress::TransferProgress;
 use super::refusal;
 use crate::client::Client;
 use crate::model::error::Error;
 use crate::model::lock::{LockFamily, LockKind, LockRequest};
+use crate::model::options::AttrChange;
 
 /// A byte of the directory that programs do not lock.
 const LOCKED_BYTE: u64 = u64::MAX - 1;
@@ -35,7 +37,7 @@ pub(super) async fn exclusively<T>(
         kind: Some(LockKind::Write),
         pid,
     };
-    let session = match client.lock(directory, request).await {
+    let session = match try_lock(client, directory, request).await {
         Err(error) if error.code() == Code::LockConflict => {
             let timeout = client.defaults().session_timeout + EXPIRY_MARGIN;
             progress.set_lock_wait(Some(timeout));
@@ -46,6 +48,8 @@ pub(super) async fn exclusively<T>(
                     let message = "another mirror or restore is writing to it; stop that one first".to_owned();
                     return Err(refusal("lock", path, Code::LockConflict, message));
                 }
+                // The other transfer has ended, and has made the directory read-only again.
+                Err(error) if error.code() == Code::Denied => try_lock(client, directory, request).await?,
                 locked => locked?,
             }
         }
@@ -55,4 +59,20 @@ pub(super) async fn exclusively<T>(
     let result = work(&locked).await;
     let released = locked.release_locks(directory, owner).await;
     result.and_then(|value| released.map(|()| value))
+}
+
+/// Takes the lock without waiting. That needs the right to write, which the owner of a read-only directory grants itself for the moment.
+async fn try_lock(client: &Client, directory: InodeId, request: LockRequest) -> Result<SessionId, Error> {
+    let denied = match client.lock(directory, request).await {
+        Err(error) if error.code() == Code::Denied => error,
+        locked => return locked,
+    };
+    let attributes = client.lstat(directory).await?;
+    if attributes.uid != client.acting_user().uid {
+        return Err(denied);
+    }
+    make_writable(client, &attributes).await?;
+    let locked = client.lock(directory, request).await;
+    client.set_attr(directory, AttrChange { mode: Some(attributes.mode), ..AttrChange::default() }).await?;
+    locked
 }

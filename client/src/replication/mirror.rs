@@ -7,11 +7,17 @@
 
 use std::time::Duration;
 
-use types::{Code, InodeId, Path, Reason};
+use types::{ByteSize, Code, InodeId, Path, Reason};
 
+use super::bandwidth::Bandwidth;
+use super::buckets::SourceBucket;
 use super::content::ContentCopier;
+use super::plan::{Plan, Purpose};
 use super::progress::TransferProgress;
-use super::{PENDING_PREFIX, lock, refusal, restore, timed_snapshot, transfer};
+use super::recovery_points::{self, RetentionRule};
+use super::requests::STANDBY_LEVEL;
+use super::state::{self, Settings};
+use super::{PENDING_PREFIX, lock, permits_rollback, refusal, restore, timed_snapshot};
 use crate::boxed;
 use crate::client::Client;
 use crate::files::difference::EntryChange;
@@ -27,6 +33,8 @@ const DISCARDED_PREFIX: &str = "mirror-discarded-";
 const FORCED_PREFIX: &str = "before-mirror-";
 /// The limit that a directory gets if it does not allow snapshots yet.
 const DEFAULT_LIMIT: u32 = 16;
+/// The most transfers of a round: the rest of an interrupted first one, the changes since, and the versions of new buckets.
+const MAX_TRANSFERS: usize = 3;
 
 /// The options of a [`Mirror`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -37,6 +45,10 @@ pub struct MirrorOptions {
     pub every: Option<Duration>,
     /// Whether to replace content of the target that the mirror did not write. It remains in a snapshot.
     pub force: bool,
+    /// Whether files and directories get the storage classes of their originals. Otherwise the target chooses them.
+    pub classes: bool,
+    /// The most bytes of content that a round, or its verification, reads from the source in a second.
+    pub bandwidth: Option<ByteSize>,
 }
 
 /// The result of one round of a [`Mirror`].
@@ -49,11 +61,32 @@ pub struct MirrorRound {
     pub copy: Snapshot,
     /// The snapshot of the content that [`MirrorOptions::force`] has replaced, if there was any.
     pub replaced: Option<Snapshot>,
+    pub(super) scope: RoundScope,
+}
+
+/// The parts that a round has copied, which its verification compares.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct RoundScope {
+    pub(super) settings: Settings,
+    pub(super) top_settings: Settings,
+    pub(super) buckets: Vec<SourceBucket>,
+    pub(super) bandwidth: Option<ByteSize>,
+}
+
+/// The snapshots from which a transfer starts.
+struct RoundStart<'a> {
+    target: &'a SnapshotDirectory,
+    /// The newest snapshots of the source and of the target that have the same content.
+    pair: Option<(&'a Snapshot, &'a Snapshot)>,
+    pending_prefix: String,
+    is_interrupted: bool,
+    /// Whether the target differs from its snapshot in the pair, or is not empty without one.
+    is_changed: bool,
 }
 
 /// Copies a directory to another cluster, and later only what has changed.
 ///
-/// Noncurrent versions of objects, locks, quotas, users and keys are not copied.
+/// From cluster level 4, the copy includes quotas, times to live, and buckets with their versions. Users and keys are not copied.
 ///
 /// # Examples
 ///
@@ -75,6 +108,7 @@ pub struct Mirror {
     pub(super) target: Client,
     target_directory: InodeId,
     target_path: Vec<u8>,
+    history: Vec<RetentionRule>,
 }
 
 impl Mirror {
@@ -110,7 +144,17 @@ impl Mirror {
             target,
             target_directory: copy.inode,
             target_path: copy.path,
+            history: Vec::new(),
         })
+    }
+
+    /// Keeps one recovery point of each interval on the target, and of these the newest `count`. Call it once for each interval.
+    ///
+    /// Rounds set a [schedule](Client::schedule_snapshots) there, and raise the limit of snapshots as needed. It needs cluster level 4.
+    #[must_use]
+    pub fn keeping(mut self, every: Duration, count: u32) -> Self {
+        self.history.push((every, count));
+        self
     }
 
     /// Brings the target up to date. After an error or an interruption, the next round continues.
@@ -119,6 +163,7 @@ impl Mirror {
     ///
     /// - [`Code::PreconditionFailed`] if the target has content that the mirror did not write, and `force` is not set.
     /// - [`Code::LockConflict`] if another mirror or a restore is writing to the target.
+    /// - The errors of [`Client::restore_snapshot`], for a change that the target cannot make.
     /// - [`Code::Busy`] if the source is itself the target of an unfinished round.
     pub async fn round(&self, options: MirrorOptions, progress: &TransferProgress) -> Result<MirrorRound, Error> {
         let round =
@@ -127,40 +172,81 @@ impl Mirror {
     }
 
     #[boxed]
-    async fn run(&self, options: MirrorOptions, progress: &TransferProgress) -> Result<MirrorRound, Error> {
-        let (originals, copies) =
-            (list(&self.source, self.source_directory).await?, list(&self.target, self.target_directory).await?);
-        if originals.snapshots.iter().any(|snapshot| snapshot.name.starts_with(PENDING_PREFIX)) {
-            let message = "it is the target of an unfinished mirror round; let that finish, or restore its newest mirror-copy snapshot";
-            return Err(refusal("mirror", &originals.path, Code::Busy, message.to_owned()));
+    async fn run(&self, mut options: MirrorOptions, progress: &TransferProgress) -> Result<MirrorRound, Error> {
+        let (mut round, mut is_complete) = self.transfer(options, progress).await?;
+        let replaced = round.replaced.take();
+        options.force = false;
+        for _ in 1..MAX_TRANSFERS {
+            if !is_complete {
+                (round, is_complete) = self.transfer(options, progress).await?;
+            }
         }
-        let pair = self.newest_pair(&originals.snapshots, &copies.snapshots);
-        let pending_prefix = format!("{PENDING_PREFIX}{}-", pair.map_or(0, |(_, copy)| copy.id.get()));
-        let is_interrupted = copies.snapshots.iter().any(|snapshot| snapshot.name.starts_with(&pending_prefix));
-        let replaced = self.reset(pair.map(|(_, copy)| copy), is_interrupted, options.force).await?;
+        Ok(MirrorRound { replaced, ..round })
+    }
+
+    /// Makes a new recovery point. Returns also whether it has all that the source had at the start of the call.
+    #[boxed]
+    async fn transfer(
+        &self,
+        options: MirrorOptions,
+        progress: &TransferProgress,
+    ) -> Result<(MirrorRound, bool), Error> {
+        let originals = list(&self.source, self.source_directory).await?;
+        let copies = list(&self.target, self.target_directory).await?;
+        let start = self.start(&originals, &copies, options).await?;
+        let (old_original, old_copy) = start.pair.unzip();
 
         let own_prefix = self.source_prefix();
         let is_own = |snapshot: &Snapshot| snapshot.name.starts_with(&own_prefix);
         // An interrupted first round continues with its snapshot, because it recognizes finished files by length and time.
-        let resumed = originals.snapshots.iter().rfind(|snapshot| is_own(snapshot) && pair.is_none() && is_interrupted);
-        let needed = pair.map(|(original, _)| original).or(resumed);
+        let resumed = originals
+            .snapshots
+            .iter()
+            .rfind(|snapshot| is_own(snapshot) && start.pair.is_none() && start.is_interrupted);
+        let needed = old_original.or(resumed);
         delete(&self.source, self.source_directory, |snapshot| is_own(snapshot) && Some(snapshot) != needed).await?;
         let original = match resumed {
             Some(original) => original.clone(),
             None => timed_snapshot(&self.source, self.source_directory, &own_prefix, None).await?,
         };
-        let base = timed_snapshot(&self.target, self.target_directory, &pending_prefix, None).await?;
-        delete(&self.target, self.target_directory, |snapshot| is_temporary(snapshot) && *snapshot != base).await?;
 
-        let copier = ContentCopier { source: &self.source, target: &self.target, shares_blocks: false, progress };
-        Box::pin(transfer::apply(copier, pair.map(|(original, _)| original), &original, &base)).await?;
+        let bandwidth = &Bandwidth::new(options.bandwidth);
+        let copier =
+            ContentCopier { source: &self.source, target: &self.target, shares_blocks: false, bandwidth, progress };
+        // Each interrupted attempt leaves one. They must not use up the limit.
+        self.delete_discarded().await?;
+        let present = match old_copy {
+            Some(_) => None,
+            None => Some(timed_snapshot(&self.target, self.target_directory, DISCARDED_PREFIX, None).await?),
+        };
+        let checked_base = old_copy.or(present.as_ref()).expect("one of them exists");
+        let checked = self.checked_plan(copier, options, &start, &original, checked_base).await;
+        self.delete_discarded().await?;
+        if checked.is_err() && resumed.is_none() {
+            self.source.delete_snapshot(self.source_directory, &original.name).await?;
+        }
+        let plan = checked?;
+        let top_settings = plan.top_settings().await?;
+        let replaced = self.reset(&plan, &start, options).await?;
+
+        let base = timed_snapshot(&self.target, self.target_directory, &start.pending_prefix, None).await?;
+        delete(&self.target, self.target_directory, |snapshot| is_temporary(snapshot) && *snapshot != base).await?;
+        let plan = Plan { base: &base, ..plan };
+        if let Err(error) = plan.apply().await {
+            // The next round would do the same, so a failure here changes nothing.
+            if permits_rollback(&error) && old_copy.is_some() {
+                let _ =
+                    self.reset(&plan, &RoundStart { is_interrupted: true, is_changed: true, ..start }, options).await;
+                let _ = self.delete_discarded().await;
+            }
+            return Err(error);
+        }
 
         // A single round in between must not end the monitoring of a periodic mirror.
-        let every = options.every.or_else(|| pair?.1.origin?.every);
+        let every = options.every.or_else(|| old_copy?.origin?.every);
         let origin =
             SnapshotOrigin { cluster: self.source.cluster(), snapshot: original.id, created: original.created, every };
         let copy = timed_snapshot(&self.target, self.target_directory, COPY_PREFIX, Some(origin)).await?;
-        let (old_original, old_copy) = pair.unzip();
         let is_superseded =
             |snapshot: &Snapshot, old: Option<&Snapshot>| Some(snapshot) == old && snapshot.name.starts_with(PREFIX);
         let is_old_copy = |snapshot: &Snapshot| snapshot.name.starts_with(COPY_PREFIX) && *snapshot != copy;
@@ -169,7 +255,68 @@ impl Mirror {
         })
         .await?;
         delete(&self.source, self.source_directory, |found| is_superseded(found, old_original)).await?;
-        Ok(MirrorRound { original, copy, replaced })
+
+        let has_new_buckets = plan.configure_buckets().await?;
+        let scope = RoundScope {
+            settings: plan.settings(),
+            top_settings,
+            buckets: plan.buckets.sources.clone(),
+            bandwidth: options.bandwidth,
+        };
+        Ok((MirrorRound { original: original.clone(), copy, replaced, scope }, resumed.is_none() && !has_new_buckets))
+    }
+
+    /// Finds the common snapshots, and refuses a target that has changes of its own.
+    async fn start<'s>(
+        &self,
+        source: &'s SnapshotDirectory,
+        target: &'s SnapshotDirectory,
+        options: MirrorOptions,
+    ) -> Result<RoundStart<'s>, Error> {
+        if source.snapshots.iter().any(|snapshot| snapshot.name.starts_with(PENDING_PREFIX)) {
+            let message = "it is the target of an unfinished mirror round; let that finish, or restore the snapshot that it began with, the newest whose name begins with mirror-copy or mirror-to";
+            return Err(refusal("mirror", &source.path, Code::Busy, message.to_owned()));
+        }
+        let has_standbys = self.target.0.metadata.has_level(STANDBY_LEVEL).await;
+        if !self.history.is_empty() && !has_standbys {
+            let message =
+                "a history of recovery points needs cluster level 4 there; see `ashlar admin upgrade`".to_owned();
+            return Err(refusal("mirror to", &self.target_path, Code::NotSupported, message));
+        }
+        let pair = self.newest_pair(&source.snapshots, &target.snapshots);
+        let last = pair.map(|(_, copy)| copy);
+        let pending_prefix = format!("{PENDING_PREFIX}{}-", last.map_or(0, |copy| copy.id.get()));
+        let is_interrupted = target.snapshots.iter().any(|snapshot| snapshot.name.starts_with(&pending_prefix));
+        let changed = self.first_change(last, Purpose::Mirror { has_classes: false }.settings(has_standbys)).await?;
+        if let Some(changed) = changed.as_ref().filter(|_| !is_interrupted && !options.force) {
+            let problem = match last {
+                Some(last) => format!("{changed:?} has changed there since the snapshot {}", last.name),
+                None => format!("it contains {changed:?}, and has no snapshot in common with the source"),
+            };
+            let message = format!("{problem}; use --force to replace its content, which then remains in a snapshot");
+            return Err(refusal("mirror to", &self.target_path, Code::PreconditionFailed, message));
+        }
+        recovery_points::make_room(&self.target, target, &self.history, PREFIX).await?;
+        // An interrupted round may have changed only the history of a bucket.
+        Ok(RoundStart { target, pair, pending_prefix, is_interrupted, is_changed: changed.is_some() || is_interrupted })
+    }
+
+    async fn checked_plan<'a>(
+        &'a self,
+        copier: ContentCopier<'a>,
+        options: MirrorOptions,
+        start: &RoundStart<'a>,
+        original: &'a Snapshot,
+        base: &'a Snapshot,
+    ) -> Result<Plan<'a>, Error> {
+        let purpose = Purpose::Mirror { has_classes: options.classes };
+        let from = start.pair.map(|(original, _)| original);
+        let mut plan = Box::pin(Plan::new(copier, purpose, (from, original), (base, &self.target_path))).await?;
+        let standby = start.target.standby.filter(|standby| standby.has_classes || !options.classes);
+        let is_behind = standby.is_none_or(|standby| base.id < standby.since);
+        plan.catches_up =
+            if plan.has_standbys { is_behind || (start.is_changed && !start.is_interrupted) } else { options.classes };
+        plan.check().await.map(|()| plan)
     }
 
     /// Returns the newest snapshots of the source and of the target that have the same content, whichever was copied from the other.
@@ -196,54 +343,69 @@ impl Mirror {
         format!("{PREFIX}to-{:08x}-{}-", u32::from_be_bytes([a, b, c, d]), self.target_directory.get())
     }
 
-    /// Returns the target to the state of its last round. Returns the snapshot of changes that were not the mirror's.
+    /// Begins the round, and returns the target to its last recovery point. Returns the snapshot of changes that were not the mirror's.
+    #[boxed]
     async fn reset(
         &self,
-        last: Option<&Snapshot>,
-        is_interrupted: bool,
-        force: bool,
+        round: &Plan<'_>,
+        start: &RoundStart<'_>,
+        options: MirrorOptions,
     ) -> Result<Option<Snapshot>, Error> {
-        let Some(changed) = self.first_change(last).await? else { return Ok(None) };
-        if !is_interrupted && !force {
-            let problem = match last {
-                Some(last) => format!("{changed:?} has changed there since the snapshot {}", last.name),
-                None => format!("it contains {changed:?}, and has no snapshot in common with the source"),
-            };
-            let message = format!("{problem}; use --force to replace its content, which then remains in a snapshot");
-            return Err(refusal("mirror to", &self.target_path, Code::PreconditionFailed, message));
-        }
+        let is_interrupted = start.is_interrupted;
         let prefix = if is_interrupted { DISCARDED_PREFIX } else { FORCED_PREFIX };
-        // Each interrupted rollback leaves one. They must not use up the limit.
-        delete(&self.target, self.target_directory, |snapshot| snapshot.name.starts_with(DISCARDED_PREFIX)).await?;
-        let replaced = match last {
-            Some(last) => restore::roll_back(&self.target, last, prefix, &TransferProgress::default()).await?,
-            None if is_interrupted => return Ok(None),
-            None => timed_snapshot(&self.target, self.target_directory, prefix, None).await?,
+        let present = match start.is_changed {
+            true => Some(timed_snapshot(&self.target, self.target_directory, prefix, None).await?),
+            false => None,
         };
-        Ok((!is_interrupted).then_some(replaced))
+        let (bandwidth, progress) = (&Bandwidth::default(), &TransferProgress::default());
+        let copier =
+            ContentCopier { source: &self.target, target: &self.target, shares_blocks: true, bandwidth, progress };
+        let rollback = match present.as_ref().zip(start.pair) {
+            Some((present, (_, last))) => Some(
+                restore::checked_plan(copier, Purpose::Rollback { is_interrupted }, (present, last), &self.target_path)
+                    .await?,
+            ),
+            None => None,
+        };
+        if round.has_standbys {
+            self.target.begin_round(self.target_directory, options.classes, !round.top_settings().await?.quota).await?;
+            // A new schedule is due at once, so it must not exist before the round has begun.
+            recovery_points::schedule(&self.target, start.target, &self.history).await?;
+        }
+        if let Some(rollback) = rollback {
+            rollback.apply().await?;
+        }
+        Ok(present.filter(|_| !is_interrupted))
     }
 
-    /// Returns a path in which the target differs from a snapshot, or from an empty directory.
-    async fn first_change(&self, last: Option<&Snapshot>) -> Result<Option<String>, Error> {
+    async fn delete_discarded(&self) -> Result<(), Error> {
+        delete(&self.target, self.target_directory, |snapshot| snapshot.name.starts_with(DISCARDED_PREFIX)).await
+    }
+
+    /// Returns a path in which the target differs from a snapshot, or from an empty directory. Only what a mirror copies counts.
+    #[boxed]
+    async fn first_change(&self, last: Option<&Snapshot>, settings: Settings) -> Result<Option<String>, Error> {
         let Some(last) = last else {
-            return Ok(self
-                .target
-                .list_page(self.target_directory, b"")
-                .await?
-                .0
-                .first()
-                .map(|entry| entry.name.to_string()));
+            let (entries, _) = self.target.list_page(self.target_directory, b"").await?;
+            return Ok(entries.first().map(|entry| entry.name.to_string()));
         };
         let (mut difference, mut directory) = (self.target.snapshot_difference(last, None), None);
         while let Some(changes) = difference.next_entries().await? {
             for EntryChange { directory: parent, before, after } in changes {
-                let Some(entry) = after.or(before) else { continue };
+                let Some(entry) = after.as_ref().or(before.as_ref()) else { continue };
+                // Every round sets the attributes of the top directory.
+                if let Some(old) = before.as_ref().filter(|_| parent.is_none())
+                    && (entry.path.is_empty()
+                        || state::differs(&self.target, &old.status, &entry.status, settings).await? == Some(false))
+                {
+                    continue;
+                }
                 let path = String::from_utf8_lossy(&entry.path).into_owned();
-                if parent.is_some() || !entry.attributes.is_directory() {
+                // An entry is a better example than the directory that it has changed.
+                if parent.is_some() || !entry.status.attributes.is_directory() {
                     return Ok(Some(path));
                 }
-                // Every round sets the attributes of the top directory. Of the others, an entry is the better example.
-                directory = directory.or(Some(path).filter(|path| !path.is_empty()));
+                directory.get_or_insert(path);
             }
         }
         Ok(directory)

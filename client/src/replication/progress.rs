@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use nonpoison::Mutex;
 
+const MAX_NOTICES: usize = 20;
+
 /// Counters that a running transfer updates. Clones share them, so another task can display them.
 #[derive(Debug, Clone, Default)]
 pub struct TransferProgress(Arc<TransferCounters>);
@@ -16,6 +18,7 @@ struct TransferCounters {
     bytes: AtomicU64,
     owners_not_kept: AtomicU64,
     lock_wait: Mutex<Option<Duration>>,
+    notices: Mutex<Vec<String>>,
 }
 
 impl TransferProgress {
@@ -37,6 +40,18 @@ impl TransferProgress {
     /// Returns the timeout of the wait, while the transfer waits for another mirror or restore to release the directory.
     pub fn lock_wait(&self) -> Option<Duration> {
         *self.0.lock_wait.lock()
+    }
+
+    /// Returns up to 20 sentences about what the transfer has left out, such as a quota that only the superuser can set.
+    pub fn notices(&self) -> Vec<String> {
+        self.0.notices.lock().clone()
+    }
+
+    pub(super) fn add_notice(&self, notice: &str) {
+        let mut notices = self.0.notices.lock();
+        if notices.len() < MAX_NOTICES && !notices.iter().any(|known| known == notice) {
+            notices.push(notice.to_owned());
+        }
     }
 
     pub(super) fn set_lock_wait(&self, timeout: Option<Duration>) {

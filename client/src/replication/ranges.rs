@@ -1,16 +1,20 @@
 //! Finds the ranges in which two states of a file differ.
 
 use std::ops::Range;
+use std::sync::Arc;
+
+use types::BlockId;
 
 use crate::files::reader::FileReader;
 use crate::model::error::Error;
+use crate::model::wire::LocatedBlock;
 
-/// Ranges of data with a shorter gap are joined: copying the gap costs less than another block and commit.
+/// Ranges of data with a shorter gap are joined: copying the gap costs less than two more extents.
 const MIN_GAP: u64 = 4096;
-/// The most ranges that are joined into one. A write can replace only a limited number of extents.
-const MAX_JOINED: usize = 1024;
-/// The most ranges in a batch.
-const MAX_BATCH: usize = 16;
+/// The most ranges that are joined into one, and the most ranges in a batch, which is the limit of one commit.
+const MAX_RANGES: usize = 1024;
+/// The most extents that a batch remembers.
+const MAX_EXTENTS: usize = 4096;
 
 /// A range that has become data or a hole.
 pub(super) struct ChangedRange {
@@ -18,37 +22,59 @@ pub(super) struct ChangedRange {
     pub(super) is_hole: bool,
 }
 
-/// A cursor over the ranges in which `new` differs from `old`, or from an empty file.
+/// Consecutive changes of a file.
+pub(super) struct RangeBatch {
+    pub(super) ranges: Vec<ChangedRange>,
+    /// Most of the extents that hold the ranges.
+    pub(super) extents: Vec<Arc<LocatedBlock>>,
+}
+
+/// A cursor over the ranges in which `new` differs from `old`, or from an empty file. Both are stored in blocks.
 pub(super) struct ChangedRanges<'a> {
     old: Option<&'a FileReader>,
     new: &'a FileReader,
+    /// The part of a range that did not fit into the last batch.
+    rest: Option<ChangedRange>,
     next: Option<ChangedRange>,
+    extents: Vec<Arc<LocatedBlock>>,
 }
 
 impl<'a> ChangedRanges<'a> {
     pub(super) async fn new(old: Option<&'a FileReader>, new: &'a FileReader) -> Result<Self, Error> {
-        Ok(Self { old, new, next: next_change(old, new, 0).await? })
+        let mut ranges = Self { old, new, rest: None, next: None, extents: Vec::new() };
+        ranges.next = ranges.next_change(0).await?;
+        Ok(ranges)
     }
 
-    /// Returns the next disjoint ranges, ending with the one that reaches `bytes` in total. Returns `None` at the end of the file.
-    pub(super) async fn next_batch(&mut self, bytes: u64) -> Result<Option<Vec<ChangedRange>>, Error> {
-        let mut batch = Vec::new();
-        let mut total = 0;
-        while let Some(change) = self.next_joined().await? {
-            total += change.range.end - change.range.start;
-            batch.push(change);
-            if total >= bytes || batch.len() == MAX_BATCH {
-                break;
+    /// Returns the next ranges, with at most `bytes` of data together. Returns `None` at the end of the file.
+    pub(super) async fn next_batch(&mut self, mut bytes: u64) -> Result<Option<RangeBatch>, Error> {
+        let mut ranges = Vec::new();
+        while bytes > 0 && ranges.len() < MAX_RANGES {
+            let change = match self.rest.take() {
+                Some(rest) => Some(rest),
+                None => self.next_joined().await?,
+            };
+            let Some(mut change) = change else { break };
+            if !change.is_hole {
+                let end = change.range.end.min(change.range.start.saturating_add(bytes));
+                self.rest =
+                    (end < change.range.end).then_some(ChangedRange { range: end..change.range.end, is_hole: false });
+                change.range.end = end;
+                bytes -= end - change.range.start;
             }
+            ranges.push(change);
         }
-        Ok((!batch.is_empty()).then_some(batch))
+        let Some(end) = ranges.last().map(|last| last.range.end) else { return Ok(None) };
+        let extents = self.extents.clone();
+        self.extents.retain(|extent| extent.offset + extent.length > end);
+        Ok(Some(RangeBatch { ranges, extents }))
     }
 
     async fn next_joined(&mut self) -> Result<Option<ChangedRange>, Error> {
         let Some(mut joined) = self.next.take() else { return Ok(None) };
         for count in 1.. {
-            self.next = next_change(self.old, self.new, joined.range.end).await?;
-            let can_grow = count < MAX_JOINED && !joined.is_hole;
+            self.next = self.next_change(joined.range.end).await?;
+            let can_grow = count < MAX_RANGES && !joined.is_hole;
             match self.next.take_if(|next| can_grow && !next.is_hole && next.range.start - joined.range.end < MIN_GAP) {
                 Some(next) => joined.range.end = next.range.end,
                 None => break,
@@ -56,29 +82,31 @@ impl<'a> ChangedRanges<'a> {
         }
         Ok(Some(joined))
     }
+
+    /// Returns the first range from `at` on in which the extents differ. Blocks never change, so equal extents are equal bytes.
+    async fn next_change(&mut self, mut at: u64) -> Result<Option<ChangedRange>, Error> {
+        let mut change: Option<ChangedRange> = None;
+        while at < self.new.attributes().length.get() {
+            let old = self.old.filter(|old| at < old.attributes().length.get());
+            let before = async { if let Some(old) = old { old.extent_at(at).await } else { Ok((None, u64::MAX)) } };
+            let ((extent, end), (before, old_end)) = tokio::try_join!(self.new.extent_at(at), before)?;
+            let end = end.min(old_end);
+            let is_changed = storage_at(extent.as_deref(), at) != storage_at(before.as_deref(), at);
+            match &mut change {
+                Some(change) if is_changed && extent.is_none() == change.is_hole => change.range.end = end,
+                Some(_) => break,
+                None => change = is_changed.then_some(ChangedRange { range: at..end, is_hole: extent.is_none() }),
+            }
+            if let Some(extent) = extent.filter(|_| is_changed && self.extents.len() < MAX_EXTENTS) {
+                self.extents.push(extent);
+            }
+            at = end;
+        }
+        Ok(change)
+    }
 }
 
-/// Returns the first range from `at` on in which `new` has other extents than `old`. Blocks never change, so equal extents are equal bytes.
-async fn next_change(old: Option<&FileReader>, new: &FileReader, mut at: u64) -> Result<Option<ChangedRange>, Error> {
-    let length = new.attributes().length.get();
-    if new.inline_content().is_some() {
-        return Ok((at < length).then_some(ChangedRange { range: at..length, is_hole: false }));
-    }
-    let mut change: Option<ChangedRange> = None;
-    while at < length {
-        let (storage, mut end) = new.storage_at(at).await?;
-        let mut before = None;
-        if let Some(old) = old.filter(|old| at < old.attributes().length.get()) {
-            let old_end;
-            (before, old_end) = old.storage_at(at).await?;
-            end = end.min(old_end);
-        }
-        match &mut change {
-            Some(change) if storage != before && storage.is_none() == change.is_hole => change.range.end = end,
-            Some(_) => break,
-            None => change = (storage != before).then_some(ChangedRange { range: at..end, is_hole: storage.is_none() }),
-        }
-        at = end;
-    }
-    Ok(change)
+/// Returns the block of a byte of the file, and its offset there.
+fn storage_at(extent: Option<&LocatedBlock>, at: u64) -> Option<(BlockId, u64)> {
+    extent.map(|extent| (extent.block, extent.block_offset + (at - extent.offset)))
 }

@@ -1,54 +1,134 @@
 //! Restores a directory to one of its snapshots.
 
+use super::bandwidth::Bandwidth;
 use super::content::ContentCopier;
+use super::plan::{Plan, Purpose};
 use super::progress::TransferProgress;
-use super::{PENDING_PREFIX, lock, timed_snapshot, transfer};
+use super::{PENDING_PREFIX, lock, paths, permits_rollback, staging, timed_snapshot};
+use crate::boxed;
 use crate::client::Client;
 use crate::model::error::Error;
-use crate::model::snapshot::Snapshot;
+use crate::model::snapshot::{Snapshot, SnapshotDirectory};
+
+const BEFORE_PREFIX: &str = "before-restore-";
+/// The state of a restore that has failed, while it is undone.
+const FAILED_PREFIX: &str = "failed-restore-";
 
 impl Client {
     /// Changes a directory back to one of its snapshots. Requires its owner. No data is copied, and unchanged files are not touched.
     ///
     /// It first takes a snapshot of the present, and returns that one; restore it to undo the operation. It returns `None` if nothing
-    /// differs. The operation is not atomic, so stop other writers first. After an interruption, call it again.
+    /// differs. Objects return as new versions. If the directory is the target of a mirror, this is the failover.
+    ///
+    /// The operation is not atomic, so stop other writers first. It checks all changes before the first one, and undoes them if space
+    /// runs out. After an interruption, call it again; it then returns the snapshot of the first attempt.
     ///
     /// # Errors
     ///
     /// - `Code::QuotaExceeded` if the directory cannot have another snapshot, or the restored files exceed a quota.
     /// - `Code::LockConflict` if a mirror or another restore is writing to the directory.
-    /// - `Code::NotPermitted` if it would change versions of objects, which are immutable.
+    /// - `Code::NotEmpty` if it would remove a directory that has snapshots.
+    /// - `Code::Denied` or `Code::NotPermitted` if the user could not make a change by hand either.
     pub async fn restore_snapshot(
         &self,
         snapshot: &Snapshot,
         progress: &TransferProgress,
     ) -> Result<Option<Snapshot>, Error> {
         let path = self.snapshots(snapshot.directory).await?.map(|directory| directory.path).unwrap_or_default();
-        let restore = async |client: &Client| {
-            // From here on, changes to the directory are not those of a mirror, which must not discard them.
-            let snapshots =
-                client.snapshots(snapshot.directory).await?.into_iter().flat_map(|directory| directory.snapshots);
-            for pending in snapshots.filter(|other| other.name.starts_with(PENDING_PREFIX) && other.id != snapshot.id) {
-                client.delete_snapshot(pending.directory, &pending.name).await?;
-            }
-            if client.snapshot_difference(snapshot, None).next_entries().await?.is_none() {
-                return Ok(None);
-            }
-            roll_back(client, snapshot, "before-restore-", progress).await.map(Some)
-        };
+        let restore = async |client: &Client| restore(client, snapshot, &path, progress).await;
         Box::pin(lock::exclusively(self, snapshot.directory, &path, progress, restore)).await
     }
 }
 
-/// Restores a snapshot. Returns the snapshot of the state before, whose name begins with `prefix`.
-pub(super) async fn roll_back(
+#[boxed]
+async fn restore(
     client: &Client,
     snapshot: &Snapshot,
-    prefix: &str,
+    path: &[u8],
     progress: &TransferProgress,
+) -> Result<Option<Snapshot>, Error> {
+    let directory = client.snapshots(snapshot.directory).await?;
+    let mut undo = None;
+    if client.snapshot_difference(snapshot, None).next_entries().await?.is_some() {
+        let bandwidth = &Bandwidth::default();
+        let copier = ContentCopier { source: client, target: client, shares_blocks: true, bandwidth, progress };
+        let before = timed_snapshot(client, snapshot.directory, BEFORE_PREFIX, None).await?;
+        let plan = checked_plan(copier, Purpose::Restore, (&before, snapshot), path).await?;
+        delete_pending(client, directory.as_ref(), snapshot).await?;
+        if let Err(error) = plan.apply().await {
+            if permits_rollback(&error) && undo_restore(copier, &before, path).await.is_ok() {
+                client.delete_snapshot(before.directory, &before.name).await?;
+            }
+            return Err(error);
+        }
+        undo = Some(first_attempt(client, directory.as_ref(), before.clone()).await?);
+    } else {
+        delete_pending(client, directory.as_ref(), snapshot).await?;
+    }
+    // Last, so that no rule removes files of a mixed state.
+    if directory.is_some_and(|directory| directory.standby.is_some()) {
+        client.end_standby(snapshot.directory).await?;
+    }
+    Ok(undo)
+}
+
+/// Plans the way from a snapshot of the present to an earlier one. If that is refused, it deletes the snapshot of the present.
+#[boxed]
+pub(super) async fn checked_plan<'a>(
+    copier: ContentCopier<'a>,
+    purpose: Purpose,
+    (present, earlier): (&'a Snapshot, &'a Snapshot),
+    path: &'a [u8],
+) -> Result<Plan<'a>, Error> {
+    let planned = async {
+        let plan = Plan::new(copier, purpose, (Some(present), earlier), (present, path)).await?;
+        plan.check().await.map(|()| plan)
+    };
+    let planned = planned.await;
+    if planned.is_err() {
+        copier.target.delete_snapshot(present.directory, &present.name).await?;
+    }
+    planned
+}
+
+/// From here on, changes to the directory are not those of a mirror, which must not discard them.
+async fn delete_pending(
+    client: &Client,
+    directory: Option<&SnapshotDirectory>,
+    restored: &Snapshot,
+) -> Result<(), Error> {
+    for snapshot in directory.map_or(&[][..], |directory| &directory.snapshots) {
+        if snapshot.name.starts_with(PENDING_PREFIX) && snapshot.id != restored.id {
+            client.delete_snapshot(snapshot.directory, &snapshot.name).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn undo_restore(copier: ContentCopier<'_>, before: &Snapshot, path: &[u8]) -> Result<(), Error> {
+    let failed = timed_snapshot(copier.target, before.directory, FAILED_PREFIX, None).await?;
+    let progress = &TransferProgress::default();
+    let undone = checked_plan(ContentCopier { progress, ..copier }, Purpose::Restore, (&failed, before), path)
+        .await?
+        .apply()
+        .await;
+    copier.target.delete_snapshot(failed.directory, &failed.name).await?;
+    undone
+}
+
+/// Returns the snapshot with which the first of a series of interrupted attempts began. Each has left its staging directory to the next.
+async fn first_attempt(
+    client: &Client,
+    directory: Option<&SnapshotDirectory>,
+    mut before: Snapshot,
 ) -> Result<Snapshot, Error> {
-    let before = timed_snapshot(client, snapshot.directory, prefix, None).await?;
-    let copier = ContentCopier { source: client, target: client, shares_blocks: true, progress };
-    Box::pin(transfer::apply(copier, Some(&before), snapshot, &before)).await?;
+    let earlier = directory.map_or(&[][..], |directory| &directory.snapshots);
+    for candidate in earlier.iter().rev() {
+        if candidate.name.starts_with(BEFORE_PREFIX)
+            && paths::optional(client.lstat((before.root, staging::name(candidate.id)?)).await)?.is_some()
+        {
+            before = candidate.clone();
+        }
+    }
     Ok(before)
 }

@@ -2,12 +2,12 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use types::{Code, InodeId, Name, SnapshotId};
+use types::{InodeId, Name, SnapshotId};
 
-use super::{EntryCursor, attributes, name};
+use super::walk::EntryCursor;
+use super::{attributes, paths, versions};
 use crate::boxed;
 use crate::client::Client;
-use crate::model::attributes::Attributes;
 use crate::model::error::Error;
 use crate::model::options::MkdirOptions;
 
@@ -21,6 +21,11 @@ pub(super) struct Staging<'a> {
     next: AtomicU64,
 }
 
+/// Returns the name of the directory for a transfer that begins at a snapshot.
+pub(super) fn name(transfer: SnapshotId) -> Result<Name, Error> {
+    paths::name(format!(".ashlar-staging-{}", transfer.get()).as_bytes())
+}
+
 impl<'a> Staging<'a> {
     /// Creates the directory, or opens the one that an interrupted transfer of the same snapshot has left.
     pub(super) async fn open(
@@ -29,25 +34,33 @@ impl<'a> Staging<'a> {
         transfer: SnapshotId,
         run: SnapshotId,
     ) -> Result<Self, Error> {
-        let name = name(format!(".ashlar-staging-{}", transfer.get()).as_bytes())?;
+        let name = name(transfer)?;
         let options = MkdirOptions { parents: true, mode: 0o700, ..MkdirOptions::default() };
         let inode = client.mkdir((parent, name.clone()), options).await?.inode;
         Ok(Self { client, parent, name, inode, run, next: AtomicU64::new(0) })
     }
 
-    /// Moves an entry out of the way. It keeps its inode, by which it can be moved on.
-    pub(super) async fn detach(&self, entry: (InodeId, Name)) -> Result<(), Error> {
+    /// Returns a place that is not in use.
+    pub(super) fn new_place(&self) -> Result<(InodeId, Name), Error> {
         let unique = format!("{}-{}", self.run.get(), self.next.fetch_add(1, Ordering::Relaxed));
-        self.client.rename(entry, (self.inode, name(unique.as_bytes())?), false).await
+        Ok((self.inode, paths::name(unique.as_bytes())?))
     }
 
-    /// Returns the place for the first copy of a file with several names, and the file if it is there.
-    pub(super) async fn first_copy(&self, source: InodeId) -> Result<((InodeId, Name), Option<Attributes>), Error> {
-        let place = (self.inode, name(format!("link-{}", source.get()).as_bytes())?);
-        match self.client.lstat(place.clone()).await {
-            Err(error) if error.code() == Code::NotFound => Ok((place, None)),
-            found => Ok((place, Some(found?))),
+    /// Moves an entry out of the way. It keeps its inode, by which it can be moved on. Versions in it stay in their histories.
+    pub(super) async fn detach(&self, entry: (InodeId, Name)) -> Result<(), Error> {
+        let place = self.new_place()?;
+        let moved = self.client.rename(entry.clone(), place.clone(), false).await;
+        if versions::release_after(self.client, moved, entry.clone().into()).await? {
+            self.client.rename(entry, place, false).await?;
         }
+        Ok(())
+    }
+
+    /// Returns the place for the first copy of a file with several names, and whether the file is there.
+    pub(super) async fn first_copy(&self, source: InodeId) -> Result<((InodeId, Name), bool), Error> {
+        let place = (self.inode, paths::name(format!("link-{}", source.get()).as_bytes())?);
+        let exists = paths::optional(self.client.lstat(place.clone()).await)?.is_some();
+        Ok((place, exists))
     }
 
     /// Removes the directory. Hard links go first: a removed tree is freed later, which would change the files that remain.
@@ -58,11 +71,13 @@ impl<'a> Staging<'a> {
             let directory = cursor.directory;
             match cursor.next().await? {
                 None => drop(open.pop()),
-                Some(entry) if entry.attributes.is_directory() => {
-                    attributes::make_writable(self.client, entry.attributes.inode, &entry.attributes).await?;
-                    open.push(EntryCursor::new(self.client, entry.attributes.inode));
+                Some((_, status)) if status.attributes.is_directory() => {
+                    attributes::make_writable(self.client, &status.attributes).await?;
+                    open.push(EntryCursor::new(self.client, status.attributes.inode));
                 }
-                Some(entry) if entry.attributes.links > 1 => self.client.remove_file((directory, entry.name)).await?,
+                Some((name, status)) if status.attributes.links > 1 => {
+                    self.client.remove_file((directory, name)).await?
+                }
                 Some(_) => {}
             }
         }

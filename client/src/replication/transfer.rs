@@ -1,43 +1,42 @@
-//! Applies the difference between two snapshots of a source to a target directory.
-//!
-//! The target must equal the earlier snapshot, and have a snapshot of that state itself, the *base*. A path in the base names the inode
-//! of the target that corresponds to an inode of the source, wherever it has moved since. So memory does not grow with the difference.
+//! Carries out a plan.
 //!
 //! It reads the difference three times: to move all entries that go or move into the staging directory, to put all new and moved entries
-//! in place, and to set the attributes of the directories.
+//! in place, and to set the attributes of the directories. The files of versions are ordinary until the last step.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use nonpoison::Mutex;
-use proto::v1::read_snapshot::Query;
-use proto::v1::reply::Result as Reply;
-use types::{Code, InodeId, Name, Path};
+use tokio::sync::Semaphore;
+use types::{InodeId, Name};
 
-use super::content::ContentCopier;
+use super::attributes::make_writable;
+use super::plan::{Plan, Treatment};
 use super::staging::Staging;
-use super::{CONCURRENT_FILES, attributes, name};
+use super::walk::TreeWalk;
+use super::{CONCURRENT_FILES, paths, versions};
 use crate::boxed;
 use crate::files::difference::{ChangedEntry, EntryChange};
-use crate::metadata::{Metadata, snapshots};
+use crate::files::status::InodeStatus;
 use crate::model::attributes::{Attributes, Kind};
-use crate::model::error::{Error, Fault};
-use crate::model::place::Place;
+use crate::model::error::Error;
 use crate::model::snapshot::Snapshot;
 
 /// The directories whose inodes in the target are cached.
 const CACHED_DIRECTORIES: usize = 4096;
-/// So many names always fit into a path.
-const NAMES_PER_LOOKUP: usize = 15;
 
 pub(super) struct Transfer<'a> {
-    pub(super) copier: ContentCopier<'a>,
-    /// `None` for a first copy, which compares the whole trees instead.
-    from: Option<&'a Snapshot>,
-    base: &'a Snapshot,
+    pub(super) plan: &'a Plan<'a>,
     pub(super) staging: Staging<'a>,
     /// The directories of the target by those of the source. Each has been made writable.
     directories: Mutex<HashMap<InodeId, InodeId>>,
+    /// Whether a file has been replaced, which changes a directory that is not in the difference.
+    has_replaced: AtomicBool,
+    /// Held while a file with several names is placed, so that only one of them creates it.
+    pub(super) linking: tokio::sync::Mutex<()>,
+    /// Bounds the files whose content is in memory.
+    pub(super) creations: Semaphore,
 }
 
 #[derive(Clone, Copy)]
@@ -47,39 +46,48 @@ enum Pass {
     Directories,
 }
 
-/// Changes the directory of `base` from the content of `from` to that of `to`. Without `from`, it may have any content.
-pub(super) async fn apply(
-    copier: ContentCopier<'_>,
-    from: Option<&Snapshot>,
-    to: &Snapshot,
-    base: &Snapshot,
-) -> Result<(), Error> {
-    let (ContentCopier { source, target, progress, .. }, top) = (copier, base.directory);
-    attributes::make_writable(target, top, &target.lstat(top).await?).await?;
-    let staging = Staging::open(target, top, from.unwrap_or(to).id, base.id).await?;
-    let transfer = Transfer { copier, from, base, staging, directories: Mutex::default() };
-    let original = source.lstat(to.root).await?;
-    match from {
-        None => transfer.copy_tree(original.clone(), top).await?,
-        Some(from) => {
-            for pass in [Pass::Detach, Pass::Attach, Pass::Directories] {
-                let mut difference = source.snapshot_difference(from, Some(to));
-                while let Some(changes) = difference.next_entries().await? {
-                    transfer.apply_page(pass, changes).await?;
-                }
-            }
+impl Plan<'_> {
+    #[boxed]
+    pub(super) async fn apply(&self) -> Result<(), Error> {
+        let (source, target, top) = (self.copier.source, self.copier.target, self.base.directory);
+        make_writable(target, &target.lstat(top).await?).await?;
+        let staging = Staging::open(target, top, self.from.unwrap_or(self.to).id, self.base.id).await?;
+        let transfer = Transfer {
+            plan: self,
+            staging,
+            directories: Mutex::default(),
+            has_replaced: AtomicBool::new(false),
+            linking: tokio::sync::Mutex::default(),
+            creations: Semaphore::new(2 * CONCURRENT_FILES),
+        };
+        match self.from {
+            None => transfer.copy_entries(self.to.root, top).await?,
+            Some(from) => transfer.apply_difference(from).await?,
         }
+        transfer.delete_buckets().await?;
+        transfer.copy_versions().await?;
+        transfer.staging.remove().await?;
+        let original = source.link_status(self.to.root).await?;
+        self.synchronize(&original, target.link_status(top).await?, self.top_settings().await?).await
     }
-    attributes::make_writable(target, top, &target.lstat(top).await?).await?;
-    transfer.staging.remove().await?;
-    attributes::synchronize((source, &original), (target, target.lstat(top).await?), progress).await
 }
 
 impl Transfer<'_> {
+    async fn apply_difference(&self, from: &Snapshot) -> Result<(), Error> {
+        for pass in [Pass::Detach, Pass::Attach, Pass::Directories] {
+            let mut difference = self.plan.difference(from);
+            while let Some(changes) = difference.next_entries().await? {
+                self.apply_page(pass, changes).await?;
+            }
+        }
+        if self.plan.catches_up { self.catch_up().await } else { Ok(()) }
+    }
+
     #[boxed]
     async fn apply_page(&self, pass: Pass, changes: Vec<EntryChange>) -> Result<(), Error> {
         let is_independent = |change: &EntryChange| {
-            !matches!(pass, Pass::Attach) || change.after.as_ref().is_none_or(|after| is_independent(&after.attributes))
+            !matches!(pass, Pass::Attach)
+                || change.after.as_ref().is_none_or(|after| is_independent(&after.status.attributes))
         };
         let (independent, others): (Vec<_>, Vec<_>) = changes.into_iter().partition(is_independent);
         let apply = |change| self.apply_change(pass, change);
@@ -87,6 +95,7 @@ impl Transfer<'_> {
         stream::iter(others).then(apply).try_collect().await
     }
 
+    #[boxed]
     async fn apply_change(&self, pass: Pass, change: EntryChange) -> Result<(), Error> {
         let Some(shown) = change.after.as_ref().or(change.before.as_ref()).map(|entry| entry.path.clone()) else {
             return Ok(());
@@ -99,14 +108,12 @@ impl Transfer<'_> {
                 self.attach(directory, new).await
             }
             (Pass::Attach, EntryChange { directory: None, before: Some(old), after: Some(new) })
-                if !new.attributes.is_directory() =>
+                if !new.status.attributes.is_directory() =>
             {
-                self.modify(old, new).await
+                self.modify_file(old, new).await
             }
-            (Pass::Directories, EntryChange { directory: None, before: Some(old), after: Some(new) })
-                if new.attributes.is_directory() =>
-            {
-                self.modify(old, new).await
+            (Pass::Directories, EntryChange { directory: None, before: Some(old), after: Some(new) }) => {
+                self.finish_directories(old, new).await
             }
             _ => Ok(()),
         };
@@ -115,95 +122,167 @@ impl Transfer<'_> {
 
     async fn detach(&self, directory: InodeId, old: ChangedEntry, is_last_change: bool) -> Result<(), Error> {
         let parent = self.directory(directory).await?;
-        if old.attributes.is_directory() {
-            attributes::make_writable(self.copier.target, self.in_base(&old.path).await?.inode, &old.attributes)
-                .await?;
+        if old.status.attributes.is_directory() {
+            make_writable(self.plan.copier.target, &self.plan.in_base(&old.path).await?.attributes).await?;
         }
-        self.staging.detach((parent, last_name(&old.path)?)).await?;
+        self.staging.detach((parent, paths::name(paths::split(&old.path).1)?)).await?;
         if is_last_change {
-            self.copier.progress.add_entry();
+            self.plan.copier.progress.add_entry();
         }
         Ok(())
     }
 
     async fn attach(&self, directory: InodeId, new: ChangedEntry) -> Result<(), Error> {
-        let place = (self.directory(directory).await?, last_name(&new.path)?);
-        match self.place(&new.attributes, place).await? {
-            Some(created) => self.copy_tree(new.attributes, created).await,
+        let place = (self.directory(directory).await?, paths::name(paths::split(&new.path).1)?);
+        match self.place(&new.status, place).await? {
+            Some(created) => self.copy_tree(new.status, created).await,
             None => Ok(()),
         }
     }
 
-    async fn modify(&self, old: ChangedEntry, new: ChangedEntry) -> Result<(), Error> {
-        self.copier.progress.add_entry();
-        self.update(&old.attributes, &new.attributes, self.in_base(&old.path).await?.inode).await
+    async fn modify_file(&self, old: ChangedEntry, new: ChangedEntry) -> Result<(), Error> {
+        let copy = self.plan.in_base(&old.path).await?.attributes;
+        match self.plan.treatment(&old.status, &new.status, &copy).await? {
+            Treatment::Keep => Ok(()),
+            Treatment::Update => {
+                self.plan.copier.progress.add_entry();
+                self.update(&old.status, &new.status, &copy).await
+            }
+            Treatment::Replace => {
+                self.has_replaced.store(true, Ordering::Relaxed);
+                for (directory, name) in self.unchanged_names(&new.status).await? {
+                    let place = (self.directory(directory).await?, name);
+                    self.staging.detach(place.clone()).await?;
+                    self.place(&new.status, place).await?;
+                }
+                Ok(())
+            }
+        }
     }
 
-    async fn update(&self, old: &Attributes, new: &Attributes, copy: InodeId) -> Result<(), Error> {
-        let ContentCopier { source, target, progress, .. } = self.copier;
-        if new.kind == Kind::File {
-            attributes::make_writable(target, copy, old).await?;
-            self.copier.update(old.inode, new.inode, copy).await?;
+    /// Sets the attributes of a modified directory, or those of the directories of a replaced file.
+    async fn finish_directories(&self, old: ChangedEntry, new: ChangedEntry) -> Result<(), Error> {
+        let plan = self.plan;
+        let source = plan.copier.source;
+        if new.status.attributes.is_directory() {
+            plan.copier.progress.add_entry();
+            return self.finish_directory(&new.status, plan.in_base(&old.path).await?.attributes.inode).await;
         }
-        attributes::synchronize((source, new), (target, target.lstat(copy).await?), progress).await
+        if self.has_replaced.load(Ordering::Relaxed)
+            && plan.treatment(&old.status, &new.status, &plan.in_base(&old.path).await?.attributes).await?
+                == Treatment::Replace
+        {
+            for (directory, _) in self.unchanged_names(&new.status).await? {
+                let original = source.link_status(paths::past_inode(source, plan.to, directory)?).await?;
+                let copy = plan.in_base(&plan.directory_before(directory).await?).await?;
+                self.finish_directory(&original, copy.attributes.inode).await?;
+            }
+        }
+        Ok(())
     }
 
-    /// Moves or links the copy of an inode to a place, if the earlier snapshot has the inode. Returns whether it has.
-    pub(super) async fn reuse(&self, new: &Attributes, place: (InodeId, Name)) -> Result<bool, Error> {
-        let (source, target) = (self.copier.source, self.copier.target);
-        let Some(path) = self.path_before(self.real_inode(new.inode)?).await? else { return Ok(false) };
-        let Some(from) = self.from else { return Ok(false) };
-        let (old, copy) = (lookup(source, from.root, &path).await?, self.in_base(&path).await?.inode);
-        if new.is_directory() {
-            attributes::make_writable(target, copy, &old).await?;
+    /// The top directory comes last, when the staging directory is gone.
+    async fn finish_directory(&self, original: &InodeStatus, copy: InodeId) -> Result<(), Error> {
+        if copy == self.plan.base.directory {
+            return Ok(());
         }
-        match new.is_directory() || (old.links, new.links) == (1, 1) {
-            true => target.rename(copy, place, false).await?,
-            false => drop(target.link(copy, place).await?),
+        self.plan.synchronize(original, self.plan.copier.target.link_status(copy).await?, self.plan.settings()).await
+    }
+
+    /// Returns the names that a file of the source has in both snapshots. The difference lists its other names.
+    async fn unchanged_names(&self, file: &InodeStatus) -> Result<Vec<(InodeId, Name)>, Error> {
+        let source = self.plan.copier.source;
+        let inode = paths::real_inode(source, file.attributes.inode)?;
+        let mut sides = Vec::new();
+        for snapshot in self.plan.from.into_iter().chain([self.plan.to]) {
+            let mut names = HashSet::new();
+            loop {
+                let (page, total) = source.names_in(snapshot, inode, names.len() as u32).await?;
+                let known = names.len();
+                names.extend(page);
+                if names.len() == known || names.len() >= total as usize {
+                    break;
+                }
+            }
+            sides.push(names);
         }
+        Ok(sides.into_iter().reduce(|old, new| &old & &new).into_iter().flatten().collect())
+    }
+
+    async fn update(&self, old: &InodeStatus, new: &InodeStatus, copy: &Attributes) -> Result<(), Error> {
+        let updated = self.update_once(old, new, copy).await;
+        if versions::release_after(self.plan.copier.target, updated, copy.inode.into()).await? {
+            self.update_once(old, new, copy).await?;
+        }
+        Ok(())
+    }
+
+    async fn update_once(&self, old: &InodeStatus, new: &InodeStatus, copy: &Attributes) -> Result<(), Error> {
+        let (plan, target) = (self.plan, self.plan.copier.target);
+        if new.attributes.kind == Kind::File {
+            make_writable(target, copy).await?;
+            plan.copier.update(old.attributes.inode, new.attributes.inode, copy).await?;
+        }
+        plan.synchronize(new, target.link_status(copy.inode).await?, plan.settings()).await
+    }
+
+    /// Moves or links the copy of an inode to a place, if the earlier snapshot has the inode. Returns whether it has done so.
+    #[boxed]
+    pub(super) async fn reuse(&self, new: &InodeStatus, place: (InodeId, Name)) -> Result<bool, Error> {
+        let (plan, source, target) = (self.plan, self.plan.copier.source, self.plan.copier.target);
+        let path = plan.path_before(paths::real_inode(source, new.attributes.inode)?).await?;
+        let Some((from, path)) = plan.from.zip(path) else { return Ok(false) };
+        let copy = plan.in_base(&path).await?.attributes;
         // A directory gets its attributes in the last pass, when nothing more is added to it.
-        if !new.is_directory() {
-            self.update(&old, new, copy).await?;
+        if new.attributes.is_directory() {
+            make_writable(target, &copy).await?;
+            return target.rename(copy.inode, place, false).await.map(|()| true);
+        }
+        let old = paths::lookup(source, from.root, &path).await?;
+        let treatment = plan.treatment(&old, new, &copy).await?;
+        match treatment {
+            Treatment::Replace => return Ok(false),
+            _ if (old.attributes.links, new.attributes.links, copy.links) == (1, 1, 1) => {
+                target.rename(copy.inode, place, false).await?
+            }
+            _ => {
+                let linked = target.link(copy.inode, place.clone()).await.map(drop);
+                if versions::release_after(target, linked, copy.inode.into()).await? {
+                    target.link(copy.inode, place).await?;
+                }
+            }
+        }
+        if treatment == Treatment::Update {
+            self.update(&old, new, &copy).await?;
         }
         Ok(true)
     }
 
-    /// Returns the present number of an inode in a snapshot of the source.
-    pub(super) fn real_inode(&self, inode: InodeId) -> Result<InodeId, Error> {
-        real_inode(self.copier.source, inode)
-    }
-
-    /// Returns the path of an inode of the source in the earlier snapshot, if that has it.
-    async fn path_before(&self, inode: InodeId) -> Result<Option<Vec<u8>>, Error> {
-        let Some(from) = self.from.filter(|from| inode.get() < from.id.get()) else { return Ok(None) };
-        match snapshots::query_snapshot(&self.copier.source.0.metadata, from.reference(), Query::PathOf(inode.get()))
-            .await
-        {
-            Ok((Reply::Path(found), _)) => Ok(Some(found.path)),
-            Ok((other, _)) => Err(Metadata::unexpected(&other)),
-            // If the snapshot itself is gone, the next page of the difference fails.
-            Err(fault) if fault.code() == Code::NotFound => Ok(None),
-            Err(fault) => Err(fault),
+    /// Copies the settings that earlier rounds have left out.
+    #[boxed]
+    async fn catch_up(&self) -> Result<(), Error> {
+        let plan = self.plan;
+        let (source, settings) = (plan.copier.source, plan.settings());
+        let mut walk = TreeWalk::new(source, (Vec::new(), source.link_status(plan.to.root).await?), |_| true);
+        while let Some(mut page) = walk.next_page().await? {
+            page.retain(|(path, status)| !path.is_empty() && (status.attributes.is_directory() || settings.class));
+            let copies = stream::iter(page).map(|(path, original)| async move {
+                let copy = paths::lookup(plan.copier.target, plan.base.directory, &path).await?;
+                plan.synchronize(&original, copy, settings).await
+            });
+            copies.buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
         }
-        .map_err(|fault| Error::new("locate", inode, fault))
-    }
-
-    /// Returns the attributes that the base has at a path, with the present number of the inode.
-    async fn in_base(&self, path: &[u8]) -> Result<Attributes, Error> {
-        let found = lookup(self.copier.target, self.base.root, path).await?;
-        Ok(Attributes { inode: real_inode(self.copier.target, found.inode)?, ..found })
+        Ok(())
     }
 
     /// Returns the directory of the target that corresponds to one of the source.
     async fn directory(&self, source: InodeId) -> Result<InodeId, Error> {
-        let cache = || self.directories.lock();
-        if let Some(known) = cache().get(&source) {
+        if let Some(known) = self.directories.lock().get(&source) {
             return Ok(*known);
         }
-        let gone = || Error::new("locate", source, Fault::Broken("the earlier snapshot has been deleted".to_owned()));
-        let found = self.in_base(&self.path_before(source).await?.ok_or_else(gone)?).await?;
-        attributes::make_writable(self.copier.target, found.inode, &found).await?;
-        let mut cache = cache();
+        let found = self.plan.in_base(&self.plan.directory_before(source).await?).await?.attributes;
+        make_writable(self.plan.copier.target, &found).await?;
+        let mut cache = self.directories.lock();
         if cache.len() == CACHED_DIRECTORIES {
             cache.clear();
         }
@@ -213,34 +292,6 @@ impl Transfer<'_> {
 }
 
 /// Returns whether an inode can be copied at the same time as others: it has one name, and no tree below it.
-pub(super) fn is_independent(attributes: &Attributes) -> bool {
+fn is_independent(attributes: &Attributes) -> bool {
     !attributes.is_directory() && attributes.links == 1
-}
-
-fn real_inode(client: &crate::client::Client, inode: InodeId) -> Result<InodeId, Error> {
-    client
-        .0
-        .metadata
-        .snapshot_inodes()
-        .decode(inode)
-        .map(|(_, real)| real)
-        .map_err(|fault| Error::new("locate", inode, fault))
-}
-
-/// Resolves a relative path of any length.
-async fn lookup(client: &crate::client::Client, top: InodeId, path: &[u8]) -> Result<Attributes, Error> {
-    let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
-    let (mut base, mut found) = (top, None);
-    for part in names.chunks(NAMES_PER_LOOKUP) {
-        let invalid = |error| {
-            Error::new("locate", String::from_utf8_lossy(path), Fault::Broken(format!("invalid path: {error}")))
-        };
-        let path = Path::parse(&[b"/", &part.join(&b'/')[..]].concat()).map_err(invalid)?;
-        base = found.insert(client.lstat(Place { base, path }).await?).inode;
-    }
-    Ok(found.expect("splitting yields at least one part"))
-}
-
-fn last_name(path: &[u8]) -> Result<Name, Error> {
-    name(path.rsplit(|byte| *byte == b'/').next().unwrap_or_default())
 }

@@ -4,36 +4,50 @@
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use types::{InodeId, Name};
 
+use super::attributes::make_writable;
 use super::content::ContentCopier;
-use super::transfer::{Transfer, is_independent};
-use super::{CONCURRENT_FILES, EntryCursor, attributes, next_pair};
+use super::transfer::Transfer;
+use super::walk::{EntryCursor, NamedStatus, next_pair};
+use super::{CONCURRENT_FILES, paths, versions};
 use crate::boxed;
-use crate::model::attributes::{Attributes, Entry, Kind};
+use crate::files::status::InodeStatus;
+use crate::model::attributes::{Attributes, Kind};
 use crate::model::error::Error;
+use crate::model::object_state::ObjectState;
 use crate::model::options::{MkdirOptions, NodeOptions};
+use crate::model::wire::DirectoryLimits;
 
 /// The files that are collected for concurrent copies.
 const BATCH: usize = 256;
+/// A tree with at most so many files and directories is copied at the same time as its neighbours. That bounds memory and recursion.
+const SMALL_TREE: (u64, u64) = (1000, 32);
 
 /// A directory whose entries are being copied.
 struct OpenDirectory<'a> {
-    original: Attributes,
-    name: Option<Name>,
+    /// `None` for the directory at which the copy began.
+    original: Option<NamedStatus>,
     source: EntryCursor<'a>,
     target: EntryCursor<'a>,
 }
 
 /// An entry of the source, and the matching one that the target already has.
-type EntryPair = (Entry, Option<Attributes>);
+type EntryPair = (NamedStatus, Option<InodeStatus>);
 
 impl<'a> Transfer<'a> {
-    /// Makes a directory of the target equal to one of a snapshot.
+    /// Makes a new directory of the target equal to one of a snapshot.
+    pub(super) async fn copy_tree(&self, original: InodeStatus, copy: InodeId) -> Result<(), Error> {
+        self.copy_entries(original.attributes.inode, copy).await?;
+        self.finish_new_directory(&original, copy).await
+    }
+
+    /// Makes the content of a directory of the target equal to that of a directory in a snapshot.
     #[boxed]
-    pub(super) async fn copy_tree(&self, original: Attributes, copy: InodeId) -> Result<(), Error> {
-        let mut open = vec![self.open_directory(original, None, copy).await?];
+    pub(super) async fn copy_entries(&self, original: InodeId, copy: InodeId) -> Result<(), Error> {
+        let mut open = vec![self.open_directory(None, original, copy).await?];
         while !open.is_empty() {
             if let Err(error) = self.step(&mut open).await {
-                let names = open.iter().filter_map(|directory| directory.name.as_ref().map(Name::to_string));
+                let names =
+                    open.iter().filter_map(|directory| directory.original.as_ref().map(|(name, _)| name.to_string()));
                 let path: Vec<String> = names.chain([error.subject().to_owned()]).collect();
                 return Err(error.about(path.join("/")));
             }
@@ -43,40 +57,47 @@ impl<'a> Transfer<'a> {
 
     async fn open_directory(
         &self,
-        original: Attributes,
-        name: Option<Name>,
-        copy: InodeId,
+        original: Option<NamedStatus>,
+        from: InodeId,
+        to: InodeId,
     ) -> Result<OpenDirectory<'a>, Error> {
-        let (source, mut target) =
-            (EntryCursor::new(self.copier.source, original.inode), EntryCursor::new(self.copier.target, copy));
+        let mut source = EntryCursor::new(self.plan.copier.source, from);
+        let mut target = EntryCursor::new(self.plan.copier.target, to);
         // Before anything is added, so that the cursor of an empty directory is at its end.
-        target.peek().await?;
-        Ok(OpenDirectory { original, name, source, target })
+        tokio::try_join!(source.peek(), target.peek())?;
+        Ok(OpenDirectory { original, source, target })
     }
 
-    /// Copies the next files of the innermost directory, and then enters a subdirectory or leaves.
+    async fn finish_new_directory(&self, original: &InodeStatus, copy: InodeId) -> Result<(), Error> {
+        self.plan
+            .synchronize(original, self.plan.copier.target.link_status(copy).await?, self.plan.new_settings())
+            .await
+    }
+
+    /// Copies the next files and small trees of the innermost directory, and then enters a large one or leaves.
     async fn step(&self, open: &mut Vec<OpenDirectory<'a>>) -> Result<(), Error> {
-        let ContentCopier { source, target, progress, .. } = self.copier;
         let Some(directory) = open.last_mut() else { return Ok(()) };
         let parent = directory.target.directory;
         let (mut files, mut other, mut is_done) = (Vec::new(), None, false);
         while files.len() < BATCH && other.is_none() && !is_done {
             match self.next_entry(directory).await? {
-                Some(pair) if is_independent(&pair.0.attributes) => files.push(pair),
+                Some(pair) if is_small(&pair.0.1.attributes) => files.push(pair),
                 Some(pair) => other = Some(pair),
                 None => is_done = true,
             }
         }
-        let copies = stream::iter(files).map(|pair| self.copy_entry(parent, pair));
-        copies.buffer_unordered(CONCURRENT_FILES).map_ok(drop).try_collect::<()>().await?;
+        let copies = stream::iter(files).map(|pair| self.copy_small(parent, pair));
+        copies.buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
         if let Some(pair) = other {
-            let Entry { name, attributes } = pair.0.clone();
+            let original = pair.0.clone();
             if let Some(copy) = self.copy_entry(parent, pair).await? {
-                open.push(self.open_directory(attributes, Some(name), copy).await?);
+                let inode = original.1.attributes.inode;
+                open.push(self.open_directory(Some(original), inode, copy).await?);
             }
         } else if is_done {
-            attributes::synchronize((source, &directory.original), (target, target.lstat(parent).await?), progress)
-                .await?;
+            if let Some((_, original)) = &directory.original {
+                self.finish_new_directory(original, parent).await?;
+            }
             open.pop();
         }
         Ok(())
@@ -86,14 +107,14 @@ impl<'a> Transfer<'a> {
     async fn next_entry(&self, directory: &mut OpenDirectory<'_>) -> Result<Option<EntryPair>, Error> {
         while let Some((original, present)) = next_pair(&mut directory.source, &mut directory.target).await? {
             match (original, present) {
-                (Some(original), Some(present)) if is_current(&original.attributes, &present.attributes) => {
-                    return Ok(Some((original, Some(present.attributes))));
+                (Some(original), Some((_, present))) if is_current(&original.1.attributes, &present.attributes) => {
+                    return Ok(Some((original, Some(present))));
                 }
                 (original, present) => {
-                    if let Some(Entry { name, attributes }) =
-                        present.filter(|present| present.name != self.staging.name)
-                    {
-                        attributes::make_writable(self.copier.target, attributes.inode, &attributes).await?;
+                    if let Some((name, present)) = present.filter(|(name, _)| *name != self.staging.name) {
+                        if present.attributes.is_directory() {
+                            make_writable(self.plan.copier.target, &present.attributes).await?;
+                        }
                         self.staging.detach((directory.target.directory, name)).await?;
                     }
                     if let Some(original) = original {
@@ -105,61 +126,106 @@ impl<'a> Transfer<'a> {
         Ok(None)
     }
 
+    async fn copy_small(&self, parent: InodeId, pair: EntryPair) -> Result<(), Error> {
+        let (name, original) = pair.0.clone();
+        let Some(copy) = self.copy_entry(parent, pair).await? else { return Ok(()) };
+        self.copy_tree(original, copy).await.map_err(|error| {
+            let path = format!("{name}/{}", error.subject());
+            error.about(path)
+        })
+    }
+
     /// Returns the copy of a directory whose entries are still to be copied.
     async fn copy_entry(
         &self,
         parent: InodeId,
-        (Entry { name, attributes: original }, present): EntryPair,
+        ((name, original), present): EntryPair,
     ) -> Result<Option<InodeId>, Error> {
-        let ContentCopier { source, target, progress, .. } = self.copier;
         let copied = match present {
             None => self.place(&original, (parent, name.clone())).await,
-            Some(copy) if copy.is_directory() => {
-                attributes::make_writable(target, copy.inode, &copy).await.map(|()| Some(copy.inode))
+            Some(copy) if copy.attributes.is_directory() => {
+                make_writable(self.plan.copier.target, &copy.attributes).await.map(|()| Some(copy.attributes.inode))
             }
-            Some(copy) => attributes::synchronize((source, &original), (target, copy), progress).await.map(|()| None),
+            Some(copy) => self.keep_file(&original, copy).await.map(|()| None),
         };
         copied.map_err(|error| error.about(name))
     }
 
+    #[boxed]
+    async fn keep_file(&self, original: &InodeStatus, copy: InodeStatus) -> Result<(), Error> {
+        let (plan, target, inode) = (self.plan, self.plan.copier.target, copy.attributes.inode);
+        let kept = plan.synchronize(original, copy, plan.settings()).await;
+        if versions::release_after(target, kept, inode.into()).await? {
+            plan.synchronize(original, target.link_status(inode).await?, plan.settings()).await?;
+        }
+        Ok(())
+    }
+
     /// Puts the copy of an inode at an empty place. Returns a directory that was created, and whose entries are still to be copied.
-    pub(super) async fn place(&self, original: &Attributes, place: (InodeId, Name)) -> Result<Option<InodeId>, Error> {
-        let ContentCopier { source, target, progress, .. } = self.copier;
+    #[boxed]
+    pub(super) async fn place(&self, original: &InodeStatus, place: (InodeId, Name)) -> Result<Option<InodeId>, Error> {
+        let ContentCopier { source, target, progress, .. } = self.plan.copier;
         progress.add_entry();
+        let has_links = !original.attributes.is_directory() && original.attributes.links > 1;
+        let _linking = if has_links { Some(self.linking.lock().await) } else { None };
         if self.reuse(original, place.clone()).await? {
             return Ok(None);
         }
-        if original.is_directory() {
+        if original.attributes.is_directory() {
             return Ok(Some(target.mkdir(place, MkdirOptions { mode: 0o700, ..MkdirOptions::default() }).await?.inode));
         }
-        let copy = if original.links == 1 {
-            self.create(original, place).await?
-        } else {
-            let (first, found) = self.staging.first_copy(self.real_inode(original.inode)?).await?;
-            if found.is_none() {
-                self.create(original, first.clone()).await?;
-            }
-            target.link(first, place).await?
+        if !has_links {
+            return self.create(original, place).await.map(|_| None);
+        }
+        let (first, exists) = self.staging.first_copy(paths::real_inode(source, original.attributes.inode)?).await?;
+        let first_copy = match exists {
+            // An interrupted run may have ended before the attributes.
+            true => self.keep_file(original, target.link_status(first.clone()).await?).await,
+            false => self.create(original, first.clone()).await.map(drop),
         };
-        attributes::synchronize((source, original), (target, copy), progress).await.map(|()| None)
+        first_copy?;
+        target.link(first, place).await.map(|_| None)
     }
 
-    async fn create(&self, original: &Attributes, place: (InodeId, Name)) -> Result<Attributes, Error> {
-        let target = self.copier.target;
-        match (original.kind, &original.target) {
-            (Kind::File, _) => self.copier.create(original, place).await,
-            (_, Some(link)) => target.symlink(link, place).await,
-            (kind, None) => {
-                target
-                    .mknod(
-                        place,
-                        kind,
-                        NodeOptions { mode: original.mode & 0o777, umask: 0, device: original.device.unwrap_or(0) },
-                    )
+    /// Creates the copy of an inode that is not a directory, with its attributes.
+    pub(super) async fn create(&self, original: &InodeStatus, place: (InodeId, Name)) -> Result<InodeId, Error> {
+        let (plan, attributes) = (self.plan, &original.attributes);
+        let (target, settings) = (plan.copier.target, plan.new_settings());
+        let _permit = self.creations.acquire().await;
+        let created = match (attributes.kind, &attributes.target) {
+            (Kind::File, _) => {
+                let class = original.storage_class.as_deref().filter(|_| settings.class);
+                match (ContentCopier { target: &target.storing_in(class.map(Into::into)), ..plan.copier })
+                    .create(attributes, place.clone())
                     .await
+                {
+                    // The attempt to set the class afterwards reports it.
+                    Err(error) if error.is_unknown_class() => plan.copier.create(attributes, place).await?,
+                    created => created?,
+                }
             }
-        }
+            (_, Some(link)) => target.symlink(link, place).await?,
+            (kind, None) => {
+                let options =
+                    NodeOptions { mode: attributes.mode & 0o777, umask: 0, device: attributes.device.unwrap_or(0) };
+                target.mknod(place, kind, options).await?
+            }
+        };
+        let inode = created.inode;
+        let storage_class = target.0.metadata.classes().of_file(inode).map(|class| class.to_string());
+        let copy = InodeStatus {
+            attributes: created,
+            allows_snapshots: false,
+            storage_class,
+            object: ObjectState::default(),
+            limits: DirectoryLimits::default(),
+        };
+        plan.synchronize(original, copy, settings).await.map(|()| inode)
     }
+}
+
+fn is_small(attributes: &Attributes) -> bool {
+    attributes.usage.is_none_or(|usage| usage.files <= SMALL_TREE.0 && usage.directories <= SMALL_TREE.1)
 }
 
 /// Returns whether an entry of the target can stay. Files with several names are linked again, from their first copy.

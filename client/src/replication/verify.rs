@@ -1,12 +1,27 @@
 //! Compares the two snapshots of a mirror round, byte by byte.
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::cmp::Reverse;
+use std::collections::VecDeque;
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use types::versioning::RetentionMode;
+use types::{Code, InodeId};
+
+use super::bandwidth::Bandwidth;
+use super::buckets::{self, SourceBucket};
 use super::mirror::{Mirror, MirrorRound};
+use super::plan::TransferUser;
 use super::progress::TransferProgress;
-use super::{CONCURRENT_FILES, EntryCursor, attributes, next_pair};
-use crate::model::attributes::{Attributes, Entry, Kind};
+use super::requests::{HistoryCursor, HistoryItem};
+use super::state::{self, InodeState, Settings};
+use super::walk::{EntryCursor, next_pair};
+use super::{CONCURRENT_FILES, attributes, paths};
+use crate::boxed;
+use crate::client::Client;
+use crate::files::status::InodeStatus;
+use crate::model::attributes::{Attributes, Kind};
 use crate::model::error::Error;
+use crate::model::object_state::FileVersion;
 
 /// The files that are collected for concurrent comparisons.
 const BATCH: usize = 256;
@@ -22,14 +37,14 @@ pub struct MirrorMismatch {
     pub problem: &'static str,
 }
 
-/// A path, and the attributes of the original and of the copy.
-type InodePair = (Vec<u8>, Attributes, Attributes);
+/// A path, the original and the copy.
+type InodePair = (Vec<u8>, InodeStatus, InodeStatus);
 
 impl Mirror {
     /// Reads both snapshots of a round completely, and calls `report` for each path at which they differ.
     ///
-    /// It compares names, types, content, modes, modification times and extended attributes. Owners are compared if the user of the target
-    /// is the superuser.
+    /// It compares all that the round copies. Owners and the settings of directories are compared if the user of the target is the
+    /// superuser. The target may have versions that the source lacks.
     pub async fn verify(
         &self,
         round: &MirrorRound,
@@ -37,96 +52,167 @@ impl Mirror {
         mut report: impl FnMut(MirrorMismatch),
     ) -> Result<(), Error> {
         let (source, target) = (&self.source, &self.target);
-        let mut batch =
-            vec![(Vec::new(), source.lstat(round.original.root).await?, target.lstat(round.copy.root).await?)];
-        let mut open = vec![(
-            Vec::new(),
-            EntryCursor::new(source, round.original.root),
-            EntryCursor::new(target, round.copy.root),
-        )];
+        let is_superuser = TransferUser::of(target).await?.is_superuser;
+        let verifier = Verifier {
+            source,
+            target,
+            round,
+            is_superuser,
+            bandwidth: Bandwidth::new(round.scope.bandwidth),
+            progress,
+        };
+        Box::pin(verifier.compare_trees(&mut report)).await?;
+        for bucket in &round.scope.buckets {
+            if let Some(copy) = bucket.target {
+                Box::pin(verifier.compare_histories(bucket, copy, &mut report)).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+struct Verifier<'a> {
+    source: &'a Client,
+    target: &'a Client,
+    round: &'a MirrorRound,
+    is_superuser: bool,
+    bandwidth: Bandwidth,
+    progress: &'a TransferProgress,
+}
+
+impl Verifier<'_> {
+    async fn compare_trees(&self, report: &mut impl FnMut(MirrorMismatch)) -> Result<(), Error> {
+        let (source, target) = (self.source, self.target);
+        let (original, copy) = (self.round.original.root, self.round.copy.root);
+        let mut batch = vec![(Vec::new(), source.link_status(original).await?, target.link_status(copy).await?)];
+        let mut open = vec![(Vec::new(), EntryCursor::new(source, original), EntryCursor::new(target, copy))];
         while let Some((directory, originals, copies)) = open.last_mut() {
-            let next = next_pair(originals, copies).await?;
-            let path_of = |entry: &Entry| {
-                [&directory[..], if directory.is_empty() { &[][..] } else { b"/" }, entry.name.as_bytes()].concat()
-            };
-            match next {
-                Some((Some(original), Some(copy))) => {
-                    let (path, original, copy) = (path_of(&original), original.attributes, copy.attributes);
-                    if original.is_directory() && copy.is_directory() {
+            match next_pair(originals, copies).await? {
+                Some((Some((name, original)), Some((_, copy)))) => {
+                    let path = paths::join(directory, name.as_bytes());
+                    if original.attributes.is_directory() && copy.attributes.is_directory() {
                         open.push((
                             path.clone(),
-                            EntryCursor::new(source, original.inode),
-                            EntryCursor::new(target, copy.inode),
+                            EntryCursor::new(source, original.attributes.inode),
+                            EntryCursor::new(target, copy.attributes.inode),
                         ));
                     }
                     batch.push((path, original, copy));
                 }
-                Some((Some(only), None)) => {
-                    report(MirrorMismatch { path: path_of(&only), problem: "it is missing in the copy" })
-                }
-                Some((None, Some(only))) => {
-                    report(MirrorMismatch { path: path_of(&only), problem: "it is only in the copy" })
-                }
+                Some((Some((name, _)), None)) => report(MirrorMismatch {
+                    path: paths::join(directory, name.as_bytes()),
+                    problem: "it is missing in the copy",
+                }),
+                Some((None, Some((name, _)))) => report(MirrorMismatch {
+                    path: paths::join(directory, name.as_bytes()),
+                    problem: "it is only in the copy",
+                }),
                 Some((None, None)) | None => drop(open.pop()),
             }
             if batch.len() == BATCH || open.is_empty() {
-                let comparisons = stream::iter(std::mem::take(&mut batch)).map(|pair| self.compare(pair, progress));
+                let comparisons = stream::iter(std::mem::take(&mut batch)).map(|pair| self.compare(pair));
                 let found: Vec<_> = comparisons.buffered(CONCURRENT_FILES).try_collect().await?;
-                found.into_iter().flatten().for_each(&mut report);
+                found.into_iter().flatten().for_each(&mut *report);
             }
         }
         Ok(())
     }
 
-    async fn compare(
-        &self,
-        (path, original, copy): InodePair,
-        progress: &TransferProgress,
-    ) -> Result<Option<MirrorMismatch>, Error> {
-        let problem = self
-            .problem(&original, &copy, progress)
-            .await
-            .map_err(|error| error.about(String::from_utf8_lossy(&path)))?;
-        progress.add_entry();
+    #[boxed]
+    async fn compare(&self, (path, original, copy): InodePair) -> Result<Option<MirrorMismatch>, Error> {
+        let problem =
+            self.problem(&path, &original, &copy).await.map_err(|error| error.about(String::from_utf8_lossy(&path)))?;
+        self.progress.add_entry();
         Ok(problem.map(|problem| MirrorMismatch { path, problem }))
     }
 
     async fn problem(
         &self,
-        original: &Attributes,
-        copy: &Attributes,
-        progress: &TransferProgress,
+        path: &[u8],
+        original: &InodeStatus,
+        copy: &InodeStatus,
     ) -> Result<Option<&'static str>, Error> {
-        let has_owner = (original.uid, original.gid) == (copy.uid, copy.gid);
-        let mask = if has_owner { 0o7777 } else { 0o1777 };
-        let xattrs = async |client, of| {
-            let mut xattrs = attributes::read_xattrs(client, of).await?;
-            xattrs.remove(attributes::ETAG);
-            Ok::<_, Error>(xattrs)
-        };
-        Ok(if (original.kind, &original.target, original.device) != (copy.kind, &copy.target, copy.device) {
-            Some("the types or link targets differ")
-        } else if original.length != copy.length {
-            Some("the lengths differ")
-        } else if original.kind == Kind::File && !self.has_same_content(original, copy, progress).await? {
+        let scope = &self.round.scope;
+        let mut settings = if path.is_empty() { scope.top_settings } else { scope.settings };
+        if !self.is_superuser && original.attributes.is_directory() {
+            settings = Settings { quota: false, ttl: false, class: false, ..settings };
+        }
+        let (mut wanted, mut found) = (InodeState::of(original, settings), InodeState::of(copy, settings));
+        if wanted.owner != found.owner && !self.is_superuser {
+            (found.owner, found.mode, wanted.mode) = (wanted.owner, found.mode & 0o1777, wanted.mode & 0o1777);
+        }
+        let is_versioned = buckets::nearest(&scope.buckets, path, |bucket| Some(&bucket.path)).is_some();
+        let has_other_version =
+            original.object.version.is_some_and(|wanted| is_versioned && !is_copy(wanted, copy.object.version));
+        let (original, copy) = (&original.attributes, &copy.attributes);
+        let has_same_shape = (&wanted.identity, wanted.length) == (&found.identity, found.length);
+        Ok(if has_same_shape && original.kind == Kind::File && !self.has_same_content(original, copy).await? {
             Some("the contents differ")
-        } else if original.mode & mask != copy.mode & mask || (!has_owner && self.target.acting_user().uid == 0) {
-            Some("the modes or owners differ")
-        } else if original.mtime != copy.mtime {
-            Some("the modification times differ")
-        } else if xattrs(&self.source, original).await? != xattrs(&self.target, copy).await? {
+        } else if let Some(problem) = wanted.mismatch(&found) {
+            Some(problem)
+        } else if xattrs(self.source, original).await? != xattrs(self.target, copy).await? {
             Some("the extended attributes differ")
         } else {
-            None
+            has_other_version.then_some("the versions or their locks differ")
         })
     }
 
-    async fn has_same_content(
+    /// Compares the content of noncurrent versions. Their locks and tags belong to the present, and may have changed since the round.
+    async fn compare_histories(
         &self,
-        original: &Attributes,
-        copy: &Attributes,
-        progress: &TransferProgress,
-    ) -> Result<bool, Error> {
+        bucket: &SourceBucket,
+        copy: InodeId,
+        report: &mut impl FnMut(MirrorMismatch),
+    ) -> Result<(), Error> {
+        let mut originals = HistoryCursor::new(self.source, &self.round.original, bucket.source, None);
+        let mut copies = HistoryCursor::new(self.target, &self.round.copy, copy, None);
+        let mut unmatched: VecDeque<HistoryItem> = VecDeque::new();
+        while let Some(page) = originals.next_page().await? {
+            for original in page {
+                let position = (&original.key, Reverse(original.version.id));
+                loop {
+                    unmatched.retain(|copy| (&copy.key, Reverse(copy.version.id)) >= position);
+                    if !unmatched.is_empty() {
+                        break;
+                    }
+                    let Some(page) = copies.next_page().await? else { break };
+                    unmatched = page.into();
+                }
+                let copy = unmatched.pop_front_if(|copy| (&copy.key, Reverse(copy.version.id)) == position);
+                if let Some(problem) = self.history_problem(&original, copy).await? {
+                    report(MirrorMismatch { path: paths::join(&bucket.path, &original.key), problem });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn history_problem(
+        &self,
+        original: &HistoryItem,
+        copy: Option<HistoryItem>,
+    ) -> Result<Option<&'static str>, Error> {
+        self.progress.add_entry();
+        let Some(copy) = copy else {
+            return Ok(Some("a noncurrent version or a delete marker is missing in the copy"));
+        };
+        let is_equal = match (&original.file, &copy.file) {
+            (Some(original), Some(copy)) if original.attributes.length == copy.attributes.length => {
+                match original.attributes.kind != Kind::File || copy.attributes.kind != Kind::File {
+                    true => original.attributes.target == copy.attributes.target,
+                    false => match self.has_same_content(&original.attributes, &copy.attributes).await {
+                        // The source has deleted the version meanwhile.
+                        Err(error) if error.code() == Code::NotFound => true,
+                        compared => compared?,
+                    },
+                }
+            }
+            (original, copy) => original.is_none() && copy.is_none(),
+        };
+        Ok((!is_equal).then_some("the contents of a noncurrent version differ"))
+    }
+
+    async fn has_same_content(&self, original: &Attributes, copy: &Attributes) -> Result<bool, Error> {
         let (original, copy) = tokio::try_join!(self.source.open(original.inode), self.target.open(copy.inode))?;
         let length = original.attributes().length.get();
         let size = usize::try_from(length).map_or(CHUNK, |length| length.min(CHUNK));
@@ -135,7 +221,7 @@ impl Mirror {
             if original.inline_content().is_none()
                 && copy.inline_content().is_none()
                 && let ((None, left_end), (None, right_end)) =
-                    (original.storage_at(at).await?, copy.storage_at(at).await?)
+                    (original.extent_at(at).await?, copy.extent_at(at).await?)
             {
                 at = left_end.min(right_end);
                 continue;
@@ -144,9 +230,25 @@ impl Mirror {
             if left[..read] != right[..read] {
                 return Ok(false);
             }
-            progress.add_bytes(read as u64);
+            self.bandwidth.admit(read as u64).await;
+            self.progress.add_bytes(read as u64);
             at += read as u64;
         }
         Ok(true)
     }
+}
+
+/// The etag is left out, because its value names the change count of its own file.
+async fn xattrs(client: &Client, of: &Attributes) -> Result<state::Xattrs, Error> {
+    let mut xattrs = state::read_xattrs(client, of).await?;
+    xattrs.remove(attributes::ETAG);
+    Ok(xattrs)
+}
+
+/// A copy has a greater id if the target had newer versions of its own, and another lock if it could not shorten its retention.
+fn is_copy(original: FileVersion, copy: Option<FileVersion>) -> bool {
+    copy.is_some_and(|copy| {
+        let is_binding = copy.lock.retention.is_some_and(|retention| retention.mode == RetentionMode::Compliance);
+        copy.id >= original.id && (copy.lock == original.lock || is_binding)
+    })
 }

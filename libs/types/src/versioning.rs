@@ -15,6 +15,16 @@ const DAYS_IN_YEAR: u32 = 365;
 impl VersionId {
     /// The version that was written while versioning was off or suspended, or through another interface than the object API.
     pub const NULL: Self = Self::new(0);
+
+    /// Returns the id as users see it: `null`, or a text such as `ver_17`.
+    pub fn label(self) -> String {
+        if self == Self::NULL { "null".to_owned() } else { self.to_string() }
+    }
+
+    /// Parses the result of [`Self::label`], and no other spelling.
+    pub fn from_label(text: &str) -> Option<Self> {
+        Some(text.parse().unwrap_or(Self::NULL)).filter(|id| id.label() == text)
+    }
 }
 
 /// The versioning state of a bucket in which versioning has been configured.

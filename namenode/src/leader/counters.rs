@@ -36,6 +36,7 @@ pub(crate) struct TaskCount {
 struct Counts {
     since: Option<Instant>,
     counts: [TaskCount; BackgroundTask::ALL.len()],
+    blocked: [Vec<String>; BackgroundTask::ALL.len()],
 }
 
 #[derive(Debug, Default)]
@@ -67,6 +68,15 @@ impl TaskCounters {
 
     pub(super) fn left(&self, task: BackgroundTask, count: usize) {
         self.change(task, |of| of.left = count as u64);
+    }
+
+    /// Records the names of some things that a task cannot handle.
+    pub(super) fn set_blocked(&self, task: BackgroundTask, names: Vec<String>) {
+        self.0.lock().blocked[task as usize] = names;
+    }
+
+    pub(crate) fn blocked(&self, task: BackgroundTask) -> Vec<String> {
+        self.0.lock().blocked[task as usize].clone()
     }
 
     /// Each task with its count, and how long the term lasts. None on a member that does not lead.

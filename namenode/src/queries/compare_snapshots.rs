@@ -15,6 +15,7 @@ pub(crate) struct CompareSnapshots {
     from: SnapshotId,
     to: Option<SnapshotId>,
     after: Vec<u8>,
+    with_versions: bool,
 }
 
 impl TryFrom<v1::CompareSnapshots> for CompareSnapshots {
@@ -27,6 +28,7 @@ impl TryFrom<v1::CompareSnapshots> for CompareSnapshots {
             from,
             to: message.to.map(SnapshotId::new),
             after: key(message.after, "CompareSnapshots.after")?,
+            with_versions: message.with_versions,
         })
     }
 }
@@ -38,7 +40,8 @@ impl Operation for CompareSnapshots {
 
     fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
         let state: &dyn View = if self.to.is_some() { ctx.committed } else { ctx.state };
-        let page = query::difference(&state, ctx.caller, self.directory, (self.from, self.to), &self.after)?;
+        let compare = if self.with_versions { query::difference_with_versions } else { query::difference };
+        let page = compare(&state, ctx.caller, self.directory, (self.from, self.to), &self.after)?;
         Ok(Answer::Difference(snapshots::difference(page, ctx.classes)))
     }
 }

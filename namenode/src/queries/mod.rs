@@ -31,6 +31,7 @@ queries! {
     ListXattrs in list_xattrs,
     Open in open,
     OpenKey in open_key,
+    ReadHistory in read_history,
     ReadSnapshot in read_snapshot,
     RenewLeases in renew_leases,
     Stat in stat,

@@ -24,6 +24,7 @@ pub(crate) struct ReadSnapshot {
 enum SnapshotQuery {
     Ordinary(Box<Query>),
     PathOf(InodeId),
+    NamesOf(InodeId, u32),
     SpaceAfter(Vec<u8>),
 }
 
@@ -44,6 +45,7 @@ impl TryFrom<v1::ReadSnapshot> for ReadSnapshot {
             Message::OpenKey(message) => ordinary(Kind::OpenKey(message))?,
             Message::Stat(message) => ordinary(Kind::Stat(message))?,
             Message::PathOf(number) => SnapshotQuery::PathOf(inode(number, "ReadSnapshot.path_of")?),
+            Message::NamesOf(find) => SnapshotQuery::NamesOf(inode(find.inode, "FindNames.inode")?, find.skip),
             Message::SpaceAfter(after) => SnapshotQuery::SpaceAfter(key(after, "ReadSnapshot.space_after")?),
         };
         Ok(Self { directory, snapshot, query })
@@ -54,7 +56,9 @@ impl Operation for ReadSnapshot {
     fn audit(&self) -> AuditedOperation {
         let operation = match &self.query {
             SnapshotQuery::Ordinary(query) => query.audit(),
-            SnapshotQuery::PathOf(inode) => AuditedOperation::read("FindPath").on(*inode),
+            SnapshotQuery::PathOf(inode) | SnapshotQuery::NamesOf(inode, _) => {
+                AuditedOperation::read("FindPath").on(*inode)
+            }
             SnapshotQuery::SpaceAfter(_) => AuditedOperation::read("FindSnapshotSpace").on(self.directory),
         };
         operation.and(self.snapshot.to_string())
@@ -77,6 +81,15 @@ impl Operation for ReadSnapshot {
             }),
             SnapshotQuery::PathOf(inode) => {
                 Ok(Answer::Path(v1::Where { base: 0, path: query::path_in_snapshot(&view, caller, *inode)? }))
+            }
+            SnapshotQuery::NamesOf(inode, skip) => {
+                let found = query::names_in_snapshot(&view, caller, *inode, *skip)?;
+                let entry =
+                    |(directory, name): (InodeId, _)| v1::inode_names::Entry { directory: directory.get(), name };
+                Ok(Answer::InodeNames(v1::InodeNames {
+                    names: found.names.into_iter().map(entry).collect(),
+                    total: found.total,
+                }))
             }
             SnapshotQuery::SpaceAfter(after) => {
                 let space = query::snapshot_space(&committed, caller, (self.directory, self.snapshot), after)?;

@@ -80,6 +80,7 @@ pub(super) async fn list(service: &Arc<Service>) -> Result<v1::JobsReply, Status
             paused: pause.is_some(),
             paused_by: pause.map_or_else(String::new, |pause| pause.by.clone()),
             paused_since: pause.map_or(0, |pause| pause.since.nanos()),
+            blocked: service.leader.counters.blocked(task),
         }
     });
     let is_repair_paused = paused.iter().any(|paused| paused.task == BackgroundTask::Repair);

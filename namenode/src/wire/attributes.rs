@@ -4,6 +4,7 @@ use namespace::class::ClassTable;
 use namespace::placement;
 use namespace::query::{Content, OpenedFile};
 use namespace::row::{self, BlockLocation, BlockState, LocatedBlock};
+use namespace::version::{FileVersion, ObjectState};
 use proto::v1;
 use types::storage_class::ClassId;
 use types::token::Right;
@@ -60,7 +61,17 @@ pub(crate) fn attributes(row: &row::Attributes, classes: &ClassTable) -> v1::Att
         no_xattrs: row.no_xattrs,
         allows_snapshots: row.allows_snapshots.is_some(),
         storage_class: class_name(row.class, classes),
+        object: row.object.as_deref().map(|state| Box::new(object_state(state))),
     }
+}
+
+fn object_state(state: &ObjectState) -> v1::ObjectState {
+    let ObjectState { version, is_implicit, is_versioned, has_versions } = *state;
+    v1::ObjectState { version: version.map(file_version), is_implicit, is_versioned, has_versions }
+}
+
+pub(super) fn file_version(FileVersion { id, is_null, lock }: FileVersion) -> v1::FileVersion {
+    v1::FileVersion { id: id.get(), is_null, lock: Some(lock.into()) }
 }
 
 /// Returns the name of a class, which is empty for none.

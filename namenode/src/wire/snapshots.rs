@@ -3,7 +3,7 @@
 use namespace::class::ClassTable;
 use namespace::command::{AllowSnapshots, Command, CreateSnapshot, DeleteSnapshot, RenameSnapshot, ScheduleSnapshots};
 use namespace::query::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, SnapshotDirectory};
-use namespace::snapshot::{SnapshotOrigin, SnapshotSchedule, TreeSnapshot};
+use namespace::snapshot::{SnapshotOrigin, SnapshotSchedule, Standby, TreeSnapshot};
 use proto::{WireError, v1};
 use types::{InodeId, SnapshotId, Timestamp};
 
@@ -85,6 +85,11 @@ pub(crate) fn directory(found: SnapshotDirectory, classes: &ClassTable) -> v1::S
         path: found.path,
         limit: found.settings.limit,
         count: found.settings.count,
+        standby: found.settings.standby.map(|Standby { since, has_classes, is_receiving, .. }| v1::Standby {
+            since: since.get(),
+            has_classes,
+            is_receiving,
+        }),
         schedules: found.settings.schedules.into_iter().map(schedule).collect(),
         snapshots: found.snapshots.into_iter().map(snapshot).collect(),
     }

@@ -5,7 +5,7 @@ use serde::Serialize;
 use types::{Path, shell_word};
 
 use crate::base::accounts::user;
-use crate::base::exit::Failure;
+use crate::base::exit::{Failure, to_stderr};
 use crate::base::output::{Align, Sizes, Table, local_minutes, print_lines, rfc3339};
 use crate::cluster::remote::{self, RemotePath};
 
@@ -44,6 +44,7 @@ struct DirectoryLine {
     snapshots: u32,
     limit: u32,
     schedules: Vec<ScheduleLine>,
+    standby: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -71,7 +72,13 @@ pub(super) async fn of_directory(client: &Client, path: &Path) -> Result<Snapsho
 async fn list_snapshots(client: &Client, path: &Path, args: &LsArgs) -> Result<(), Failure> {
     let sizes = Sizes::exact(args.bytes);
     let (mut lines, mut rows) = (Vec::new(), Vec::new());
-    for snapshot in of_directory(client, path).await?.snapshots {
+    let directory = of_directory(client, path).await?;
+    if directory.standby.is_some() && !args.json {
+        to_stderr(&format!(
+            "{path} is the target of a mirror: its times to live and lifecycle rules are inactive until a failover\n"
+        ));
+    }
+    for snapshot in directory.snapshots {
         let space = match client.snapshot_space(&snapshot).await {
             Err(error) if remote::is_absent(&error) => continue,
             space => space?,
@@ -111,6 +118,7 @@ async fn list_directories(client: &Client, json: bool) -> Result<(), Failure> {
         snapshots: directory.count,
         limit: directory.limit,
         schedules: directory.schedules.iter().map(schedule).collect(),
+        standby: directory.standby.is_some(),
     };
     print_lines(&directories.iter().map(line).collect::<Vec<_>>(), json, |heading| {
         let mut table = Table::new(&[Align::Right, Align::Right, Align::Left, Align::Left]);

@@ -127,11 +127,34 @@ async fn read_in_order(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -> 
 }
 
 async fn read_fragments(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {
+    read_segments(file, locate(file, &[], offset, buffer).await?).await
+}
+
+/// Fills `buffer` with the ranges of a file in blocks, one after the other. It must have their total length.
+///
+/// `known` are extents in the order of their offsets, which need not be located again.
+#[boxed]
+pub(super) async fn read_ranges(
+    file: &Arc<OpenFile>,
+    ranges: &[std::ops::Range<u64>],
+    known: &[Arc<LocatedBlock>],
+    mut buffer: &mut [u8],
+) -> Result<(), Fault> {
+    let mut segments = Vec::new();
+    for range in ranges {
+        let (part, rest) = buffer.split_at_mut((range.end - range.start) as usize);
+        segments.extend(locate(file, known, range.start, part).await?);
+        buffer = rest;
+    }
+    read_segments(file, segments).await
+}
+
+async fn read_segments(file: &Arc<OpenFile>, segments: Vec<Segment<'_>>) -> Result<(), Fault> {
     // Connections beyond those that the pool keeps would be opened again for each call.
     let pooled = file.client.0.config.idle_connections.saturating_mul(file.attributes.replication.into());
     let limit = pooled.clamp(1, MAX_CONCURRENT);
     let mut running = FuturesUnordered::new();
-    for read in merge(locate(file, offset, buffer).await?) {
+    for read in merge(segments) {
         if running.len() == limit {
             running.next().await.transpose()?;
         }
@@ -142,11 +165,20 @@ async fn read_fragments(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) ->
 }
 
 /// Divides `buffer` among the extents from `offset` on, and fills the holes with zeros.
-async fn locate<'a>(file: &OpenFile, mut offset: u64, mut buffer: &'a mut [u8]) -> Result<Vec<Segment<'a>>, Fault> {
+async fn locate<'a>(
+    file: &OpenFile,
+    known: &[Arc<LocatedBlock>],
+    mut offset: u64,
+    mut buffer: &'a mut [u8],
+) -> Result<Vec<Segment<'a>>, Fault> {
     let end = offset + buffer.len() as u64;
     let mut segments = Vec::new();
     while offset < end {
-        let piece = file.locate_for(offset, end).await?;
+        let nearest = known[..known.partition_point(|extent| extent.offset <= offset)].last();
+        let piece = match nearest.filter(|extent| offset < extent.offset + extent.length) {
+            Some(extent) => Piece::Block(Arc::clone(extent)),
+            None => file.locate_for(offset, end).await?,
+        };
         let next = piece.end().min(end);
         let (part, rest) = buffer.split_at_mut((next - offset) as usize);
         match piece {

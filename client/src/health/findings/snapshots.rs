@@ -22,8 +22,10 @@ impl Assessment {
         let Some(summary) = &self.snapshots else { return };
         for directory in &summary.directories {
             let path = String::from_utf8_lossy(&directory.path);
+            // Schedules wait for the end of a round, however long it takes.
+            let is_receiving = directory.standby.is_some_and(|standby| standby.is_receiving);
             let delay = directory.schedules.iter().map(|schedule| summary.now.since(schedule.next)).max();
-            if let Some(delay) = delay.filter(|delay| *delay > SCHEDULE_TOLERANCE) {
+            if let Some(delay) = delay.filter(|delay| *delay > SCHEDULE_TOLERANCE && !is_receiving) {
                 let what = format!("a scheduled snapshot of {path} has been due for {}", seconds(delay));
                 let way_out = match directory.count >= directory.limit {
                     true => {

@@ -248,7 +248,15 @@ fn a_datanode_that_cannot_leave_is_named_with_the_reason() {
 
 pub(super) fn paused(name: &str) -> BackgroundTask {
     let pause = Some(TaskPause { by: "ann".to_owned(), since: types::Timestamp::EPOCH });
-    BackgroundTask { name: name.to_owned(), unit: String::new(), done: 0, failed: 0, left: 0, pause }
+    BackgroundTask {
+        name: name.to_owned(),
+        unit: String::new(),
+        done: 0,
+        failed: 0,
+        left: 0,
+        blocked: Vec::new(),
+        pause,
+    }
 }
 
 fn refusing(is_full: bool) -> Writable {

@@ -55,11 +55,10 @@ impl SnapshotInodes {
         Ok((v1::SnapshotRef { directory, snapshot }, InodeId::new((high << LOW_BITS) | (number.get() & LOW_MASK))))
     }
 
-    /// Makes attributes those of a snapshot, which has no access times, writers, quotas or expiry.
+    /// Makes attributes those of a snapshot, which has no access times or writers.
     pub(crate) fn renumber(&self, snapshot: v1::SnapshotRef, attributes: &mut v1::Attributes) -> Result<(), Fault> {
         attributes.inode = self.encode(snapshot, InodeId::new(attributes.inode))?.get();
         (attributes.atime, attributes.writing) = (attributes.mtime, false);
-        (attributes.quota, attributes.ttl) = (None, None);
         Ok(())
     }
 }

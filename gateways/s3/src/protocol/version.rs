@@ -6,22 +6,16 @@ use types::VersionId;
 
 use crate::protocol::failure::invalid;
 
-const NULL: &str = "null";
-
 /// Parses the version that a request names. Each id has one spelling, so that a policy's `s3:versionid` is reliable.
 pub(crate) fn parse(text: Option<&str>) -> S3Result<Option<VersionId>> {
     match text {
         None | Some("") => Ok(None),
-        Some(NULL) => Ok(Some(VersionId::NULL)),
-        Some(text) => match text.parse() {
-            Ok(id) if format(id) == text => Ok(Some(id)),
-            Ok(_) | Err(_) => Err(invalid("Invalid version id specified")),
-        },
+        Some(text) => VersionId::from_label(text).map(Some).ok_or_else(|| invalid("Invalid version id specified")),
     }
 }
 
 pub(crate) fn format(id: VersionId) -> String {
-    if id == VersionId::NULL { NULL.to_owned() } else { id.to_string() }
+    id.label()
 }
 
 /// Returns the value of `x-amz-version-id`, which a bucket that never had versioning omits.

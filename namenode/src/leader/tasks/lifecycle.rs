@@ -1,5 +1,6 @@
 //! Applies the lifecycle rules of buckets. Objects that a walk misses, or that are lost with its leader, are found by the next one.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use namespace::Error;
@@ -16,6 +17,8 @@ use crate::leader::events::Events;
 /// The pause after a walk is at least this many times as long as the walk, and at least `SHORTEST_PAUSE`.
 const PAUSE_FACTOR: u32 = 10;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
+/// The most buckets that a walk reports as blocked.
+const MAX_BLOCKED: usize = 10;
 
 pub(super) struct Lifecycle {
     /// The time at which the current walk began, or at which the next one is due.
@@ -26,11 +29,13 @@ pub(super) struct Lifecycle {
     /// The numbers of objects that the current walk has removed or transitioned, and could not remove.
     removed: u64,
     refused: u64,
+    /// The first buckets with objects that the current walk could not remove.
+    blocked: BTreeSet<String>,
 }
 
 impl Lifecycle {
     pub(super) fn new(start: Instant) -> Self {
-        Self { start, walk: LifecycleWalk::default(), waiting: None, removed: 0, refused: 0 }
+        Self { start, walk: LifecycleWalk::default(), waiting: None, removed: 0, refused: 0, blocked: BTreeSet::new() }
     }
 
     fn expire(&mut self, ctx: &Context, command: ExpireObjects) {
@@ -38,6 +43,9 @@ impl Lifecycle {
             Some(Ok(Reply::Expired { removed, refused })) => {
                 (self.removed, self.refused) = (self.removed + u64::from(removed), self.refused + u64::from(refused));
                 ctx.status.counters.done(BackgroundTask::Lifecycle, removed as usize);
+                if refused > 0 && self.blocked.len() < MAX_BLOCKED {
+                    self.blocked.insert(command.bucket);
+                }
             }
             Some(Err(Error::Delegated { delegations })) => {
                 ctx.status.recalls.recall(&delegations, ctx.sessions.clock.now());
@@ -53,10 +61,11 @@ impl Lifecycle {
             info!(count = self.removed, ?took, "lifecycle rules removed objects or changed their class");
         }
         if self.refused > 0 {
-            warn!(count = self.refused, "expired objects cannot be removed with the rights of their bucket's owner");
+            warn!(count = self.refused, buckets = ?self.blocked, "expired objects cannot be removed with the rights of their bucket's owner");
             ctx.status.counters.failed(BackgroundTask::Lifecycle);
         }
         ctx.status.counters.left(BackgroundTask::Lifecycle, self.refused as usize);
+        ctx.status.counters.set_blocked(BackgroundTask::Lifecycle, self.blocked.iter().cloned().collect());
         let pause = ctx.settings.removal.ttl_interval.max(took.saturating_mul(PAUSE_FACTOR)).max(SHORTEST_PAUSE);
         *self = Self::new(Instant::now() + pause);
     }

@@ -1,0 +1,56 @@
+//! Limits the rate at which a mirror reads content.
+
+use std::time::Duration;
+
+use nonpoison::Mutex;
+use tokio::time::Instant;
+use types::ByteSize;
+
+/// The most bytes that are read and stored at once. Each concurrent copy holds this much in memory.
+const MAX_PIECE: u64 = 8 << 20;
+const MIN_PIECE: u64 = 64 << 10;
+
+/// A limit that all concurrent copies share. The default is no limit.
+#[derive(Debug, Default)]
+pub(super) struct Bandwidth {
+    bytes_per_second: Option<u64>,
+    /// The time until which the admitted bytes use up the limit.
+    busy_until: Mutex<Option<Instant>>,
+}
+
+impl Bandwidth {
+    pub(super) fn new(per_second: Option<ByteSize>) -> Self {
+        Self { bytes_per_second: per_second.map(|rate| rate.get().max(1)), busy_until: Mutex::default() }
+    }
+
+    /// Returns the length of a piece. Under a limit it takes a quarter of a second, so that bursts are short.
+    pub(super) fn piece(&self) -> u64 {
+        self.bytes_per_second.map_or(MAX_PIECE, |rate| (rate / 4).clamp(MIN_PIECE, MAX_PIECE))
+    }
+
+    /// Waits until the limit has room for more bytes.
+    pub(super) async fn admit(&self, bytes: u64) {
+        let Some(rate) = self.bytes_per_second else { return };
+        let until = {
+            let mut busy_until = self.busy_until.lock();
+            let start = busy_until.map_or_else(Instant::now, |until| until.max(Instant::now()));
+            *busy_until.insert(start + Duration::from_secs_f64(bytes as f64 / rate as f64))
+        };
+        tokio::time::sleep_until(until).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn concurrent_copies_share_the_limit_and_save_no_credit() {
+        let bandwidth = Bandwidth::new(Some(ByteSize::new(1000)));
+        bandwidth.admit(1).await;
+        tokio::time::advance(Duration::from_secs(60)).await;
+        let started = Instant::now();
+        tokio::join!(bandwidth.admit(1000), bandwidth.admit(2000));
+        assert_eq!(started.elapsed().as_secs(), 3);
+    }
+}

@@ -1,0 +1,257 @@
+//! Matches the buckets of the source with those of the target, by their directories. Creates, configures and deletes the copies.
+
+use types::versioning::Versioning;
+use types::{Code, InodeId, Path, Reason, object_key};
+
+use super::plan::{Plan, Purpose};
+use super::requests::STANDBY_LEVEL;
+use super::transfer::Transfer;
+use super::walk::EntryCursor;
+use super::{paths, refusal};
+use crate::boxed;
+use crate::model::error::Error;
+use crate::objects::{ListKeys, MAX_KEYS};
+
+/// A bucket in the later snapshot of the source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct SourceBucket {
+    name: String,
+    pub(super) source: InodeId,
+    pub(super) path: Vec<u8>,
+    earlier_path: Option<Vec<u8>>,
+    is_versioned: bool,
+    /// The directory of the target's bucket that receives its versions.
+    pub(super) target: Option<InodeId>,
+    /// Whether the target has received no versions yet.
+    pub(super) is_new: bool,
+}
+
+/// A bucket with versioning in the target, whose directory the transfer removes.
+#[derive(Debug, Clone)]
+pub(super) struct RemovedBucket {
+    pub(super) name: String,
+    pub(super) path: Vec<u8>,
+    directory: InodeId,
+    /// Whether it is the copy of a bucket, which could only be deleted after all of its versions.
+    pub(super) is_deleted_in_source: bool,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct BucketMap {
+    pub(super) sources: Vec<SourceBucket>,
+    pub(super) removed: Vec<RemovedBucket>,
+    /// Whether any bucket of the target's cluster has versioning.
+    pub(super) target_has_versions: bool,
+}
+
+impl BucketMap {
+    /// Returns the buckets whose versions are copied, each with its directory in the target.
+    pub(super) fn linked(&self) -> impl Iterator<Item = (&SourceBucket, InodeId)> {
+        self.sources.iter().filter_map(|bucket| Some((bucket, bucket.target?)))
+    }
+
+    /// Returns the directories of the linked bucket to which a version in the later snapshot belongs.
+    pub(super) fn of_path(&self, path: &[u8]) -> Option<(InodeId, InodeId)> {
+        nearest(&self.sources, path, |bucket| Some(&bucket.path)).map(|(directories, _)| directories)
+    }
+
+    /// Returns the same for a version in the earlier snapshot, with its key.
+    pub(super) fn of_earlier_path<'p>(&self, path: &'p [u8]) -> Option<((InodeId, InodeId), &'p [u8])> {
+        nearest(&self.sources, path, |bucket| bucket.earlier_path.as_ref())
+    }
+}
+
+pub(super) fn nearest<'p>(
+    buckets: &[SourceBucket],
+    path: &'p [u8],
+    path_of: fn(&SourceBucket) -> Option<&Vec<u8>>,
+) -> Option<((InodeId, InodeId), &'p [u8])> {
+    let keys = buckets
+        .iter()
+        .filter(|bucket| bucket.is_versioned)
+        .filter_map(|bucket| Some((bucket, paths::below(path, path_of(bucket)?)?)));
+    let (bucket, key) = keys.min_by_key(|(_, key)| key.len())?;
+    Some(((bucket.source, bucket.target?), key))
+}
+
+/// Turns the refusal to look into a directory into `None`. The check refuses a transfer that would have to enter it.
+fn visible<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if error.code() == Code::Denied => Ok(None),
+        other => other,
+    }
+}
+
+impl Plan<'_> {
+    #[boxed]
+    pub(super) async fn map_buckets(&self) -> Result<BucketMap, Error> {
+        let (source, target) = (self.copier.source, self.copier.target);
+        let mut map = BucketMap::default();
+        let mut versioned = Vec::new();
+        for (bucket, is_versioned) in target.objects().buckets_with_versioning().await? {
+            if is_versioned {
+                map.target_has_versions = true;
+                map.removed.extend(self.removed_bucket(bucket.name, bucket.attributes.inode).await?);
+                versioned.extend(self.target_user.owns(&bucket.attributes).then_some(bucket.attributes.inode));
+            }
+        }
+        if self.purpose == Purpose::Restore {
+            return Ok(map);
+        }
+        let has_histories = self.has_standbys && source.0.metadata.has_level(STANDBY_LEVEL).await;
+        for bucket in source.objects().buckets().await? {
+            let directory = bucket.attributes.inode;
+            let Some(path) = visible(paths::path_in(source, self.to, directory).await)? else { continue };
+            let is_versioned = paths::lookup(source, self.to.root, &path).await?.object.is_versioned;
+            let earlier_path = self.path_before(directory).await?;
+            let mut copy = None;
+            if let Some(path) = if self.from.is_some() { earlier_path.as_ref() } else { Some(&path) }
+                && is_versioned
+                && has_histories
+                && self.source_user.owns(&bucket.attributes)
+            {
+                copy = paths::optional(self.in_base(path).await)?
+                    .filter(|copy| versioned.contains(&copy.attributes.inode));
+            }
+            let is_new = self.from.is_none() || copy.as_ref().is_none_or(|copy| !copy.object.is_versioned);
+            let target = copy.map(|copy| copy.attributes.inode);
+            map.sources.push(SourceBucket {
+                name: bucket.name,
+                source: directory,
+                path,
+                earlier_path,
+                is_versioned,
+                target,
+                is_new,
+            });
+        }
+        Ok(map)
+    }
+
+    async fn removed_bucket(&self, name: String, directory: InodeId) -> Result<Option<RemovedBucket>, Error> {
+        let Some(path) = visible(self.removed_path(directory).await)? else { return Ok(None) };
+        let original = match self.from.filter(|_| matches!(self.purpose, Purpose::Mirror { .. }) && self.has_standbys) {
+            Some(from) => paths::optional(paths::lookup(self.copier.source, from.root, &path).await)?,
+            None => None,
+        };
+        let is_deleted_in_source = original.is_some_and(|original| original.object.is_versioned);
+        Ok(Some(RemovedBucket { name, path, directory, is_deleted_in_source }))
+    }
+
+    /// Makes the directories of the source's buckets in the target buckets with the same settings. Returns whether one of them can now
+    /// receive versions.
+    ///
+    /// It follows the recovery point, because a failover could not remove a new bucket with versioning.
+    #[boxed]
+    pub(super) async fn configure_buckets(&self) -> Result<bool, Error> {
+        if self.buckets.sources.is_empty() {
+            return Ok(false);
+        }
+        if !self.has_standbys {
+            self.copier
+                .progress
+                .add_notice("buckets are copied as plain directories, because the target is below cluster level 4");
+            return Ok(false);
+        }
+        let present = self.copier.target.objects().buckets().await?;
+        let mut has_gained_versioning = false;
+        for bucket in &self.buckets.sources {
+            let directory =
+                paths::lookup(self.copier.target, self.base.directory, &bucket.path).await?.attributes.inode;
+            let copies =
+                || present.iter().filter(|copy| copy.attributes.inode == directory).map(|copy| copy.name.as_str());
+            let name = copies().find(|name| *name == bucket.name).or_else(|| copies().next());
+            match self.configure_bucket(bucket, name).await {
+                Ok(has_gained) => has_gained_versioning |= has_gained,
+                Err(error)
+                    if matches!(
+                        error.code(),
+                        Code::Exists
+                            | Code::Denied
+                            | Code::NotPermitted
+                            | Code::PreconditionFailed
+                            | Code::InvalidArgument
+                            | Code::NoSuchBucket
+                    ) =>
+                {
+                    self.copier
+                        .progress
+                        .add_notice(&format!("the bucket {} is not completely mirrored: {error}", bucket.name));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(has_gained_versioning)
+    }
+
+    async fn configure_bucket(&self, bucket: &SourceBucket, copy: Option<&str>) -> Result<bool, Error> {
+        let (source, target) = (self.copier.source, self.copier.target.objects());
+        let original = source.objects().bucket_details(&bucket.name).await?;
+        let path = paths::join(self.path, &bucket.path);
+        if !self.source_user.owns(&original.bucket.attributes) {
+            return Err(refusal("read", &path, Reason::NotOwner, "another user owns it".to_owned()));
+        }
+        if copy.is_none() {
+            let invalid =
+                |error: types::PathError| refusal("create bucket", &path, Code::InvalidArgument, error.to_string());
+            target
+                .create_bucket(&bucket.name, &Path::parse(&path).map_err(invalid)?, original.bucket.attributes.mode)
+                .await?;
+        }
+        let name = copy.unwrap_or(&bucket.name);
+        let copy = target.bucket_details(name).await?;
+        let mut versioning = original.versioning.filter(|versioning| Some(*versioning) != copy.versioning);
+        if versioning.is_some() && !source.0.metadata.has_level(STANDBY_LEVEL).await {
+            self.copier.progress.add_notice("versions are not copied, because the source is below cluster level 4");
+            versioning = None;
+        }
+        if let Some(versioning) = versioning {
+            if matches!(versioning, Versioning::Locking { .. }) {
+                target.set_versioning(name, Versioning::Enabled).await?;
+            }
+            target.set_versioning(name, versioning).await?;
+        }
+        if original.lifecycle != copy.lifecycle {
+            match target.set_lifecycle(name, &original.lifecycle).await {
+                Err(error) if error.is_unknown_class() => {
+                    self.copier
+                        .progress
+                        .add_notice(&format!("the lifecycle rules of the bucket {name} were not copied: {error}"));
+                }
+                set => set?,
+            }
+        }
+        Ok(versioning.is_some() && copy.versioning.is_none())
+    }
+}
+
+impl Transfer<'_> {
+    /// Deletes the copies of the buckets that the source has deleted. Their directories are in the staging directory.
+    #[boxed]
+    pub(super) async fn delete_buckets(&self) -> Result<(), Error> {
+        let target = self.plan.copier.target;
+        for bucket in self.plan.buckets.removed.iter().filter(|bucket| bucket.is_deleted_in_source) {
+            let mut entries = EntryCursor::new(target, bucket.directory);
+            while let Some((name, _)) = entries.next().await? {
+                self.staging.detach((bucket.directory, name)).await?;
+            }
+            let mut list = ListKeys { max: MAX_KEYS, ..ListKeys::default() };
+            let mut after_version = None;
+            loop {
+                let page = target.objects().list_versions(&bucket.name, list.clone(), after_version).await?;
+                for item in page.items {
+                    after_version = item.version.map(|version| version.id);
+                    if let Some(id) = after_version {
+                        target.purge_version(bucket.directory, &object_key::to_path(&item.key), id).await?;
+                    }
+                    list.after = item.key;
+                }
+                if !page.more {
+                    break;
+                }
+            }
+            target.objects().delete_bucket(&bucket.name).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,120 @@
+//! Relative paths of any length, and the paths of inodes in snapshots.
+
+use proto::v1::read_snapshot::Query;
+use proto::v1::reply::Result as Reply;
+use types::{Code, InodeId, Name, Path};
+
+use crate::client::Client;
+use crate::files::status::InodeStatus;
+use crate::metadata::{Metadata, snapshots};
+use crate::model::error::{Error, Fault};
+use crate::model::place::Place;
+use crate::model::snapshot::Snapshot;
+
+/// So many names always fit into a path.
+const NAMES_PER_LOOKUP: usize = 15;
+
+pub(super) fn name(bytes: &[u8]) -> Result<Name, Error> {
+    Name::new(bytes).map_err(|error| invalid(bytes, error))
+}
+
+/// Returns the path of the parent, and the last name.
+pub(super) fn split(path: &[u8]) -> (&[u8], &[u8]) {
+    path.iter().rposition(|byte| *byte == b'/').map_or((&[], path), |slash| (&path[..slash], &path[slash + 1..]))
+}
+
+pub(super) fn join(directory: &[u8], below: &[u8]) -> Vec<u8> {
+    let needs_slash = !directory.is_empty() && !below.is_empty() && !directory.ends_with(b"/");
+    [directory, if needs_slash { b"/" } else { b"" }, below].concat()
+}
+
+/// Returns the part of a path that lies below a directory.
+pub(super) fn below<'a>(path: &'a [u8], directory: &[u8]) -> Option<&'a [u8]> {
+    let rest = path.strip_prefix(directory)?;
+    if directory.is_empty() || directory.ends_with(b"/") { Some(rest) } else { rest.strip_prefix(b"/") }
+}
+
+/// Returns the place of a path. It resolves the first names of a path that is too long for one request.
+pub(super) async fn place_of(client: &Client, top: InodeId, path: &[u8]) -> Result<Place, Error> {
+    let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
+    let mut place = Place::from(top);
+    for (index, part) in names.chunks(NAMES_PER_LOOKUP).enumerate() {
+        let base = if index == 0 { top } else { client.lstat(place).await?.inode };
+        let part = Path::parse(&[b"/", &part.join(&b'/')[..]].concat()).map_err(|error| invalid(path, error))?;
+        place = Place { base, path: part };
+    }
+    Ok(place)
+}
+
+pub(super) async fn lookup(client: &Client, top: InodeId, path: &[u8]) -> Result<InodeStatus, Error> {
+    client.link_status(place_of(client, top, path).await?).await
+}
+
+/// Returns what a snapshot has at a path, with the present number of the inode.
+pub(super) async fn lookup_present(client: &Client, snapshot: &Snapshot, path: &[u8]) -> Result<InodeStatus, Error> {
+    let mut found = lookup(client, snapshot.root, path).await?;
+    found.attributes.inode = real_inode(client, found.attributes.inode)?;
+    Ok(found)
+}
+
+/// Turns the absence of an entry into `None`.
+pub(super) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if matches!(error.code(), Code::NotFound | Code::NotDirectory | Code::SymbolicLink) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Returns the path of a present inode in a snapshot, if that has it.
+pub(super) async fn path_in(client: &Client, snapshot: &Snapshot, inode: InodeId) -> Result<Option<Vec<u8>>, Error> {
+    if inode.get() > snapshot.id.get() {
+        return Ok(None);
+    }
+    match snapshots::query_snapshot(&client.0.metadata, snapshot.reference(), Query::PathOf(inode.get())).await {
+        Ok((Reply::Path(found), _)) => Ok(Some(found.path)),
+        Ok((other, _)) => Err(Metadata::unexpected(&other)),
+        // If the snapshot itself is gone, the next page of the difference fails.
+        Err(fault) if fault.code() == Code::NotFound => Ok(None),
+        Err(fault) => Err(fault),
+    }
+    .map_err(|fault| Error::new("locate", inode, fault))
+}
+
+/// Returns the present number of an inode in a snapshot.
+pub(super) fn real_inode(client: &Client, inode: InodeId) -> Result<InodeId, Error> {
+    let decoded = client.0.metadata.snapshot_inodes().decode(inode);
+    decoded.map(|(_, real)| real).map_err(|fault| Error::new("locate", inode, fault))
+}
+
+/// Returns the number that a present inode has in a snapshot.
+pub(super) fn past_inode(client: &Client, snapshot: &Snapshot, inode: InodeId) -> Result<InodeId, Error> {
+    let encoded = client.0.metadata.snapshot_inodes().encode(snapshot.reference(), inode);
+    encoded.map_err(|fault| Error::new("locate", inode, fault))
+}
+
+fn invalid(path: &[u8], problem: impl std::fmt::Display) -> Error {
+    Error::new("locate", String::from_utf8_lossy(path), Fault::Broken(format!("invalid path: {problem}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn below_respects_the_boundaries_of_names() {
+        assert_eq!(below(b"a/b/c", b"a"), Some(&b"b/c"[..]));
+        assert_eq!(below(b"ab/c", b"a"), None);
+        assert_eq!(below(b"a", b"a"), None);
+        assert_eq!(below(b"a", b""), Some(&b"a"[..]));
+        assert_eq!(below(b"/a", b"/"), Some(&b"a"[..]));
+    }
+
+    #[test]
+    fn join_undoes_split() {
+        for path in [&b""[..], b"a", b"a/b", b"a/b/c"] {
+            let (parent, name) = split(path);
+            assert_eq!(join(parent, name), path);
+        }
+        assert_eq!(join(b"/", b"a"), b"/a");
+    }
+}

@@ -1,0 +1,212 @@
+//! The description of a transfer, and the decisions that its check and its execution share.
+//!
+//! The target must equal the earlier snapshot of the source, and have a snapshot of that state itself, the *base*. A path in the base
+//! names the inode of the target that corresponds to an inode of the source, wherever it has moved since. So memory does not grow with
+//! the difference.
+
+use types::{Code, InodeId};
+
+use super::buckets::BucketMap;
+use super::content::ContentCopier;
+use super::paths;
+use super::requests::STANDBY_LEVEL;
+use super::state::{self, Settings};
+use crate::client::Client;
+use crate::files::difference::SnapshotDifference;
+use crate::files::status::InodeStatus;
+use crate::model::attributes::Attributes;
+use crate::model::error::{Error, Fault};
+use crate::model::snapshot::Snapshot;
+
+/// The reason for a transfer, which decides what it does with settings and versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Existing directories keep their settings. Objects return as new versions, and no version is deleted.
+    Restore,
+    /// Returns the target of a mirror to its recovery point. Only an interrupted round loses the versions that it has added.
+    Rollback {
+        is_interrupted: bool,
+    },
+    Mirror {
+        has_classes: bool,
+    },
+}
+
+/// The rights of the user of one cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct TransferUser {
+    uid: u32,
+    pub(super) is_superuser: bool,
+}
+
+impl TransferUser {
+    pub(super) async fn of(client: &Client) -> Result<Self, Error> {
+        let user = client.acting_user();
+        let is_member = |gid: u32| user.gid == gid || user.groups.contains(&gid);
+        Ok(Self { uid: user.uid, is_superuser: user.uid == 0 || client.supergroup().await?.is_some_and(is_member) })
+    }
+
+    pub(super) const fn owns(self, inode: &Attributes) -> bool {
+        self.is_superuser || self.uid == inode.uid
+    }
+
+    /// Returns whether the mode alone shows that the user has all rights of a mask.
+    pub(super) const fn surely_has(self, inode: &Attributes, mask: u32) -> bool {
+        let needed = if self.uid == inode.uid { mask << 6 } else { mask << 3 | mask };
+        self.is_superuser || (inode.mode & needed == needed && (self.uid == inode.uid || !inode.access_acl))
+    }
+}
+
+/// The way in which a file that both snapshots have reaches its new state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Treatment {
+    Keep,
+    Update,
+    /// It gets a new inode, because the user cannot update the old one, or because that has names outside the directory.
+    Replace,
+}
+
+/// A transfer that changes the directory of `base` from the content of `from` to that of `to`.
+#[derive(Clone)]
+pub(super) struct Plan<'a> {
+    pub(super) copier: ContentCopier<'a>,
+    pub(super) purpose: Purpose,
+    /// `None` for a first copy, which compares the whole trees instead. The target may then have any content.
+    pub(super) from: Option<&'a Snapshot>,
+    pub(super) to: &'a Snapshot,
+    pub(super) base: &'a Snapshot,
+    /// The absolute path of the target.
+    pub(super) path: &'a [u8],
+    pub(super) source_user: TransferUser,
+    pub(super) target_user: TransferUser,
+    /// Whether the target's cluster level has standbys and the commands for versions.
+    pub(super) has_standbys: bool,
+    /// Whether the target may lack settings and versions that the source had before `from`.
+    pub(super) catches_up: bool,
+    pub(super) buckets: BucketMap,
+}
+
+impl<'a> Plan<'a> {
+    pub(super) async fn new(
+        copier: ContentCopier<'a>,
+        purpose: Purpose,
+        (from, to): (Option<&'a Snapshot>, &'a Snapshot),
+        (base, path): (&'a Snapshot, &'a [u8]),
+    ) -> Result<Self, Error> {
+        let mut plan = Self {
+            copier,
+            purpose,
+            from,
+            to,
+            base,
+            path,
+            source_user: TransferUser::of(copier.source).await?,
+            target_user: TransferUser::of(copier.target).await?,
+            has_standbys: copier.target.0.metadata.has_level(STANDBY_LEVEL).await,
+            catches_up: false,
+            buckets: BucketMap::default(),
+        };
+        plan.buckets = plan.map_buckets().await?;
+        Ok(plan)
+    }
+
+    /// Returns the settings that an inode gets if the transfer creates it.
+    pub(super) const fn new_settings(&self) -> Settings {
+        match self.purpose {
+            Purpose::Restore | Purpose::Rollback { .. } => {
+                Settings { implicit: self.has_standbys, quota: true, ttl: true, class: true, policy: true }
+            }
+            Purpose::Mirror { .. } => self.settings(),
+        }
+    }
+
+    /// Returns the settings that an inode gets if the target already has it.
+    pub(super) const fn settings(&self) -> Settings {
+        self.purpose.settings(self.has_standbys)
+    }
+
+    /// Returns the settings of the top directory. The target keeps a quota or a time to live that the source never had.
+    pub(super) async fn top_settings(&self) -> Result<Settings, Error> {
+        let mut settings = Settings { implicit: false, quota: false, ttl: false, class: false, ..self.settings() };
+        if let Purpose::Mirror { has_classes } = self.purpose {
+            for snapshot in self.from.into_iter().chain([self.to]) {
+                let top = self.copier.source.link_status(snapshot.root).await?;
+                settings.quota |= self.has_standbys && top.limits.quota.is_some();
+                settings.ttl |= self.has_standbys && top.limits.ttl.is_some();
+                settings.class |= has_classes && top.storage_class.is_some();
+            }
+        }
+        Ok(settings)
+    }
+
+    pub(super) fn difference(&self, from: &Snapshot) -> SnapshotDifference {
+        self.copier.source.snapshot_difference(from, Some(self.to)).with_versions()
+    }
+
+    /// Returns what the base has at a path, with the present number of the inode.
+    pub(super) async fn in_base(&self, path: &[u8]) -> Result<InodeStatus, Error> {
+        paths::lookup_present(self.copier.target, self.base, path).await
+    }
+
+    /// Returns the path of a present inode of the source in the earlier snapshot, if that has it.
+    pub(super) async fn path_before(&self, inode: InodeId) -> Result<Option<Vec<u8>>, Error> {
+        match self.from {
+            Some(from) => paths::path_in(self.copier.source, from, inode).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the earlier path of a directory that both snapshots have.
+    pub(super) async fn directory_before(&self, directory: InodeId) -> Result<Vec<u8>, Error> {
+        let gone =
+            || Error::new("locate", directory, Fault::Broken("the earlier snapshot has been deleted".to_owned()));
+        self.path_before(directory).await?.ok_or_else(gone)
+    }
+
+    /// Decides for a file that is not a directory. `copy` is its counterpart in the base.
+    pub(super) async fn treatment(
+        &self,
+        old: &InodeStatus,
+        new: &InodeStatus,
+        copy: &Attributes,
+    ) -> Result<Treatment, Error> {
+        match state::differs(self.copier.source, old, new, self.settings()).await? {
+            Some(true) => {}
+            Some(false) => return Ok(Treatment::Keep),
+            None => {
+                self.copier
+                    .progress
+                    .add_notice("files that the user cannot read were compared only by their attributes");
+                return Ok(Treatment::Keep);
+            }
+        }
+        let is_readable = !self.source_user.owns(&old.attributes) || self.source_user.surely_has(&old.attributes, 4);
+        let can_update = self.target_user.owns(copy) && is_readable && !self.has_names_outside(copy).await?;
+        Ok(if can_update { Treatment::Update } else { Treatment::Replace })
+    }
+
+    async fn has_names_outside(&self, copy: &Attributes) -> Result<bool, Error> {
+        if copy.links == 1 {
+            return Ok(false);
+        }
+        match self.copier.target.names_in(self.base, copy.inode, u32::MAX).await {
+            // Namenodes before 0.4.0 do not know the query.
+            Err(error) if error.code() == Code::InvalidArgument => Ok(false),
+            found => found.map(|(_, inside)| inside < copy.links),
+        }
+    }
+}
+
+impl Purpose {
+    /// Returns the settings that an existing inode gets. Without standbys, a copied time to live would remove files at once.
+    pub(super) const fn settings(self, has_standbys: bool) -> Settings {
+        let follows_source = has_standbys && !matches!(self, Self::Restore);
+        let class = matches!(self, Self::Mirror { has_classes: true });
+        Settings { implicit: has_standbys, quota: follows_source, ttl: follows_source, class, policy: false }
+    }
+
+    /// Returns whether the target loses the versions that the later snapshot lacks.
+    pub(super) const fn purges(self) -> bool {
+        matches!(self, Self::Mirror { .. } | Self::Rollback { is_interrupted: true })
+    }
+}

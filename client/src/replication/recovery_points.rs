@@ -1,0 +1,60 @@
+//! The history of a mirror's target. Snapshot schedules keep it, and the cluster runs them at the end of a round.
+
+use std::time::Duration;
+
+use types::{Code, Reason};
+
+use super::refusal;
+use crate::client::Client;
+use crate::model::error::Error;
+use crate::model::snapshot::SnapshotDirectory;
+
+/// The most snapshots that a round needs at once, with room for one more.
+const WORKING_SNAPSHOTS: u32 = 6;
+
+/// An interval, and the number of its recovery points that are kept.
+pub(super) type RetentionRule = (Duration, u32);
+
+/// Raises the limit of a directory's snapshots until it holds the history.
+pub(super) async fn make_room(
+    client: &Client,
+    directory: &SnapshotDirectory,
+    rules: &[RetentionRule],
+    own_prefix: &str,
+) -> Result<(), Error> {
+    let is_replaced = |every: Duration| rules.iter().any(|(interval, _)| *interval == every);
+    let other_schedules = directory.schedules.iter().filter(|schedule| !is_replaced(schedule.every));
+    let kept = rules.iter().map(|(_, count)| *count).chain(other_schedules.map(|schedule| schedule.keep));
+    let is_scheduled = |every| is_replaced(every) || directory.schedules.iter().any(|schedule| schedule.every == every);
+    let others = directory
+        .snapshots
+        .iter()
+        .filter(|snapshot| !snapshot.schedule.is_some_and(is_scheduled) && !snapshot.name.starts_with(own_prefix));
+    let needed = kept.fold(WORKING_SNAPSHOTS + others.count() as u32, u32::saturating_add);
+    if rules.is_empty() || needed <= directory.limit {
+        return Ok(());
+    }
+    match client.allow_snapshots(directory.inode, needed).await {
+        Err(error) if error.reason() == Some(Reason::NotSuperuser) => {
+            let message = format!(
+                "the history needs a limit of {needed} snapshots; the superuser can set it with `ashlar fs snapshot allow`"
+            );
+            Err(refusal("mirror to", &directory.path, Code::InvalidArgument, message))
+        }
+        allowed => allowed,
+    }
+}
+
+/// Sets the schedules that differ from the rules. An equal one may belong to the superuser.
+pub(super) async fn schedule(
+    client: &Client,
+    directory: &SnapshotDirectory,
+    rules: &[RetentionRule],
+) -> Result<(), Error> {
+    for &(every, keep) in rules {
+        if !directory.schedules.iter().any(|schedule| (schedule.every, schedule.keep) == (every, keep)) {
+            client.schedule_snapshots(directory.inode, every, keep).await?;
+        }
+    }
+    Ok(())
+}
