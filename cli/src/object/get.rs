@@ -6,8 +6,10 @@ use std::str::FromStr;
 
 use client::Client;
 use client::objects::ObjectReader;
+use types::VersionId;
 
 use super::name::ObjectName;
+use super::versions;
 use crate::base::exit::Failure;
 use crate::base::new_file::NewFile;
 use crate::base::output::Output;
@@ -27,6 +29,9 @@ pub(super) struct GetArgs {
     /// Byte range, counted from 0: FIRST-LAST, FIRST-, or -N for the last N bytes
     #[arg(long, value_name = "FIRST-LAST", allow_hyphen_values = true)]
     range: Option<Range>,
+    /// Version to download; by default the current one
+    #[arg(long, value_name = "ID", value_parser = versions::parse_id)]
+    version_id: Option<VersionId>,
 }
 
 /// Shorter holes are read as zeros, rather than begin to read anew behind each.
@@ -69,10 +74,16 @@ impl Range {
 }
 
 pub(super) async fn run(client: &Client, args: GetArgs) -> Result<(), Failure> {
-    let GetArgs { from, to, force, range } = args;
+    let GetArgs { from, to, force, range, version_id } = args;
     let last = from.key.rsplit('/').find(|name| !name.is_empty()).unwrap_or_default();
     let to = to.unwrap_or_else(|| PathBuf::from(last));
-    let mut reader = client.objects().open(&from.bucket, from.key.as_bytes()).await?;
+    let mut reader = match version_id {
+        Some(id) => versions::content(
+            &from,
+            client.objects().open_version(&from.bucket, from.key.as_bytes(), Some(id), false).await?,
+        )?,
+        None => client.objects().open(&from.bucket, from.key.as_bytes()).await?,
+    };
     let length = reader.found().attributes.length.get();
     let (start, end) = match range {
         Some(range) => range.within(length).ok_or_else(|| {

@@ -5,6 +5,7 @@ use client::objects::{KeyItem, ListKeys, MAX_KEYS};
 use serde::Serialize;
 
 use super::name::Prefix;
+use super::versions;
 use crate::base::exit::Failure;
 use crate::base::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, rfc3339, shown};
 
@@ -16,6 +17,9 @@ pub(super) struct LsArgs {
     /// List all objects with the prefix, instead of grouping them at the next slash
     #[arg(short, long)]
     recursive: bool,
+    /// List all versions and delete markers, with their locks
+    #[arg(long, requires = "of")]
+    versions: bool,
     /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
@@ -74,6 +78,9 @@ async fn objects(client: &Client, args: &LsArgs, of: &Prefix, out: &mut Output) 
         after: Vec::new(),
         max: MAX_KEYS,
     };
+    if args.versions {
+        return versions::list(client, &of.bucket, list, (!args.json).then_some(sizes), out).await;
+    }
     loop {
         let page = client.objects().list(&of.bucket, list.clone()).await?;
         let last = page.items.last().map(|item| item.name().to_vec());

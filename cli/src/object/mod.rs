@@ -9,8 +9,10 @@ mod mv;
 mod name;
 mod presign;
 mod put;
+mod restore;
 mod rm;
 mod stat;
+mod versions;
 
 use crate::base::exit::Failure;
 use crate::cluster::args::ClusterArgs;
@@ -47,6 +49,8 @@ enum Command {
     Cp(cp::CpArgs),
     /// Atomically rename an object within its bucket
     Mv(mv::MvArgs),
+    /// Make an earlier version of an object the current one
+    Restore(restore::RestoreArgs),
     /// Remove objects
     Rm(rm::RmArgs),
     /// Manage incomplete multipart uploads
@@ -70,6 +74,7 @@ pub(crate) async fn run(args: ObjectArgs) -> Result<(), Failure> {
         Command::Stat(args) => stat::run(client, args).await,
         Command::Cp(args) => cp::run(client, args).await,
         Command::Mv(args) => mv::run(client, args).await,
+        Command::Restore(args) => restore::run(client, args).await,
         Command::Rm(args) => rm::run(client, args).await,
         Command::Multipart(args) => multipart::run(client, args).await,
         Command::Presign(_) => unreachable!("done above"),

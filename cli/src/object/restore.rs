@@ -1,0 +1,26 @@
+//! `ashlar object restore`
+
+use client::Client;
+use types::VersionId;
+
+use super::name::ObjectName;
+use super::versions;
+use crate::base::exit::{Failure, to_stderr};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct RestoreArgs {
+    /// Object to restore
+    #[arg(value_name = "BUCKET/KEY")]
+    object: ObjectName,
+    /// Version to restore; by default the newest one that is not current
+    #[arg(long, value_name = "ID", value_parser = versions::parse_id)]
+    version_id: Option<VersionId>,
+}
+
+pub(super) async fn run(client: &Client, args: RestoreArgs) -> Result<(), Failure> {
+    let ObjectName { bucket, key } = args.object;
+    let (original, copy) = client.objects().restore_version(&bucket, key.as_bytes(), args.version_id).await?;
+    let current = copy.version.map_or(VersionId::NULL, |version| version.id);
+    to_stderr(&format!("restored the version {} as {}\n", original.label(), current.label()));
+    Ok(())
+}
