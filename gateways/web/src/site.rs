@@ -42,6 +42,7 @@ mod target;
 mod tests;
 mod transfer;
 mod trash;
+mod versions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,6 +143,8 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Site>>)> {
         ("/take-snapshot/{*path}", get(forms::page_of_form).post(forms::take_snapshot)),
         ("/rename/{*path}", get(forms::page_of_form).post(forms::rename)),
         ("/remove/{*path}", get(forms::page_of_form).post(forms::remove)),
+        ("/versions/{*path}", get(versions::page).post(versions::restore)),
+        ("/download-version/{*path}", get(versions::download)),
         ("/api/v1/status", get(api::status)),
         ("/api/v1/datanodes", get(api::datanodes)),
         ("/api/v1/namenodes", get(api::namenodes)),

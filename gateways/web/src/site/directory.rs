@@ -12,6 +12,7 @@ use super::failure::Failure;
 use super::page::{Frame, mode, moment, owner, render, shown, size};
 use super::path::{encode, encode_query};
 use super::session::Session;
+use super::versions;
 use crate::site::form_state::Forms;
 use crate::site::target::{Here, Target, kind};
 
@@ -34,6 +35,8 @@ pub(super) struct Listing {
     next: Option<String>,
     /// The newest snapshots, if the directory allows them.
     snapshots: Option<Vec<SnapshotLink>>,
+    /// The page of the versions below it, in a bucket with versioning.
+    versions: Option<String>,
     is_in_snapshot: bool,
 }
 
@@ -112,7 +115,8 @@ impl Listing {
         let snapshots =
             allowed.map(|allowed| allowed.snapshots.iter().rev().take(NEWEST_SNAPSHOTS).map(link).collect());
         let entries = entries.iter().map(|entry| Entry::of(path, entry, &users)).collect();
-        Ok(Self { summary, entries, next, snapshots, is_in_snapshot })
+        let versions = if is_in_snapshot { None } else { versions::link(client, path).await };
+        Ok(Self { summary, entries, next, snapshots, versions, is_in_snapshot })
     }
 }
 

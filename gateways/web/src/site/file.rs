@@ -10,10 +10,10 @@ use client::{
 };
 use types::{NodeId, Path, count};
 
-use super::Site;
 use super::failure::Failure;
 use super::page::{Frame, mode, moment, owner, render, shown, size};
 use super::session::Session;
+use super::{Site, versions};
 use crate::site::form_state::Forms;
 use crate::site::target::{Here, kind};
 
@@ -30,6 +30,7 @@ struct Page {
     here: Here,
     facts: Vec<(&'static str, String)>,
     download: Option<String>,
+    versions: Option<String>,
     blocks: Result<Vec<Block>, String>,
     /// Blocks that are not shown, if any.
     more_blocks: Option<String>,
@@ -172,7 +173,8 @@ pub(super) async fn page(
     let download = is_file.then(|| format!("/download/{}", here.encoded));
     let more_blocks = (more_blocks > 0).then(|| count(more_blocks, "block", "blocks"));
     let is_in_snapshot = client::is_in_snapshot(attributes.inode);
-    render(status, &Page { frame, here, facts, download, blocks, more_blocks, forms, is_in_snapshot })
+    let versions = if is_in_snapshot { None } else { versions::link(client, path).await };
+    render(status, &Page { frame, here, facts, download, versions, blocks, more_blocks, forms, is_in_snapshot })
 }
 
 fn datanodes(cluster: &Assessment) -> &[DatanodeReport] {

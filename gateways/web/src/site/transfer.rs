@@ -38,21 +38,24 @@ pub(super) async fn download(State(site): State<Arc<Site>>, session: Session, ur
     }
 }
 
-/// A file as an attachment: whatever is in it, the browser shows none of it as a page of this site.
 fn sent(path: &Path, reader: FileReader) -> Response {
     let length = reader.attributes().length.get();
     let name = path.last().map_or(&b"file"[..], |name| name.as_bytes());
-    let disposition = disposition(name);
     let chunks = stream::try_unfold(reader, |mut reader| async move {
         // An error here cuts the body short of its length, which the browser tells.
         reader.next_chunk().await.map(|chunk| chunk.map(|chunk| (chunk, reader)))
     });
-    let mut response = Response::new(Body::from_stream(chunks));
+    attachment(name, length, Body::from_stream(chunks))
+}
+
+/// Returns a download. Whatever it contains, the browser shows none of it as a page of this site.
+pub(super) fn attachment(name: &[u8], length: u64, body: Body) -> Response {
+    let mut response = Response::new(body);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox; default-src 'none'"));
-    headers.insert(CONTENT_DISPOSITION, disposition);
+    headers.insert(CONTENT_DISPOSITION, disposition(name));
     response
 }
 
