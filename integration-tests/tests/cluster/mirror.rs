@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use anyhow::{Result, ensure};
 use integration_tests::http::get;
-use integration_tests::{Cluster, Options, manual, until};
+use integration_tests::{Cluster, Options, Pattern, manual, until};
 
 use crate::snapshots::{has, names, put, refused};
 
@@ -22,6 +22,7 @@ impl Sites {
                 .with("ASHLAR_NAMENODE__REPLICATION", "1")
                 .with("ASHLAR_NAMENODE__BLOCK_SIZE", "4MiB")
                 .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s")
+                .with("ASHLAR_NAMENODE__TTL_INTERVAL", "1s")
                 .with("ASHLAR_DATANODE__RESERVE", "4MiB")
                 .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s");
         let (primary, standby) = (Cluster::start(options.clone()).await?, Cluster::start(options).await?);
@@ -41,7 +42,7 @@ impl Sites {
             .shell(&format!("out=$({} 2>&1) && echo \"$out\" || {{ echo \"$out\" >&2; exit 1; }}", self.fill(line)))
     }
 
-    fn follow(&self, heading: &str) -> Result<()> {
+    pub(crate) fn follow(&self, heading: &str) -> Result<()> {
         manual::commands("mirror.md", heading, &[])?
             .iter()
             .try_for_each(|line| self.primary.shell(&self.fill(line)).map(drop))
@@ -148,5 +149,78 @@ async fn a_round_joins_only_ranges_that_lie_close_together() -> Result<()> {
     let round = sites.run(ROUND)?;
     // One range of 391 bytes, and 40 of one byte.
     ensure!(round.contains(" 431B in") && round.contains("the copy is identical"), "{round}");
+    sites.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scattered_pages_share_blocks_and_commits() -> Result<()> {
+    // One more than a commit holds.
+    const PAGES: u64 = 1025;
+    let sites = Sites::start().await?;
+    put(&sites.primary, "/data/disk", 1, 17 << 20)?;
+    sites.run(ROUND)?;
+    let (client, disk) = (sites.primary.client().await?, client::Path::parse(b"/data/disk")?);
+    let copies = client.stat(&disk).await?.copies();
+    for pages in (0..PAGES).collect::<Vec<_>>().chunks(500) {
+        let block = client.store_block(Pattern(2).bytes(0, pages.len() * 512), copies, None).await?;
+        let edit = |(index, page): (u64, &u64)| client::Edit::Block {
+            offset: page * 16_384,
+            length: 512,
+            block: 0,
+            block_offset: index * 512,
+        };
+        client
+            .commit(
+                &disk,
+                vec![block],
+                &(0..).zip(pages).map(edit).collect::<Vec<_>>(),
+                false,
+                client::ContentOptions::default(),
+            )
+            .await?;
+    }
+    let before = sites.standby.replicas("dn1")?.len();
+    ensure!(sites.run(&format!("{ROUND} --bandwidth 100MiB"))?.contains("the copy is identical"));
+    let added = sites.standby.replicas("dn1")?.len() - before;
+    ensure!(added == 2, "the round has added {added} blocks");
+    sites.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn settings_are_copied_and_classes_only_on_request() -> Result<()> {
+    let sites = Sites::start().await?;
+    put(&sites.primary, "/data/sub/file", 1, 300_000)?;
+    sites.primary.shell("ashlar fs quota --space 400KiB /data/sub && ashlar fs setclass STANDARD_IA /data/sub/file")?;
+    sites.run(ROUND)?;
+    let (client, file) = (sites.standby.client().await?, client::Path::parse(b"/data/sub/file")?);
+    ensure!(client.status(&file).await?.storage_class.is_none());
+    ensure!(put(&sites.standby, "/data/sub/more", 2, 300_000).is_err_and(|error| error.to_string().contains("quota")));
+
+    // The source exceeds its own quota.
+    sites.primary.shell("ashlar fs mv /data/sub/file /data/kept")?;
+    put(&sites.primary, "/data/sub/file", 3, 300_000)?;
+    sites.primary.shell("ashlar fs quota --space 100KiB /data/sub")?;
+    sites.standby.shell("ashlar fs setclass -R STANDARD /data")?;
+    sites.run(ROUND)?;
+    let kept = client::Path::parse(b"/data/kept")?;
+    ensure!(client.status(&kept).await?.storage_class.as_deref() == Some("STANDARD"));
+    sites.run(&format!("{ROUND} --classes"))?;
+    ensure!(client.status(&kept).await?.storage_class.as_deref() == Some("STANDARD_IA"));
+    sites.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn time_to_live_waits_for_the_failover() -> Result<()> {
+    let sites = Sites::start().await?;
+    put(&sites.primary, "/data/sub/old", 1, 10)?;
+    sites.primary.shell("ashlar admin job pause time-to-live && ashlar fs ttl set 1s /data/sub")?;
+    sites.run(ROUND)?;
+    // The leader visits the directories in the order of their creation.
+    sites.standby.shell("ashlar fs mkdir /later && ashlar fs ttl set 1s /later")?;
+    put(&sites.standby, "/later/old", 1, 10)?;
+    until("the rule outside has run", async || Ok(!has(&sites.standby, "/later/old", 1, 10))).await?;
+    ensure!(has(&sites.standby, "/data/sub/old", 1, 10));
+    sites.follow("Fail over")?;
+    until("the copied rule runs", async || Ok(!has(&sites.standby, "/data/sub/old", 1, 10))).await?;
     sites.finish().await
 }

@@ -51,14 +51,17 @@ async fn rounds_resume_after_an_exceeded_quota() -> Result<()> {
     put(&sites.primary, "/data/sub/second", 2, 300_000)?;
     refused(&sites.primary, &sites.fill(ROUND), "quota exceeded")?;
     sites.standby.shell("ashlar fs quota --space 700KiB /data")?;
+    put(&sites.primary, "/data/later", 4, 0)?;
     let resumed = sites.run(ROUND)?;
     ensure!(resumed.contains("293KiB in"), "the first round keeps its complete file: {resumed}");
+    ensure!(has(&sites.standby, "/data/later", 4, 0), "a round covers the source as it was at its start");
 
     let recovery_point = format!("/data/.snapshot/{}", names(&sites.standby, "/data")?[0]);
     sites.primary.shell("ashlar fs mv /data/first /data/moved")?;
     put(&sites.primary, "/data/third", 3, 300_000)?;
     refused(&sites.primary, &sites.fill(ROUND), "quota exceeded")?;
     ensure!(has(&sites.standby, &format!("{recovery_point}/first"), 1, 300_000));
+    ensure!(sites.standby.ashlar(&["fs", "ls", "/data"])? == "first\nlater\nsub/\n", "the failed round is rolled back");
     sites.standby.shell("ashlar fs quota --space none /data")?;
     ensure!(sites.run(ROUND)?.contains("the copy is identical") && names(&sites.standby, "/data")?.len() == 1);
     sites.finish().await

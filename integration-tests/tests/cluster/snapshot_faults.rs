@@ -75,7 +75,11 @@ async fn interrupted_restore_resumes() -> Result<()> {
     ensure!(cluster.ashlar(&["fs", "ls", "/data"])?.contains(".ashlar-staging-"));
     let first_undo = names(&cluster, "/data")?[2].clone();
     for (name, expected) in [("kept", "kept"), (first_undo.as_str(), "changed")] {
-        cluster.ashlar(&["fs", "snapshot", "restore", "--yes", "/data", name])?;
+        let printed = cluster.shell(&format!("ashlar fs snapshot restore --yes /data {name} 2>&1"))?;
+        ensure!(
+            name != "kept" || printed.ends_with(&format!("{first_undo}\n")),
+            "the way back is the first attempt's: {printed}"
+        );
         let local = tempfile::tempdir()?;
         let get = format!("ashlar fs get -r /data present && ashlar fs get -r /data/.snapshot/{expected} expected");
         cluster.shell(&format!("cd {} && {get} && diff -r expected present >&2", local.path().display()))?;
@@ -84,13 +88,13 @@ async fn interrupted_restore_resumes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_resumes_after_an_exceeded_quota() -> Result<()> {
+async fn restore_is_undone_after_an_exceeded_quota() -> Result<()> {
     const RESTORE: &str = "ashlar fs snapshot restore --yes /data kept";
     let cluster = start().await?;
     leave_to_snapshot(&cluster, LENGTH).await?;
     cluster.shell("ashlar fs touch /data/added && ashlar fs quota --space 100KiB /data")?;
     refused(&cluster, RESTORE, "quota exceeded")?;
-    refused(&cluster, RESTORE, "/data is partly restored")?;
+    ensure!(cluster.ashlar(&["fs", "ls", "/data"])? == "added\nsub/\n" && names(&cluster, "/data")? == ["kept"]);
     cluster.shell(&format!("ashlar fs quota --space 400KiB /data && {RESTORE}"))?;
     ensure!(has(&cluster, "/data/file", 1, LENGTH) && cluster.ashlar(&["fs", "ls", "/data"])? == "file\nsub/\n");
     cluster.finish(&[]).await

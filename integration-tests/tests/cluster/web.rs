@@ -76,7 +76,12 @@ impl Browser {
         get(self.web, path, &[("cookie", &self.cookie)]).await
     }
 
-    async fn token(&self) -> Result<String> {
+    pub(crate) async fn submit(&self, path: &str, form: &str) -> Result<Answer> {
+        let headers = [("cookie", self.cookie.as_str()), ("content-type", "application/x-www-form-urlencoded")];
+        post(self.web, path, &headers, form.as_bytes()).await
+    }
+
+    pub(crate) async fn token(&self) -> Result<String> {
         let page = self.get("/").await?.text();
         let (_, rest) = page.split_once("name=\"form_token\" value=\"").context("a form")?;
         Ok(rest.split('"').next().context("a value")?.to_owned())

@@ -11,7 +11,7 @@
 //! | `files` | lost writer, full quota, decommission without room, too few racks, wrong racks, slow datanode |
 //! | `firewall` | a blocked port of a datanode on an idle cluster |
 //! | `volumes` | a disk that is drained, a disk of a dead host |
-//! | `snapshots` | late snapshot, late mirror |
+//! | `snapshots` | late snapshot, late mirror, stuck lifecycle |
 //! | `operators` | too few datanodes, lost writes, wrong key of a gateway, restore, expelled datanode |
 //!
 //! Elsewhere: a mount without its cluster (`mount/outage.rs`), the loss of all namenodes (`cluster/backup.rs`), uploads that the web page

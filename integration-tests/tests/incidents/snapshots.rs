@@ -1,11 +1,12 @@
-//! A schedule and a mirror fall behind while the clock of the whole cluster advances by an hour.
+//! A schedule and a mirror fall behind while the clock of the whole cluster advances by an hour, and a lifecycle rule lacks rights.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use client::objects::lifecycle::{Expiration, LifecycleRule};
 use client::{Mirror, MirrorOptions, TransferProgress};
-use integration_tests::{Cluster, Options, ShiftedClock};
-use types::Path;
+use integration_tests::{Cluster, Options, ShiftedClock, manual};
+use types::{Path, Timestamp};
 
 use crate::doctor::{diagnosis, well};
 
@@ -36,5 +37,30 @@ async fn snapshots() -> Result<()> {
     ensure!(finding.what.contains("the mirror into /copy is 1h"), "{finding:?}");
     cluster.shell(&format!("ashlar mirror /data --to {}:/copy", cluster.root().join("client.toml").display()))?;
     well(&cluster).await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stuck_lifecycle() -> Result<()> {
+    let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() };
+    let cluster =
+        Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1").with("ASHLAR_NAMENODE__TTL_INTERVAL", "1s"))
+            .await?;
+    cluster.shell(
+        "ashlar object mb logs && ashlar fs chown 1000:1000 /s3/logs && echo text | ashlar object put - logs/2020/a",
+    )?;
+    let mut rule = LifecycleRule::default();
+    (rule.id, rule.is_enabled, rule.expiration) = ("all".to_owned(), true, Some(Expiration::Date(Timestamp::EPOCH)));
+    cluster.client().await?.objects().set_lifecycle("logs", &[rule]).await?;
+
+    let finding = diagnosis(&cluster, "stuck-lifecycle").await?;
+    ensure!(finding.what.ends_with("buckets: logs"), "{finding:?}");
+    for command in
+        manual::commands("runbook.md", "Stuck lifecycle", &[("u:OWNER:rwx", "u:1000:rwx"), ("DIR", "/s3/logs")])?
+    {
+        cluster.shell(&command)?;
+    }
+    well(&cluster).await?;
+    ensure!(cluster.ashlar(&["object", "ls", "-r", "logs"])?.is_empty());
     cluster.finish(&[]).await
 }

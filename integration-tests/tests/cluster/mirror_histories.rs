@@ -1,0 +1,236 @@
+//! Random histories of a bucket with versioning, with interrupted rounds, failovers and failbacks.
+
+use std::pin::pin;
+use std::task::Poll;
+
+use anyhow::{Context, Result, ensure};
+use client::objects::{ListKeys, MAX_KEYS, ObjectLock, PutOptions, Retention, RetentionMode, Versioning};
+use client::{Client, Code, CreateOptions, Mirror, MirrorOptions, Path, TransferProgress};
+use integration_tests::{Cluster, Pattern};
+use types::{Timestamp, VersionId};
+
+use crate::mirror::Sites;
+
+const KEYS: [&str; 6] = ["a", "b", "dir/a", "dir/b", "dir/deep/a", "other/a"];
+const ROUNDS: u64 = 8;
+
+/// A version or a marker, as clients see it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ListedVersion {
+    pub(crate) key: String,
+    pub(crate) id: VersionId,
+    pub(crate) is_latest: bool,
+    pub(crate) lock: ObjectLock,
+    modified: Timestamp,
+    /// The length and the first bytes, or `None` for a marker.
+    pub(crate) content: Option<(usize, Vec<u8>)>,
+}
+
+pub(crate) async fn versions(client: &Client, bucket: &str) -> Result<Vec<ListedVersion>> {
+    let objects = client.objects();
+    let mut found = Vec::new();
+    for item in
+        objects.list_versions_with_locks(bucket, ListKeys { max: MAX_KEYS, ..ListKeys::default() }, None).await?.items
+    {
+        let version = item.version.context("there is no delimiter")?;
+        let mut content = None;
+        if let Some(mut reader) = objects.open_version(bucket, &item.key, Some(version.id), false).await?.value {
+            let bytes = reader.next_chunk().await?.unwrap_or_default();
+            content = Some((item.length.get() as usize, bytes[..bytes.len().min(8)].to_vec()));
+        }
+        let (key, modified) = (String::from_utf8(item.key)?, version.modified);
+        found.push(ListedVersion {
+            key,
+            id: version.id,
+            is_latest: version.is_latest,
+            lock: version.lock,
+            modified,
+            content,
+        });
+    }
+    Ok(found)
+}
+
+/// A sequence of random numbers.
+struct Draws(Pattern, u64);
+
+impl Draws {
+    fn below(&mut self, bound: usize) -> usize {
+        self.1 += 8;
+        self.0.bytes(self.1, 4).iter().fold(0, |number, byte| number << 8 | usize::from(*byte)) % bound
+    }
+}
+
+struct History {
+    draws: Draws,
+    bucket: String,
+    path: Path,
+    has_locks: bool,
+}
+
+impl History {
+    async fn change(&mut self, client: &Client) -> Result<()> {
+        let (objects, bucket) = (client.objects(), self.bucket.as_str());
+        let key = KEYS[self.draws.below(KEYS.len())];
+        let length = [9, 9, 100_000][self.draws.below(3)];
+        let content = Pattern(self.draws.below(1 << 20) as u64).bytes(0, length);
+        let known = versions(client, bucket).await?;
+        let chosen =
+            known.get(self.draws.below(known.len() + 1)).map(|version| ((bucket, version.key.as_bytes()), version.id));
+        let file = Path::parse(format!("{}/{key}", self.path).as_bytes())?;
+        let changed = match (self.draws.below(12), chosen) {
+            (0..=3, _) | (_, None) => {
+                objects.put(bucket, key.as_bytes(), content, PutOptions::default()).await.map(drop)
+            }
+            (4 | 5, _) => objects.delete(bucket, key.as_bytes(), None).await,
+            (6 | 7, Some((object, id))) => objects.delete_version(object, id, None, true).await.map(drop),
+            (8, _) => client
+                .put(&file, content, CreateOptions { overwrite: true, parents: true, ..CreateOptions::default() })
+                .await
+                .map(drop),
+            (9, Some(((_, key), id))) => objects.restore_version(bucket, key, Some(id)).await.map(drop),
+            (10, Some((object, id))) if self.has_locks => {
+                objects.set_legal_hold(object, Some(id), self.draws.below(2) == 0).await
+            }
+            (_, Some((object, id))) if self.has_locks => {
+                let mode = [RetentionMode::Governance, RetentionMode::Compliance][self.draws.below(2)];
+                let until = Timestamp::from_nanos((4_000_000_000 + self.draws.1) * 1_000_000_000);
+                objects.set_retention(object, Some(id), Some(Retention { mode, until }), true).await
+            }
+            _ => {
+                objects.set_versioning(bucket, [Versioning::Enabled, Versioning::Suspended][self.draws.below(2)]).await
+            }
+        };
+        match changed {
+            // Locks and versions refuse changes, and markers have no content or lock.
+            Err(error) if matches!(error.code(), Code::NotPermitted | Code::InvalidArgument | Code::NoAttribute) => {
+                Ok(())
+            }
+            changed => Ok(changed?),
+        }
+    }
+
+    async fn changes(&mut self, client: &Client) -> Result<()> {
+        for _ in 0..=self.draws.below(8) {
+            self.change(client).await?;
+        }
+        Ok(())
+    }
+
+    async fn round(&self, source: &Client, target: &Client, force: bool) -> Result<()> {
+        let mirror = Mirror::new((source, &self.path), (target, &self.path)).await?;
+        let (mut options, progress) = (MirrorOptions::default(), TransferProgress::default());
+        options.force = force;
+        let round = mirror.round(options, &progress).await?;
+        let mut mismatches = Vec::new();
+        mirror
+            .verify(&round, &progress, |mismatch| mismatches.push((String::from_utf8(mismatch.path), mismatch.problem)))
+            .await?;
+        ensure!(mismatches.is_empty() && progress.notices().is_empty(), "{mismatches:?} {:?}", progress.notices());
+        Ok(())
+    }
+
+    /// Abandons a round after some replies, without any cleanup, as a killed process does.
+    async fn interrupted_round(&mut self, source: &Client, target: &Cluster) -> Result<()> {
+        let target = target.client().await?;
+        let mirror = Mirror::new((source, &self.path), (&target, &self.path)).await?;
+        let (mut polls, progress) = (20 + self.draws.below(100), TransferProgress::default());
+        {
+            let mut round = pin!(mirror.round(MirrorOptions::default(), &progress));
+            let poll = |context: &mut std::task::Context<'_>| {
+                polls -= 1;
+                if polls == 0 { Poll::Ready(Ok(())) } else { round.as_mut().poll(context).map(|round| round.map(drop)) }
+            };
+            std::future::poll_fn(poll).await?;
+        }
+        Ok(target.close().await?)
+    }
+
+    async fn run(&mut self, sites: &Sites) -> Result<()> {
+        let mut clusters = [&sites.primary, &sites.standby];
+        let (mut source, mut target) = (sites.primary.client().await?, sites.standby.client().await?);
+        source.objects().create_bucket(&self.bucket, &self.path, 0o755).await?;
+        source.objects().put(&self.bucket, b"a", "older".into(), PutOptions::default()).await?;
+        source.objects().set_versioning(&self.bucket, Versioning::Enabled).await?;
+        if self.has_locks {
+            source.objects().set_versioning(&self.bucket, Versioning::Locking { default: None }).await?;
+        }
+        for round in 0..ROUNDS {
+            self.changes(&source).await?;
+            if self.draws.below(2) == 0 {
+                self.interrupted_round(&source, clusters[1]).await.context("the interrupted round")?;
+                self.changes(&source).await?;
+            }
+            self.round(&source, &target, false).await.with_context(|| format!("round {round}"))?;
+            let (original, copy) = (versions(&source, &self.bucket).await?, versions(&target, &self.bucket).await?);
+            ensure!(original == copy, "round {round}: {}", difference(&original, &copy));
+            if self.draws.below(4) == 0 {
+                self.fail_over(&target).await?;
+                clusters.reverse();
+                std::mem::swap(&mut source, &mut target);
+            }
+        }
+        self.round(&source, &target, false).await.context("the last round")?;
+        self.diverge(&source, (&target, clusters[1])).await.context("after a failover with losses")
+    }
+
+    async fn fail_over(&self, standby: &Client) -> Result<()> {
+        let snapshots = standby.snapshots(&self.path).await?.context("it allows snapshots")?.snapshots;
+        let point =
+            snapshots.iter().rfind(|snapshot| snapshot.name.starts_with("mirror-copy")).context("a recovery point")?;
+        standby.restore_snapshot(point, &TransferProgress::default()).await?;
+        Ok(())
+    }
+
+    /// Both sides change after a failover. The failback makes the standby's objects current, and destroys no version of the primary.
+    async fn diverge(&mut self, primary: &Client, (standby, cluster): (&Client, &Cluster)) -> Result<()> {
+        self.changes(primary).await?;
+        self.interrupted_round(primary, cluster).await?;
+        self.changes(primary).await?;
+        self.fail_over(standby).await?;
+        let before = versions(standby, &self.bucket).await?;
+        self.changes(standby).await?;
+        self.changes(primary).await?;
+        let is_shared = |version: &ListedVersion| before.iter().any(|shared| shared.content == version.content);
+        let mut own = versions(primary, &self.bucket).await?;
+        own.retain(|version| version.id != VersionId::NULL && version.content.is_some() && !is_shared(version));
+        self.round(standby, primary, true).await.context("the failback")?;
+        self.round(standby, primary, false).await.context("the second failback")?;
+        self.round(primary, standby, false).await.context("the original direction")?;
+        let (original, copy) = (versions(primary, &self.bucket).await?, versions(standby, &self.bucket).await?);
+        for version in own {
+            let is_kept = |all: &[ListedVersion]| {
+                all.iter().any(|kept| (kept.id, &kept.content) == (version.id, &version.content))
+            };
+            ensure!(is_kept(&original) && is_kept(&copy), "{version:?} is lost: {}", difference(&original, &copy));
+        }
+        Ok(())
+    }
+}
+
+fn difference(original: &[ListedVersion], copy: &[ListedVersion]) -> String {
+    let only = |these: &[ListedVersion], others: &[ListedVersion], side: &str| -> Vec<String> {
+        these
+            .iter()
+            .filter(|version| !others.contains(version))
+            .map(|version| format!("\nonly in the {side}: {version:?}"))
+            .collect()
+    };
+    [only(original, copy, "source"), only(copy, original, "target")].concat().concat()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_of_a_bucket_has_the_same_versions() -> Result<()> {
+    let sites = Sites::start().await?;
+    let first: u64 = std::env::var("ASHLAR_MIRROR_SEED").map_or(Ok(0), |seed| seed.parse())?;
+    for seed in first..first + 2 {
+        let bucket = format!("history-{seed}");
+        let path = Path::parse(format!("/{bucket}").as_bytes())?;
+        let mut history = History { draws: Draws(Pattern(seed), 0), bucket, path, has_locks: seed % 2 == 1 };
+        Box::pin(history.run(&sites)).await.with_context(|| format!("seed {seed}"))?;
+    }
+    for cluster in [&sites.primary, &sites.standby] {
+        cluster.ashlar(&["admin", "fsck"])?;
+    }
+    sites.finish().await
+}
