@@ -1,36 +1,122 @@
-"""Rounds of a mirror to another directory of the same cluster."""
+"""Rounds of a mirror to another directory of the same cluster, and failovers to it. Root and the owner have a target each."""
 
+import json
 from dataclasses import dataclass
 
-from ..checks import Result, check_equal_trees
-from ..dice import Dice
+from ..checks import Check, Result, Violation, check_equal_trees
+from ..dice import Dice, content
+from ..interfaces.base import Interface
 from ..interfaces.command_line import CommandLine
 from ..steps import Operation, Step
+from ..tree import Tree, name_of
 from ..trial import Trial
-from ..users import ROOT
-from .base import Feature, as_root
+from ..users import USERS
+from .base import Command, Feature, as_root
+from .transfers import as_any_user, transfer, without_owners
+from .versions import Versions
+
+# The file that changes while the target is in use.
+FAILOVER_FILE = "failover"
+
+
+def mirror(trial: Trial, step: Step, source: str, target: str) -> bytes:
+    config = trial.world.config(USERS[step.user])
+    return trial.client_as(CommandLine, step).run("mirror", "--verify", source, f"--to={config}:{target}")
+
+
+def check_equal_versions(trial: Trial, target: str) -> None:
+    """The targets are buckets too, so they receive the versions."""
+    if trial.feature(Versions).is_enabled:
+        original, copy = (list_versions(trial, name_of(root)) for root in (trial.root, target))
+        if original != copy:
+            raise Violation(Check.CONSERVATION, f"the bucket has the versions {original}, and its mirror {copy}")
+
+
+def list_versions(trial: Trial, bucket: str) -> list[tuple[object, ...]]:
+    lines = json.loads(trial.world.run("object", "ls", "--recursive", "--versions", "--json", bucket))
+    return [tuple(line[field] for field in ("key", "version_id", "latest", "delete_marker", "legal_hold")) for line in lines]
 
 
 @dataclass(frozen=True)
 class MirrorRound(Operation):
     method = "run"
-    weight = 2
+    weight = 3
 
     @classmethod
     def draw(cls, dice: Dice) -> Step | None:
-        return as_root(cls())
+        return as_any_user(dice, cls())
 
     def sources(self) -> tuple[str, ...]:
         return ("",)
 
     def perform(self, trial: Trial, step: Step) -> Result:
+        feature = trial.feature(Mirror)
+        target = feature.target_of("root" if step.user == "root" else "owner")
+        present = trial.reference.scan()
+        result = transfer(trial, step, lambda: mirror(trial, step, trial.root, target), target, [present, feature.copied.get(target, {})])
+        if not result.error:
+            feature.copied[target] = present
+            copy = trial.observe(target)
+            if step.user != "root":
+                copy, present = without_owners(copy), without_owners(present)
+            check_equal_trees(copy, present, "the mirror of /")
+            check_equal_versions(trial, target)
+        return result
+
+
+@dataclass(frozen=True)
+class Failover(Command):
+    """Fails over, writes a file there, fails back, and resumes the original direction."""
+
+    size: int
+    fill: int
+
+    @classmethod
+    def draw(cls, dice: Dice) -> Step | None:
+        return as_root(cls(dice.choice((9, 70_000)), dice.fill()))
+
+    def changes(self) -> tuple[str, ...]:
+        return (FAILOVER_FILE,)
+
+    def applies(self, trial: Trial, client: Interface) -> bool:
+        # Applications must not use the primary meanwhile.
+        is_in_use = any(feature.follows_inodes() for feature in trial.features if not isinstance(feature, Versions))
+        return not is_in_use and (FAILOVER_FILE not in trial.tree or trial.tree[FAILOVER_FILE].content is not None)
+
+    def perform(self, trial: Trial, step: Step) -> Result:
+        target = trial.feature(Mirror).target_of("root")
         client = trial.client_as(CommandLine, step)
-        target = f"{trial.root}.mirror"
-        result = trial.require("the round", lambda: client.run("mirror", trial.root, f"--to={trial.world.config(ROOT)}:{target}"))
-        check_equal_trees(trial.observe(target), trial.reference.scan(), "the mirror of /")
+        data = content(self.fill, self.size)
+        trial.require("the round", lambda: mirror(trial, step, trial.root, target))
+        trial.require("the failover", lambda: client.run("fs", "snapshot", "restore", "--yes", "--latest=mirror-copy", target))
+        trial.require("the write", lambda: client.run("object", "put", "-", f"{name_of(target)}/{FAILOVER_FILE}", data=data))
+        trial.require("the failback", lambda: mirror(trial, step, target, trial.root))
+        result = trial.require("the original direction", lambda: mirror(trial, step, trial.root, target))
+        check_equal_versions(trial, target)
+
+        local = trial.reference.root / FAILOVER_FILE
+        local.unlink(missing_ok=True)
+        local.write_bytes(data)
+        trial.reference.set_attributes(FAILOVER_FILE, trial.observe(target)[FAILOVER_FILE])
+        trial.feature(Versions).follow_transfer([FAILOVER_FILE])
         return result
 
 
 class Mirror(Feature):
-    operations = (MirrorRound,)
-    frequency = 0.2
+    operations = (MirrorRound, Failover)
+    frequency = 0.25
+
+    def __init__(self, trial: Trial) -> None:
+        super().__init__(trial)
+        self.targets: dict[str, str] = {}
+        # The state of the reference that each target has.
+        self.copied: dict[str, Tree] = {}
+
+    def target_of(self, user: str) -> str:
+        """Returns the directory into which a user mirrors. The first call prepares it, as the superuser would."""
+        if user not in self.targets:
+            world = self.trial.world
+            self.targets[user] = world.create_bucket()
+            for directory in (self.trial.root, self.targets[user]):
+                world.run("fs", "snapshot", "allow", "--limit=256", directory)
+        return self.targets[user]

@@ -105,6 +105,15 @@ class Versions(Feature):
         if content_at(tree, path) is not None and tree[path].inode not in foreign:
             self.protect(path)
 
+    def follow_transfer(self, paths: list[str]) -> None:
+        """Records that a restore or a failback has changed these paths of the reference. The objects there must have been kept."""
+        for path in paths:
+            if (data := self.objects.pop(path, None)) is not None and self.is_enabled:
+                self.noncurrent.append((path, data))
+        if self.is_enabled:
+            tree = self.trial.reference.scan()
+            self.inodes |= {tree[path].inode for path in paths if content_at(tree, path) is not None}
+
     def protect(self, path: str) -> None:
         entry = self.trial.tree[path]
         self.objects[path] = entry.content
