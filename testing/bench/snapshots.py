@@ -22,6 +22,10 @@ CHANGES = 100
 RUNS = 5
 SNAPSHOTS = 24
 SMALL_FILES = 2000
+PAGES = 10_000
+PAGE = 4096
+# One page in so many changes.
+PAGE_DISTANCE = 8
 # The clock of the CPU time of another process is its inverted id, shifted, with these low bits.
 CPU_CLOCK = 2
 
@@ -136,6 +140,40 @@ def changes(columns: dict[str, tuple[Cluster, bool]]) -> None:
     samples.print()
 
 
+def rates(source: Cluster, target: Cluster) -> None:
+    """Compares mirror rounds with `fs put` of as many bytes or files into the target's cluster."""
+    samples = Samples()
+    with tempfile.TemporaryDirectory() as local:
+        Path(local, "pages").write_bytes(os.urandom(PAGES * PAGE))
+        Path(local, "disk").write_bytes(os.urandom(PAGES * PAGE * PAGE_DISTANCE))
+        for number in range(SMALL_FILES):
+            Path(local, "tree", str(number % 100)).mkdir(parents=True, exist_ok=True)
+            Path(local, "tree", str(number % 100), str(number)).write_bytes(os.urandom(1000))
+        source.run("fs", "mkdir", "/disks")
+        source.run("fs", "put", f"{local}/disk", "/disks/disk")
+        source.run("mirror", "/disks", "--to", f"{target.config}:/disks")
+        Path(local, "mount").mkdir()
+        for run in range(RUNS):
+            change_pages(source, Path(local, "mount"))
+            samples.add(f"{PAGES:,} scattered pages", "mirror", source.run("mirror", "/disks", "--to", f"{target.config}:/disks"))
+            samples.add(f"{PAGES:,} scattered pages", "fs put", target.run("fs", "put", f"{local}/pages", f"/pages-{run}"))
+            source.run("fs", "put", "-r", f"{local}/tree", f"/tree-{run}")
+            samples.add(f"{SMALL_FILES:,} small files", "mirror", source.run("mirror", f"/tree-{run}", "--to", f"{target.config}:/tree-{run}"))
+            samples.add(f"{SMALL_FILES:,} small files", "fs put", target.run("fs", "put", "-r", f"{local}/tree", f"/put-{run}"))
+    samples.print()
+
+
+def change_pages(cluster: Cluster, point: Path) -> None:
+    subprocess.run([cluster.program, "mount", "--config", cluster.config, point], check=True, stdout=subprocess.DEVNULL)
+    try:
+        with open(point / "disks" / "disk", "r+b", buffering=0) as disk:
+            for page in range(PAGES):
+                os.pwrite(disk.fileno(), os.urandom(PAGE), page * PAGE * PAGE_DISTANCE)
+            os.fsync(disk.fileno())
+    finally:
+        subprocess.run(["umount", point], check=True)
+
+
 def listings(cluster: Cluster) -> None:
     """Lists one page of 1,000 objects, and one of 1,000 versions, half of which are noncurrent."""
     def request(path: str, *options: str) -> dict[str, float]:
@@ -165,12 +203,16 @@ def main() -> None:
     parts.add_parser("changes", help="changes with and without snapshots")
     parts.add_parser("compare", help="changes without snapshots, against another program").add_argument("other")
     parts.add_parser("listings", help="listings of objects and of versions")
+    parts.add_parser("rates", help="mirror rounds to a second cluster, against fs put; needs root")
     args = parser.parse_args()
     if args.part in ("changes", "compare"):
         has_snapshots = args.part == "changes"
         other, column = (args.ashlar, f"{SNAPSHOTS} snapshots or more") if has_snapshots else (args.other, "other program")
         with start_cluster(args.ashlar) as first, start_cluster(other) as second:
             changes({"no snapshots": (first, False), column: (second, has_snapshots)})
+    elif args.part == "rates":
+        with start_cluster(args.ashlar) as first, start_cluster(args.ashlar) as second:
+            rates(first, second)
     elif args.part == "listings":
         with start_cluster(args.ashlar) as cluster:
             listings(cluster)
