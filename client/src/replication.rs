@@ -5,6 +5,7 @@
 
 mod attributes;
 mod bandwidth;
+mod bucket_map;
 mod buckets;
 mod check;
 mod clone;
@@ -19,6 +20,7 @@ mod ranges;
 mod recovery_points;
 mod requests;
 pub(crate) mod restore;
+mod sealing;
 mod staging;
 mod state;
 mod transfer;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use types::{ByteSize, Code, InodeId, Path, Reason};
 
 use super::bandwidth::Bandwidth;
-use super::buckets::SourceBucket;
+use super::bucket_map::SourceBucket;
 use super::content::ContentCopier;
 use super::plan::{Plan, Purpose};
 use super::progress::TransferProgress;

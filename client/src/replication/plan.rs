@@ -6,7 +6,7 @@
 
 use types::{Code, InodeId};
 
-use super::buckets::BucketMap;
+use super::bucket_map::BucketMap;
 use super::content::ContentCopier;
 use super::paths;
 use super::requests::STANDBY_LEVEL;

@@ -46,7 +46,7 @@ impl InodeState {
     pub(super) fn of(status: &InodeStatus, settings: Settings) -> Self {
         let InodeStatus { attributes, storage_class, object, limits, allows_snapshots: _ } = status;
         let DirectoryLimits { quota, ttl } = *limits;
-        // The module `versions` copies the version.
+        // The module `sealing` copies the version.
         let ObjectState { is_implicit, version: _, is_versioned: _, has_versions: _ } = *object;
         #[rustfmt::skip]
         let Attributes {

@@ -8,7 +8,7 @@ use types::versioning::RetentionMode;
 use types::{Code, InodeId};
 
 use super::bandwidth::Bandwidth;
-use super::buckets::{self, SourceBucket};
+use super::bucket_map::{self, SourceBucket};
 use super::mirror::{Mirror, MirrorRound};
 use super::plan::TransferUser;
 use super::progress::TransferProgress;
@@ -141,7 +141,7 @@ impl Verifier<'_> {
         if wanted.owner != found.owner && !self.is_superuser {
             (found.owner, found.mode, wanted.mode) = (wanted.owner, found.mode & 0o1777, wanted.mode & 0o1777);
         }
-        let is_versioned = buckets::nearest(&scope.buckets, path, |bucket| Some(&bucket.path)).is_some();
+        let is_versioned = bucket_map::nearest(&scope.buckets, path, |bucket| Some(&bucket.path)).is_some();
         let has_other_version =
             original.object.version.is_some_and(|wanted| is_versioned && !is_copy(wanted, copy.object.version));
         let (original, copy) = (&original.attributes, &copy.attributes);

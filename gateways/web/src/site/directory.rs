@@ -12,9 +12,8 @@ use super::failure::Failure;
 use super::page::{Frame, mode, moment, owner, render, shown, size};
 use super::path::{encode, encode_query};
 use super::session::Session;
-use super::versions;
 use crate::site::form_state::Forms;
-use crate::site::target::{Here, Target, kind};
+use crate::site::target::{Here, Target, kind, versions_link};
 
 #[derive(Template)]
 #[template(path = "directory.html")]
@@ -115,7 +114,7 @@ impl Listing {
         let snapshots =
             allowed.map(|allowed| allowed.snapshots.iter().rev().take(NEWEST_SNAPSHOTS).map(link).collect());
         let entries = entries.iter().map(|entry| Entry::of(path, entry, &users)).collect();
-        let versions = if is_in_snapshot { None } else { versions::link(client, path).await };
+        let versions = if is_in_snapshot { None } else { versions_link(client, path).await };
         Ok(Self { summary, entries, next, snapshots, versions, is_in_snapshot })
     }
 }

@@ -10,12 +10,12 @@ use client::{
 };
 use types::{NodeId, Path, count};
 
+use super::Site;
 use super::failure::Failure;
 use super::page::{Frame, mode, moment, owner, render, shown, size};
 use super::session::Session;
-use super::{Site, versions};
 use crate::site::form_state::Forms;
-use crate::site::target::{Here, kind};
+use crate::site::target::{Here, kind, versions_link};
 
 /// Blocks of one file on a page.
 const BLOCKS: usize = 1000;
@@ -173,7 +173,7 @@ pub(super) async fn page(
     let download = is_file.then(|| format!("/download/{}", here.encoded));
     let more_blocks = (more_blocks > 0).then(|| count(more_blocks, "block", "blocks"));
     let is_in_snapshot = client::is_in_snapshot(attributes.inode);
-    let versions = if is_in_snapshot { None } else { versions::link(client, path).await };
+    let versions = if is_in_snapshot { None } else { versions_link(client, path).await };
     render(status, &Page { frame, here, facts, download, versions, blocks, more_blocks, forms, is_in_snapshot })
 }
 

@@ -1,7 +1,7 @@
 //! The path that a request refers to, and its presentation on a page.
 
 use axum::http::{StatusCode, Uri};
-use client::Kind;
+use client::{Client, Kind};
 use types::{Name, Path};
 
 use crate::site::failure::Failure;
@@ -32,6 +32,11 @@ impl Here {
         let typed = String::from_utf8(path.to_bytes()).ok().filter(|text| *text == shown).unwrap_or_default();
         Self { shown, encoded: encode(path), crumbs, typed }
     }
+}
+
+/// Returns the address of the versions of a path, if it lies in a bucket with versioning.
+pub(super) async fn versions_link(client: &Client, path: &Path) -> Option<String> {
+    client.objects().versioned_bucket_of(path).await.ok()?.map(|_| format!("/versions/{}", encode(path)))
 }
 
 pub(super) const fn kind(kind: Kind) -> &'static str {

@@ -72,11 +72,6 @@ fn describe_lock(lock: ObjectLock) -> String {
     retention.into_iter().chain(hold).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the address of the versions of a path, if it lies in a bucket with versioning.
-pub(super) async fn link(client: &Client, path: &Path) -> Option<String> {
-    client.objects().versioned_bucket_of(path).await.ok()?.map(|_| format!("{PREFIX}{}", encode(path)))
-}
-
 async fn bucket_of(client: &Client, path: &Path) -> Result<(String, Vec<u8>), Failure> {
     let missing = || {
         Failure::new(StatusCode::NOT_FOUND, format!("{} is not in a bucket with versioning", shown(&path.to_bytes())))
