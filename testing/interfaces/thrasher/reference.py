@@ -2,6 +2,7 @@
 
 import glob
 import os
+import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -36,6 +37,16 @@ class Reference:
     def set_attributes(self, path: str, entry: Entry) -> None:
         os.chown(self.local(path), entry.uid, entry.gid)
         os.chmod(self.local(path), entry.mode)
+
+    def separate(self, path: str) -> None:
+        """Replaces one name of a file that has several with a copy."""
+        status = os.stat(self.local(path))
+        if status.st_nlink > 1:
+            copy = self.directory / "separated"
+            shutil.copy2(self.local(path), copy)
+            os.chown(copy, status.st_uid, status.st_gid)
+            os.chmod(copy, status.st_mode)
+            os.replace(copy, self.local(path))
 
 
 class ReferenceClient(Posix):

@@ -37,6 +37,9 @@ class Hold(Operation):
         if trial.is_excused(step, actual):
             return actual
         check_verdict(actual, Result())
+        # The other names of the file stay writable, so the version is a copy.
+        trial.reference.separate(self.path)
+        trial.tree = trial.tree | trial.reference.scan()
         trial.feature(Versions).protect(self.path)
         version = trial.require("HeadObject", lambda: client.request("head_object", Key=self.path)).value.get("VersionId", "null")
         if not trial.call(lambda: client.request("delete_object", Key=self.path, VersionId=version)).error:
