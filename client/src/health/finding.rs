@@ -91,8 +91,6 @@ pub enum Cause {
     Restored,
     /// The leader did not report the snapshots, so their space, schedules and mirrors were not checked.
     UncheckedSnapshots,
-    /// The lifecycle rules of a bucket cannot remove objects that have expired.
-    StuckLifecycle,
     // Symptoms. They are findings of their own only if none of the above explains them.
     /// The cluster refuses writes because no block can be placed.
     WritesRefused,
@@ -115,6 +113,8 @@ pub enum Cause {
     KeptWrites,
     /// So many datanodes are silent at once that repair copies only last replicas.
     MassFailure,
+    /// The lifecycle rules of a bucket cannot remove objects that have expired.
+    StuckLifecycle,
 }
 
 impl Cause {
