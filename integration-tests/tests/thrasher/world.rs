@@ -10,8 +10,8 @@ use client::Error;
 use integration_tests::thrasher::{Ledger, Task};
 use nonpoison::{Mutex, MutexGuard};
 
-/// The minimum of each kind of task in a minute. The rarest kind, `vanish`, averages five to seven, and the seed decides how many are drawn.
-const LEAST: u64 = 2;
+/// Done of each kind in every minute, at least. One file takes some ten milliseconds when all is well.
+const LEAST: u64 = 4;
 
 #[derive(Debug)]
 pub(crate) struct World {
