@@ -10,7 +10,7 @@ use types::ByteSize;
 const MAX_PIECE: u64 = 8 << 20;
 const MIN_PIECE: u64 = 64 << 10;
 
-/// A limit that all concurrent copies share. The default is no limit.
+/// A rate limiter, shared by all concurrent copies. The default is unlimited.
 #[derive(Debug, Default)]
 pub(super) struct Bandwidth {
     bytes_per_second: Option<u64>,
