@@ -125,7 +125,7 @@ async fn first_attempt(
     let earlier = directory.map_or(&[][..], |directory| &directory.snapshots);
     for candidate in earlier.iter().rev() {
         if candidate.name.starts_with(BEFORE_PREFIX)
-            && paths::optional(client.lstat((before.root, staging::name(candidate.id)?)).await)?.is_some()
+            && paths::optional(client.lstat((before.root, staging::name(candidate)?)).await)?.is_some()
         {
             before = candidate.clone();
         }

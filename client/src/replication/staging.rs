@@ -10,6 +10,7 @@ use crate::boxed;
 use crate::client::Client;
 use crate::model::error::Error;
 use crate::model::options::MkdirOptions;
+use crate::model::snapshot::Snapshot;
 
 pub(super) struct Staging<'a> {
     client: &'a Client,
@@ -22,8 +23,10 @@ pub(super) struct Staging<'a> {
 }
 
 /// Returns the name of the directory for a transfer that begins at a snapshot.
-pub(super) fn name(transfer: SnapshotId) -> Result<Name, Error> {
-    paths::name(format!(".ashlar-staging-{}", transfer.get()).as_bytes())
+///
+/// The id alone is not unique: a tree can contain the directory of a transfer that began at the same id in another cluster.
+pub(super) fn name(transfer: &Snapshot) -> Result<Name, Error> {
+    paths::name(format!(".ashlar-staging-{}-{:x}", transfer.id.get(), transfer.created.nanos()).as_bytes())
 }
 
 impl<'a> Staging<'a> {
@@ -31,7 +34,7 @@ impl<'a> Staging<'a> {
     pub(super) async fn open(
         client: &'a Client,
         parent: InodeId,
-        transfer: SnapshotId,
+        transfer: &Snapshot,
         run: SnapshotId,
     ) -> Result<Self, Error> {
         let name = name(transfer)?;

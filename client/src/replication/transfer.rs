@@ -51,7 +51,7 @@ impl Plan<'_> {
     pub(super) async fn apply(&self) -> Result<(), Error> {
         let (source, target, top) = (self.copier.source, self.copier.target, self.base.directory);
         make_writable(target, &target.lstat(top).await?).await?;
-        let staging = Staging::open(target, top, self.from.unwrap_or(self.to).id, self.base.id).await?;
+        let staging = Staging::open(target, top, self.from.unwrap_or(self.to), self.base.id).await?;
         let transfer = Transfer {
             plan: self,
             staging,

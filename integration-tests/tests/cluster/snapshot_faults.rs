@@ -87,6 +87,25 @@ async fn interrupted_restore_resumes() -> Result<()> {
     cluster.finish(&[]).await
 }
 
+/// An interrupted mirror round leaves a directory with the id of a snapshot of the source, which the target can assign too.
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_removes_a_foreign_staging_directory_with_its_own_snapshot_id() -> Result<()> {
+    let cluster = start().await?;
+    let client = cluster.client().await?;
+    client.allow_snapshots(&path("/data")?, 16).await?;
+    let kept = client.create_snapshot(&path("/data")?, "kept").await?;
+    // Snapshots take their ids from the numbers of inodes, of which the two directories take one each.
+    let next_id = kept.id.get() + 3;
+    for name in [format!("{next_id}"), format!("{next_id}-{:x}", kept.created.nanos())] {
+        client.mkdir(&path(&format!("/data/.ashlar-staging-{name}"))?, MkdirOptions::default()).await?;
+    }
+    let undo = client.restore_snapshot(&kept, &TransferProgress::default()).await?.context("the directory differs")?;
+    ensure!(undo.id.get() == next_id, "the ids must collide");
+    ensure!(cluster.ashlar(&["fs", "ls", "/data"])? == "sub/\n");
+    client.close().await?;
+    cluster.finish(&[]).await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_is_undone_after_an_exceeded_quota() -> Result<()> {
     const RESTORE: &str = "ashlar fs snapshot restore --yes /data kept";
