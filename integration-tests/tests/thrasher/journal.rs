@@ -32,14 +32,16 @@ impl JournalWriter {
         Ok(Self { client, world, rng, content: content.to_vec() })
     }
 
+    #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
     pub(crate) async fn run(mut self) -> Result<Self> {
         let mut ticks = tokio::time::interval(PACE);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.world.is_over() {
             let opened = async { self.client.open_journal(self.client.stat(&path(NAME)).await?.inode).await }.await;
             self.world.count("journal", &opened);
-            if let Ok(journal) = opened {
-                self.write_and_recover(&journal).await?;
+            match opened {
+                Ok(journal) => self.write_and_recover(&journal).await?,
+                Err(error) => println!("{:.1}s: journal: {error}", self.world.elapsed().as_secs_f64()),
             }
             ticks.tick().await;
         }

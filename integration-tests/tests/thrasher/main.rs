@@ -2,7 +2,7 @@
 //! restarted and replicas are damaged and lost; a ledger outside of the system knows what was acknowledged. Then everything
 //! heals, and nothing may be missing, short, left over or stuck.
 //!
-//! `ASHLAR_THRASHER_SECONDS` makes it longer, `ASHLAR_THRASHER_SEED` makes the same faults and choices come again.
+//! `ASHLAR_THRASHER_SECONDS` makes it longer, `ASHLAR_THRASHER_SEED` repeats the faults of a run.
 
 mod checks;
 mod corruption;

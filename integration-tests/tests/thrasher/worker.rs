@@ -13,6 +13,8 @@ use crate::world::World;
 
 /// No operation takes so long, whatever happens; more than all that a client waits for by itself.
 const HANG: Duration = Duration::from_secs(200);
+/// Bounds the search for a kind of task, which the files of a worker may not allow.
+const MAX_DRAWS: usize = 200;
 
 pub(crate) struct Worker {
     pub(crate) number: u64,
@@ -60,8 +62,7 @@ impl Worker {
     /// Until the time is over.
     pub(crate) async fn work(mut self) -> Result<()> {
         while !self.world.is_over() {
-            let lengths: Vec<u64> = self.files.iter().map(|name| self.content(name).length()).collect();
-            let task = choose(&mut self.dice, &lengths);
+            let task = self.next_task();
             let Ok(answer) = tokio::time::timeout(HANG, self.act(task)).await else {
                 bail!("worker {}: {task:?} does not end", self.number);
             };
@@ -71,6 +72,18 @@ impl Worker {
             }
         }
         Ok(self.client.close().await?)
+    }
+
+    /// Draws a task, and prefers the kinds that lag. By chance alone, a short run can have too few of a rare kind.
+    fn next_task(&mut self) -> Task {
+        let lengths: Vec<u64> = self.files.iter().map(|name| self.content(name).length()).collect();
+        let lagging = self.world.lagging_tasks();
+        let first = choose(&mut self.dice, &lengths);
+        if lagging.is_empty() {
+            return first;
+        }
+        let mut draws = (0..MAX_DRAWS).map(|_| choose(&mut self.dice, &lengths));
+        draws.find(|task| lagging.contains(&task.name())).unwrap_or(first)
     }
 
     /// Reads whatever is there, until the time is over.

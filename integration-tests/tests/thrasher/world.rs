@@ -80,12 +80,22 @@ impl World {
         self.told().violations.clone()
     }
 
-    pub(crate) fn ensure_progress(&self, duration: Duration) -> Result<()> {
+    /// Returns the kinds of task that have succeeded less often than a run of some duration requires.
+    fn tasks_below_minimum(&self, duration: Duration) -> Vec<&'static str> {
         let least = LEAST * duration.as_secs() / 60;
         let told = self.told();
         let done = |name: &str| told.done.get(name).map_or(0, |(done, _)| *done);
-        let few: Vec<&str> = Task::NAMES.into_iter().filter(|name| done(name) < least).collect();
-        ensure!(few.is_empty(), "fewer than {least} were done of {few:?}");
+        Task::NAMES.into_iter().filter(|name| done(name) < least).collect()
+    }
+
+    /// Returns the kinds of task that are less than half ahead of their minimum rate.
+    pub(crate) fn lagging_tasks(&self) -> Vec<&'static str> {
+        self.tasks_below_minimum(self.elapsed() * 3 / 2)
+    }
+
+    pub(crate) fn ensure_progress(&self, duration: Duration) -> Result<()> {
+        let few = self.tasks_below_minimum(duration);
+        ensure!(few.is_empty(), "fewer than {LEAST} a minute were done of {few:?}");
         Ok(())
     }
 }
