@@ -271,6 +271,10 @@ impl DatanodeOrders {
         }
     }
 
+    pub(super) fn pending_deletions(&self) -> usize {
+        self.tasks().deletions.len()
+    }
+
     /// Returns how many more deletions a volume may be given.
     pub(super) fn deletion_room(&self, storage: StorageId, most: usize) -> usize {
         let first = (storage, BlockId::new(InodeId::new(0), 0), GenStamp::new(0));

@@ -13,7 +13,7 @@ use crate::leader::context::Context;
 use crate::leader::events::Events;
 use crate::leader::grace::time;
 
-/// Pending deletions in the whole cluster. Each volume gets its share, within the two limits.
+/// The pending deletions in the whole cluster from which each volume gets only its share, within the two limits.
 const TOTAL_PENDING: usize = 200_000;
 const MIN_PENDING: usize = 8;
 const MAX_PENDING: usize = 256;
@@ -66,7 +66,6 @@ impl Task for Deletion {
         let orders = &ctx.status.orders;
         let facts = ctx.datanodes.health_facts();
         let block_size = ctx.effective.now().files.block_size.get();
-        let most = (TOTAL_PENDING / facts.members.len().max(1)).clamp(MIN_PENDING, MAX_PENDING);
         for _ in 0..STEP {
             self.pass.after = query::next_volume_with_removals(&state, self.pass.after)?;
             let Some(storage) = self.pass.after else {
@@ -74,6 +73,7 @@ impl Task for Deletion {
                 self.due = started + if has_ordered { LOOK } else { LOOK.max(work_time * IDLE_SHARE) };
                 return Ok(Next::Wait);
             };
+            let most = limit_for_volume(orders.pending_deletions(), facts.members.len());
             let room = orders.deletion_room(storage, most);
             if let Some(location) = ctx.datanodes.live_volume(storage).filter(|_| room > 0) {
                 let mut replicas = due.replicas(&state, storage, most)?;
@@ -90,9 +90,32 @@ impl Task for Deletion {
     }
 }
 
+/// Returns the most deletions that may be pending on one volume. When few volumes have any, as after the return of a rack, they are not
+/// held to their share of a large cluster.
+fn limit_for_volume(pending: usize, volumes: usize) -> usize {
+    if pending < TOTAL_PENDING { MAX_PENDING } else { (TOTAL_PENDING / volumes.max(1)).clamp(MIN_PENDING, MAX_PENDING) }
+}
+
 /// Returns the bytes that a volume must free so that writers do not run out of space before the next deletions.
 fn lacking_space(facts: &Facts, storage: StorageId, block_size: u64) -> u64 {
     let Some(volume) = facts.members.get(&storage).map(|member| &member.candidate) else { return 0 };
     let reserve = facts.reserves.get(&storage).copied().unwrap_or(0);
     block_size.saturating_mul(2).saturating_add(reserve).saturating_sub(volume.free.get())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the pending deletions after some volumes of a cluster have taken all that they may.
+    fn fill(busy: usize, volumes: usize) -> usize {
+        (0..busy).fold(0, |pending, _| pending + limit_for_volume(pending, volumes))
+    }
+
+    #[test]
+    fn few_busy_volumes_get_the_maximum_and_many_stay_bounded() {
+        assert_eq!(fill(240, 60_000), 240 * MAX_PENDING);
+        assert!(fill(12_000, 12_000) <= 2 * TOTAL_PENDING);
+        assert!(fill(60_000, 60_000) <= TOTAL_PENDING + 60_000 * MIN_PENDING);
+    }
 }
