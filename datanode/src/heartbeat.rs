@@ -209,6 +209,7 @@ impl Reporter {
             writes: Some(self.node.client_writes.wire()),
             stopping: false,
             suspects: news.suspects.clone(),
+            interval_ms: u64::try_from(self.node.settings.heartbeat.as_millis()).unwrap_or(u64::MAX),
         }
     }
 

@@ -13,6 +13,8 @@ use crate::MAX_VERSION;
 
 /// The longest pause between two heartbeats is remembered for so long.
 const PAUSES: Duration = Duration::from_secs(60);
+/// The default interval of heartbeats, with which clients compare pauses.
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 /// Silences and restarts are remembered for so long, and so many of them.
 const RETURNS: Duration = Duration::from_secs(600);
 const MOST_RETURNS: usize = 100;
@@ -31,6 +33,8 @@ pub(crate) struct HeartbeatReport<'a> {
     /// The highest that its program supports.
     pub(crate) level: ClusterLevel,
     pub(crate) unreachable: &'a [v1::UnreachablePeer],
+    /// The configured time between two heartbeats; zero from an older version.
+    pub(crate) interval: Duration,
     /// The process stops in order.
     pub(crate) stopping: bool,
 }
@@ -111,6 +115,7 @@ impl HeartbeatDiagnostics {
                 before.returns.pop_front();
             }
         } else {
+            let pause = pause.saturating_sub(told.interval.saturating_sub(DEFAULT_INTERVAL));
             // Only what may still become the longest: the queue falls, and is short.
             while before.pauses.back().is_some_and(|(_, shorter)| *shorter <= pause) {
                 before.pauses.pop_back();
@@ -158,6 +163,7 @@ mod tests {
             version: "1.2.3",
             level: ClusterLevel::FIRST,
             unreachable: &[],
+            interval: DEFAULT_INTERVAL,
             stopping: false,
         }
     }
@@ -210,6 +216,19 @@ mod tests {
         assert_eq!(pause(7), Duration::from_secs(3));
         assert_eq!(pause(65), Duration::from_secs(2));
         assert_eq!(pause(90), Duration::ZERO);
+    }
+
+    #[test]
+    fn long_configured_interval_is_not_a_pause() {
+        let signs = HeartbeatDiagnostics::new(Duration::from_secs(15));
+        let start = Instant::now();
+        let pause_after = |seconds, interval| {
+            let now = start + Duration::from_secs(seconds);
+            signs.hear(NODE, HeartbeatReport { interval, ..told(1, 7) }, now, Timestamp::from_nanos(7));
+            signs.read(now)[0].1.pause.as_secs()
+        };
+        assert_eq!([0, 5, 10, 18].map(|seconds| pause_after(seconds, Duration::from_secs(5))), [0, 1, 1, 4]);
+        assert_eq!(pause_after(19, Duration::MAX), 4);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! What datanodes call.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use namespace::command::{Command, RegisterDatanode, Reply};
 use namespace::identity;
@@ -252,7 +252,9 @@ impl Datanodes {
         let clock = (request.clock != 0).then(|| Timestamp::from_nanos(request.clock));
         let level = ClusterLevel::reported(request.level);
         let (instance, version, unreachable) = (request.instance, &request.version, &request.unreachable);
-        let report = HeartbeatReport { instance, clock, version, level, unreachable, stopping: request.stopping };
+        let interval = Duration::from_millis(request.interval_ms);
+        let stopping = request.stopping;
+        let report = HeartbeatReport { instance, clock, version, level, unreachable, interval, stopping };
         if self.0.datanodes.is_at(node, &heartbeat.transfer) {
             self.0.datanodes.signs.hear(node, report, Instant::now(), wall_clock());
         }

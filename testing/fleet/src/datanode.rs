@@ -163,6 +163,7 @@ impl SimulatedDatanode {
             instance: self.instance,
             version: self.model.version.clone(),
             level: ClusterLevel::HIGHEST.get(),
+            interval_ms: self.model.heartbeat.as_millis() as u64,
             ..Default::default()
         };
         let table = self.table.lock();

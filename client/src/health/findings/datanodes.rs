@@ -13,7 +13,7 @@ use crate::health::finding::MAX_SEPARATE;
 
 /// A datanode that returns so often in ten minutes is flapping.
 const RETURNS: u32 = 3;
-/// Heartbeats come once a second. A longer pause than this is no accident.
+/// The longest normal pause between heartbeats. Namenodes report pauses as if the interval were one second.
 const PAUSE: Duration = Duration::from_millis(2500);
 /// The remedy for a datanode whose key the cluster does not accept.
 const READMIT: &str = "if its key is unknown or revoked and it is to return, admit it again as the runbook describes";
