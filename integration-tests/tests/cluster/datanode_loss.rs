@@ -1,7 +1,9 @@
 //! Datanodes are killed, for a while and for good.
 
-use anyhow::{Context, Result};
-use client::CreateOptions;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use client::{Client, Config, CreateOptions};
 use integration_tests::{Cluster, Options, Pattern, check_content, until};
 use types::{ByteSize, Path};
 
@@ -145,5 +147,28 @@ async fn write_waits_for_the_last_datanode_of_its_pipeline() -> Result<()> {
     restarted?;
     closed?;
     check_content(&mut client.open(&path).await?, pattern, 2 * PIECE as u64 + 8).await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_fails_if_the_last_datanode_of_its_pipeline_does_not_return() -> Result<()> {
+    const OP_TIMEOUT: Duration = Duration::from_secs(3);
+    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
+    let mut cluster = Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let client = Client::connect(Config { op_timeout: OP_TIMEOUT, ..cluster.client_config()? }).await?;
+    let mut writer = client.create(&Path::parse(b"/written")?, CreateOptions::default()).await?;
+    writer.write(Pattern(5).bytes(0, PIECE + 8)).await?;
+    writer.flush().await?;
+
+    let killed = std::time::Instant::now();
+    cluster.kill("dn1")?;
+    let write = async {
+        writer.write(Pattern(5).bytes(0, PIECE)).await?;
+        writer.flush().await
+    };
+    let written = tokio::time::timeout(20 * OP_TIMEOUT, write).await.context("the writer waits without a limit")?;
+    let error = written.err().context("no datanode has stored the data")?;
+    ensure!(killed.elapsed() >= OP_TIMEOUT && error.to_string().contains("is down to 0 of"), "{error}");
+    cluster.spawn("dn1")?;
     cluster.finish(&[]).await
 }
