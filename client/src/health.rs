@@ -86,6 +86,17 @@ impl Facts {
         (agree > voters / 2).then_some(leader)
     }
 
+    /// Returns the leader, or else the member that reports that it leads, if no answer has a later term.
+    ///
+    /// A leader that loses its majority steps down within an election timeout. So if only such a member answers, the others are probably
+    /// unreachable from this machine alone.
+    pub fn claimed_leader(&self) -> Option<&MemberStatus> {
+        let answers = || self.namenodes.iter().filter_map(|answer| answer.status.as_ref().ok());
+        let newest_term = answers().map(|member| member.term).max()?;
+        let is_claiming = |member: &&MemberStatus| member.leader == Some(member.node) && member.term == newest_term;
+        self.leader().or_else(|| answers().find(is_claiming))
+    }
+
     /// Returns the address at which the leader was queried.
     pub fn leader_address(&self) -> Option<String> {
         let leader = self.leader()?.node;

@@ -146,6 +146,8 @@ struct Lead {
 struct Group {
     #[serde(flatten)]
     lead: Lead,
+    #[serde(skip)]
+    claimed_leader: Option<u64>,
     members: Vec<Line>,
 }
 
@@ -174,19 +176,23 @@ impl Group {
         let mut members: Vec<Line> =
             facts.namenodes.iter().map(|answer| Line::of(answer, leader, facts.state())).collect();
         members.sort_by_key(|line| (line.node.is_none(), line.node));
-        Self { lead, members }
+        Self { lead, claimed_leader: facts.claimed_leader().map(|leader| leader.node.get()), members }
     }
 
     fn print(&self, out: &mut Output) -> Result<(), Failure> {
         use Align::{Left, Right};
-        if self.lead.leader.is_none() {
-            out.line("no namenode leads: a majority of the voters must run")?;
+        match (self.lead.leader, self.claimed_leader) {
+            (Some(_), _) => {}
+            (None, Some(node)) => {
+                out.line(format!("namenode {node} reports that it leads, but no majority confirms it"))?
+            }
+            (None, None) => out.line("no namenode leads: a majority of the voters must run")?,
         }
         let mut table = Table::new(&[Right, Left, Left, Right, Right, Right, Right, Right]);
         table.row(["NODE", "ADDRESS", "ROLE", "TERM", "COMMIT", "APPLIED", "LAST", "MATCHED"]);
         for member in &self.members {
             let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), thousands);
-            let role = match (&member.error, member.leads) {
+            let role = match (&member.error, member.node == self.claimed_leader) {
                 (Some(_), _) => "unreachable",
                 (None, true) => "leader",
                 (None, false) if member.stalled => "stalled",

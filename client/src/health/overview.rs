@@ -119,7 +119,11 @@ impl Overview {
             leader: leader.map(|leader| leader.node.get()),
             term: answers().map(|member| member.term).max().unwrap_or(0),
             commit: answers().map(|member| member.commit).max().unwrap_or(0),
-            members: facts.namenodes.iter().map(|answer| MemberLine::of(answer, state, leader)).collect(),
+            members: facts
+                .namenodes
+                .iter()
+                .map(|answer| MemberLine::of(answer, state, facts.claimed_leader()))
+                .collect(),
             datanodes: None,
             space: None,
             files: sum(|member| member.files),

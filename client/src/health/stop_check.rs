@@ -69,7 +69,14 @@ impl Assessment {
         if stopping.is_empty() {
             return None;
         }
-        let Some(leader) = self.facts.leader() else { return Some("the namenodes have no leader".to_owned()) };
+        let Some(leader) = self.facts.leader() else {
+            return Some(match self.facts.claimed_leader() {
+                Some(leader) => {
+                    format!("namenode {} reports that it leads, but no majority confirms it", leader.node.get())
+                }
+                None => "the namenodes have no leader".to_owned(),
+            });
+        };
         let voters = || leader.members.iter().filter(|member| member.voter).map(|member| member.node);
         let works = |node: &NodeId| {
             self.facts.namenodes.iter().any(|answer| {

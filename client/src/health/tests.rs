@@ -31,6 +31,19 @@ fn a_leader_needs_a_majority_that_agrees() {
 }
 
 #[test]
+fn leader_that_answers_alone_is_shown_with_its_claim() {
+    let mut facts = healthy();
+    for position in [0, 2] {
+        facts.namenodes[position].status = Err("its name does not resolve".into());
+    }
+    let (health, reasons) = verdict(&facts);
+    let claim = "namenode 2 reports that it leads, but no majority confirms it: 1 of 3 namenodes answer";
+    assert_eq!((health, reasons[0].as_str()), (Health::Unavailable, claim));
+    let overview = Overview::of(&facts);
+    assert_eq!((overview.leader, overview.members[1].state), (None, "leader"));
+}
+
+#[test]
 fn without_any_answer_one_reason_names_all_members() {
     let mut facts = healthy();
     facts.namenodes.iter_mut().for_each(|answer| answer.status = Err("refused".into()));

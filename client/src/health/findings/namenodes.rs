@@ -27,15 +27,7 @@ impl Assessment {
             }
         }
         if !leads {
-            let what = format!("no leader: {answering} of {} answer", count(all as u64, "namenode", "namenodes"));
-            let way_out = "start the others until a majority runs; if a majority has lost its directories, continue with the metadata that is \
-                           left: copy BACKUP to the host of a lost namenode, run the second command there with its configuration FILE, and do \
-                           what it prints";
-            let finding = HealthFinding::unavailable(Cause::NoMajority, what, way_out)
-                .so("nothing can be written, and nothing is repaired")
-                .run("ashlar admin backup --without-leader BACKUP")
-                .run_as(CommandKind::Node, "ashlar restore -c FILE BACKUP");
-            found.push(finding);
+            found.push(self.no_majority(answering));
         }
         if let Err(reason) = &self.facts.datanodes {
             let what = format!("the state of the datanodes is unknown: {reason}");
@@ -51,6 +43,31 @@ impl Assessment {
             }
         }
         found.extend(self.members().filter_map(|(address, member)| self.raft_problem(address, member)));
+    }
+
+    fn no_majority(&self, answering: usize) -> HealthFinding {
+        const WAY_OUT: &str = "start the others until a majority runs; if a majority has lost its directories, continue with the metadata \
+                               that is left: copy BACKUP to the host of a lost namenode, run the second command there with its \
+                               configuration FILE, and do what it prints";
+        let answers =
+            format!("{answering} of {} answer", count(self.facts.namenodes.len() as u64, "namenode", "namenodes"));
+        let finding = match self.facts.claimed_leader() {
+            Some(leader) => {
+                let what = format!(
+                    "namenode {} reports that it leads, but no majority confirms it: {answers}",
+                    leader.node.get()
+                );
+                let way_out = format!(
+                    "check the names and the ports of the others from this machine; if they are down, {WAY_OUT}"
+                );
+                HealthFinding::unavailable(Cause::NoMajority, what, way_out).so("the state of the cluster is unknown")
+            }
+            None => HealthFinding::unavailable(Cause::NoMajority, format!("no leader: {answers}"), WAY_OUT)
+                .so("nothing can be written, and nothing is repaired"),
+        };
+        finding
+            .run("ashlar admin backup --without-leader BACKUP")
+            .run_as(CommandKind::Node, "ashlar restore -c FILE BACKUP")
     }
 
     /// Returns why a namenode that answers would not help to form a majority, if so.

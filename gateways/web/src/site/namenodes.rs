@@ -50,7 +50,7 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
         let named = known.and_then(|known| known.members.iter().find(|member| member.address == address));
         match &answer.status {
             Ok(status) => {
-                let leads = leader.is_some_and(|leader| leader.node == status.node);
+                let leads = facts.claimed_leader().is_some_and(|leader| leader.node == status.node);
                 let votes = known.and_then(|known| known.members.iter().find(|member| member.node == status.node));
                 Member {
                     name: format!("nn{}", status.node.get()),
