@@ -155,8 +155,11 @@ impl Client {
 
     /// The same connection and session, on behalf of another user.
     pub(crate) fn speaking_for(&self, user: User) -> Self {
-        let metadata = self.0.metadata.speaking_for(wire::principal(&user));
-        self.sharing(metadata, Config { user, ..self.0.config.clone() })
+        self.with_principal(wire::principal(&user), user)
+    }
+
+    pub(crate) fn with_principal(&self, principal: proto::v1::Principal, user: User) -> Self {
+        self.sharing(self.0.metadata.speaking_for(principal), Config { user, ..self.0.config.clone() })
     }
 
     /// The same connection and session, for the updates of a gateway's client.

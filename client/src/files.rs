@@ -1,6 +1,7 @@
 //! The operations of [`Client`](crate::Client) on files and directories.
 
 pub(crate) mod acl;
+pub(crate) mod checked_paths;
 pub(crate) mod content;
 pub(crate) mod content_handle;
 pub(crate) mod copy;

@@ -82,6 +82,7 @@ pub use admin::users::{NamedUser, UserChange};
 pub use admin::volumes::{VolumeDetails, VolumeDrain};
 pub use admin::writable::{Writable, WriteRefusal};
 pub use client::Client;
+pub use files::checked_paths::PATH_CHECKS_ATTRIBUTE;
 pub use files::content::{Edit, ExtentMap, Written};
 pub use files::content_handle::LocatedContent;
 pub use files::difference::{ChangeKind, SnapshotChange, SnapshotDifference};

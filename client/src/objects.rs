@@ -582,7 +582,7 @@ fn bucket(wire: v1::Bucket) -> Result<Bucket, Fault> {
 }
 
 fn access_key(wire: v1::AccessKey) -> Result<AccessKey, Fault> {
-    let v1::Principal { uid, gid, groups } =
+    let v1::Principal { uid, gid, groups, .. } =
         wire.principal.ok_or_else(|| error::broken("an access key has no principal"))?;
     let created = Timestamp::from_nanos(wire.created);
     let name = Some(wire.user).filter(|name| !name.is_empty());

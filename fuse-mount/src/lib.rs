@@ -12,5 +12,5 @@ mod session;
 mod tree;
 
 pub use host::read_ahead::raise as raise_read_ahead;
-pub use model::options::{AccessTimes, Durability, Options, Refused};
+pub use model::options::{AccessTimes, Durability, Options, PathChecks, Refused};
 pub use session::{Mount, MountError, PATIENCE};

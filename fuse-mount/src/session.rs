@@ -21,7 +21,7 @@ use crate::host::read_ahead;
 use crate::host::watchdog::Watchdog;
 use crate::kernel::mounted::Mounted;
 use crate::model::attributes::Numbers;
-use crate::model::options::{Durability, Options, Refused};
+use crate::model::options::{Durability, Options, PathChecks, Refused};
 use crate::model::personal::PersonalIds;
 use crate::model::users::UserMap;
 use crate::tree::names::Names;
@@ -47,6 +47,10 @@ pub enum MountError {
     NoHelper,
     #[error("cannot mount on {}: {source}", point.display())]
     Mount { point: PathBuf, source: io::Error },
+    #[error(
+        "path_checks=kernel needs a key of uid 0; create one with `ashlar admin key create --user 0 --acts-for all`"
+    )]
+    PathChecksNeedSuperuser,
 }
 
 /// A mounted file system. It stays until somebody unmounts it, even when this is dropped.
@@ -72,6 +76,7 @@ impl Mount {
         if !root.is_directory() {
             return Err(MountError::NotDirectory(options.subdir));
         }
+        let path_checks = path_checks(&client, root.inode, options.path_checks).await?;
         let failed = |source| MountError::Mount { point: point.to_owned(), source };
         let mut above = Vec::new();
         let mut path = options.subdir.clone();
@@ -91,7 +96,8 @@ impl Mount {
         }
         let config = config(&options);
         let local = User::of_process();
-        let users = UserMap::new(client.acting_user().clone(), client.acts_for(), local.uid, options.root_squash);
+        let users = UserMap::new(client.acting_user().clone(), client.acts_for(), local.uid, options.root_squash)
+            .with_path_checks(path_checks);
         let personal = users.only_user().map(|user| PersonalIds::new(user, &local));
         let numbers = Numbers { root: root.inode, personal };
         let (coherence, notices) = Coherence::new(&client, users.clone(), (numbers, above), options.attr_timeout);
@@ -155,6 +161,29 @@ impl Mount {
             }
         }
     }
+}
+
+/// Returns the option `path_checks`, or else the default that the superuser has set on the mounted directory.
+async fn path_checks(
+    client: &Client,
+    root: types::InodeId,
+    option: Option<PathChecks>,
+) -> Result<PathChecks, MountError> {
+    let is_superuser = client.acting_user().uid == 0;
+    let checks = match option {
+        Some(PathChecks::Kernel) if !is_superuser => return Err(MountError::PathChecksNeedSuperuser),
+        Some(checks) => checks,
+        None if is_superuser => match client.xattr(root, client::PATH_CHECKS_ATTRIBUTE).await {
+            Ok(value) if value == b"kernel" => PathChecks::Kernel,
+            Err(error) if error.code().kind() == types::ErrorKind::Retry => return Err(error.into()),
+            Ok(_) | Err(_) => PathChecks::Cluster,
+        },
+        None => PathChecks::Cluster,
+    };
+    if checks == PathChecks::Kernel && !client.accepts_checked_paths().await {
+        tracing::warn!("path_checks=kernel has no effect until the cluster has level 4; see `ashlar admin upgrade`");
+    }
+    Ok(checks)
 }
 
 /// Found out before the cluster is asked, so that the reason is told and not its consequence.

@@ -356,11 +356,11 @@ fn put_inline(put: v1::PutInline, settings: &Settings) -> Result<Command, Refuse
 
 /// Reads whom a client speaks for.
 pub(crate) fn principal(wire: v1::Principal) -> Result<Principal, WireError> {
-    let v1::Principal { uid, gid, groups } = wire;
+    let v1::Principal { uid, gid, groups, .. } = wire;
     if groups.len() > MAX_GROUPS {
         return Err(wrong("Hello.principal", "is in more than 1024 groups"));
     }
-    Ok(Principal { uid, gid, groups })
+    Ok(Principal { uid, gid, groups, path_check: None })
 }
 
 fn special(kind: v1::Kind) -> Result<row::Kind, WireError> {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use fuse_mount::{AccessTimes, Durability, Options, Refused};
+use fuse_mount::{AccessTimes, Durability, Options, PathChecks, Refused};
 use rustix::mount::MountFlags;
 use types::{ByteSize, Path};
 
@@ -21,6 +21,7 @@ pub(super) enum MountOption {
     /// Of a mount that is there: `ro`, `nosuid` and their like are as this line says from now on.
     Remount,
     AllowOther,
+    PathChecks(PathChecks),
     RootSquash(bool),
     Timeout(Duration),
     AttrTimeout(Duration),
@@ -54,7 +55,7 @@ const IGNORED: [&str; 16] = [
     "user_id",
     "group_id",
 ];
-const KNOWN: [&str; 23] = [
+const KNOWN: [&str; 24] = [
     "durability",
     "dirsync",
     "remount",
@@ -70,6 +71,7 @@ const KNOWN: [&str; 23] = [
     "allow_other",
     "root_squash",
     "no_root_squash",
+    "path_checks",
     "timeout",
     "attr_timeout",
     "write_memory",
@@ -105,6 +107,9 @@ impl FromStr for MountOption {
             "allow_other" => Self::AllowOther,
             "root_squash" => Self::RootSquash(true),
             "no_root_squash" => Self::RootSquash(false),
+            "path_checks" if value == "kernel" => Self::PathChecks(PathChecks::Kernel),
+            "path_checks" if value == "cluster" => Self::PathChecks(PathChecks::Cluster),
+            "path_checks" => return Err(wants("kernel or path_checks=cluster")),
             "timeout" => match types::duration::parse(value) {
                 Ok(timeout) if !timeout.is_zero() => Self::Timeout(timeout),
                 _ => return Err(wants("30s")),
@@ -149,6 +154,7 @@ impl MountOption {
             Self::Refuse(what) => options.refused.push(*what),
             Self::AllowOther => options.allow_other = true,
             Self::RootSquash(squash) => options.root_squash = *squash,
+            Self::PathChecks(checks) => options.path_checks = Some(*checks),
             Self::Timeout(timeout) => options.timeout = *timeout,
             Self::AttrTimeout(timeout) => options.attr_timeout = *timeout,
             Self::WriteMemory(size) => options.write_memory = *size,

@@ -104,7 +104,8 @@ impl Client {
 }
 
 fn named(wire: v1::User) -> Result<NamedUser, Fault> {
-    let v1::Principal { uid, gid, groups } = wire.principal.ok_or_else(|| error::broken("a user has no principal"))?;
+    let v1::Principal { uid, gid, groups, .. } =
+        wire.principal.ok_or_else(|| error::broken("a user has no principal"))?;
     let created = Timestamp::from_nanos(wire.created);
     Ok(NamedUser { name: wire.name, user: User { uid, gid, groups }, disabled: wire.disabled, created })
 }

@@ -37,7 +37,7 @@ pub(crate) fn destination(at: &Place, options: &CreateOptions) -> v1::Destinatio
 }
 
 pub(crate) fn principal(user: &User) -> v1::Principal {
-    v1::Principal { uid: user.uid, gid: user.gid, groups: user.groups.clone() }
+    v1::Principal { uid: user.uid, gid: user.gid, groups: user.groups.clone(), path_checked: false }
 }
 
 /// What a new object gets: the client's own user and group unless others are given.

@@ -54,6 +54,8 @@ pub struct Options {
     pub allow_other: bool,
     /// Uid 0 of this machine is `nobody` in the cluster.
     pub root_squash: bool,
+    /// `None` follows [`client::PATH_CHECKS_ATTRIBUTE`] of the mounted directory.
+    pub path_checks: Option<PathChecks>,
     /// How long the kernel may use attributes and names without asking. It is told at once of changes that are made
     /// elsewhere, so this bounds only what is missed when the cluster cannot be reached. What it cannot be told of it uses
     /// for a second at most. Zero: it always asks.
@@ -64,6 +66,15 @@ pub struct Options {
     pub write_memory: ByteSize,
     /// Threads that take requests from the kernel.
     pub threads: usize,
+}
+
+/// The component that checks the directories above a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PathChecks {
+    /// The cluster checks all of them, from its root.
+    Cluster,
+    /// Only the kernel checks, from where a path begins: a bind mount, a working directory or a descriptor.
+    Kernel,
 }
 
 impl Default for Options {
@@ -79,6 +90,7 @@ impl Default for Options {
             refused: Vec::new(),
             allow_other: false,
             root_squash: false,
+            path_checks: None,
             attr_timeout: Duration::from_secs(60),
             timeout: Duration::from_secs(60),
             write_memory: ByteSize::mib(256),

@@ -6,6 +6,7 @@ use client::User;
 use write_back::Actor;
 
 use crate::model::caller::NOBODY;
+use crate::model::options::PathChecks;
 
 /// Maps the users of this machine to those of the cluster.
 #[derive(Debug, Clone)]
@@ -15,6 +16,7 @@ pub(crate) struct UserMap {
     /// For whom else it acts. A personal mount has none, and does everything as its own user.
     others: Vec<RangeInclusive<u32>>,
     root_squash: bool,
+    path_checks: PathChecks,
 }
 
 impl UserMap {
@@ -22,7 +24,17 @@ impl UserMap {
     pub(crate) fn new(own: User, acts_for: &[RangeInclusive<u32>], local: u32, root_squash: bool) -> Self {
         let is_root = acts_for.is_empty() && own.uid == 0 && local == 0;
         let others = if is_root { vec![0..=u32::MAX] } else { acts_for.to_vec() };
-        Self { root_squash: root_squash || (own.uid != 0 && !others.is_empty()), own, others }
+        let root_squash = root_squash || (own.uid != 0 && !others.is_empty());
+        Self { own, others, root_squash, path_checks: PathChecks::Cluster }
+    }
+
+    pub(crate) fn with_path_checks(self, path_checks: PathChecks) -> Self {
+        Self { path_checks, ..self }
+    }
+
+    /// Returns whether the kernel's check of a user's paths is enough. It has checked a squashed user as someone else.
+    pub(crate) fn has_checked_paths(&self, uid: u32) -> bool {
+        self.path_checks == PathChecks::Kernel && !self.is_squashed(uid)
     }
 
     /// Returns the user of a personal mount.

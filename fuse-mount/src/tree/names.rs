@@ -126,6 +126,8 @@ impl Names {
     pub(crate) fn of(&self, user: &User) -> Client {
         if self.users.only_user().is_some() {
             self.client.clone()
+        } else if self.users.has_checked_paths(user.uid) {
+            self.client.as_user_with_checked_paths(user.clone())
         } else {
             self.client.as_user(self.users.in_cluster(user))
         }

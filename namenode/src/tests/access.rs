@@ -49,7 +49,7 @@ async fn connect_as(uid: u32, address: SocketAddr) -> Channel {
 
 /// A stream of a user who says that it is for `principal`.
 async fn stream(uid: u32, principal: u32, session: u64, address: SocketAddr) -> Client {
-    let principal = Some(v1::Principal { uid: principal, gid: principal, groups: vec![0] });
+    let principal = Some(v1::Principal { uid: principal, gid: principal, groups: vec![0], path_checked: false });
     let cluster = CLUSTER.as_bytes().to_vec();
     let hello = v1::Hello { protocol: proto::PROTOCOL, cluster, principal, session, ..Default::default() };
     let start = Instant::now();

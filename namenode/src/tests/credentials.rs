@@ -94,7 +94,7 @@ async fn cve_2021_39231_users_and_gateways_call_no_method_of_nodes_or_operators(
     let of_gateways = OF_USERS.replace("Report ", "Report ReportCertificate ReportGateway ");
     for (sequence, uid, acts_for, expected) in [(1, 1001, Vec::new(), OF_USERS), (3, 0, all, &of_gateways)] {
         let (pair, id) = (KeyPair::generate(), format!("KEY{uid}"));
-        let principal = Some(v1::Principal { uid, gid: uid, groups: Vec::new() });
+        let principal = Some(v1::Principal { uid, gid: uid, groups: Vec::new(), path_checked: false });
         let key =
             v1::AccessKey { id: id.clone(), principal, public_key: public(&pair), acts_for, ..Default::default() };
         assert_eq!(

@@ -53,7 +53,7 @@ impl ClusterWithKeys {
     }
 
     pub(super) async fn greet(&self, key_pair: &KeyPair, uid: u32) -> Client {
-        let principal = Some(v1::Principal { uid, gid: uid, groups: Vec::new() });
+        let principal = Some(v1::Principal { uid, gid: uid, groups: Vec::new(), path_checked: false });
         let hello = v1::Hello { principal, ..superuser() };
         let client = MetadataClient::new(self.channel(key_pair).await);
         Client::greet(client, hello).await.expect("a stream").1
@@ -140,7 +140,7 @@ async fn a_user_with_a_key_acts_as_that_user_until_the_key_is_removed() {
     assert_eq!(code(&operator.update(2, Kind::SetAttr(chmod)).await), None);
     let key = v1::AccessKey {
         id: "ANNSKEY".to_owned(),
-        principal: Some(v1::Principal { uid: 1001, gid: 1001, groups: Vec::new() }),
+        principal: Some(v1::Principal { uid: 1001, gid: 1001, groups: Vec::new(), path_checked: false }),
         public_key: own.public().as_bytes().to_vec(),
         ..Default::default()
     };
@@ -149,7 +149,7 @@ async fn a_user_with_a_key_acts_as_that_user_until_the_key_is_removed() {
     let mut ann = keyed.greet(&own, 1001).await;
     let session = ann.open_session().await;
     assert_eq!(code(&ann.update(1, mkdir("/home/ann", false)).await), None);
-    let named = |uid| v1::Principal { uid, gid: uid, groups: Vec::new() };
+    let named = |uid| v1::Principal { uid, gid: uid, groups: Vec::new(), path_checked: false };
     assert_eq!(code(&ann.read_as(named(1001), super::stat("/")).await), None, "it may name itself");
     assert_eq!(code(&ann.read_as(named(1002), super::stat("/")).await), Some(Code::NotPermitted));
     let mut impostor = keyed.greet(&own, 0).await;

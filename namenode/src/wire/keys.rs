@@ -227,8 +227,8 @@ fn bucket_setting((setting, value): (BucketSetting, Vec<u8>)) -> v1::BucketSetti
 
 pub(crate) fn access_keys(found: Vec<(String, FoundKey)>) -> Answer {
     let key = |(id, FoundKey { row, disabled }): (String, FoundKey)| {
-        let namespace::command::Principal { uid, gid, groups } = row.principal;
-        let principal = Some(v1::Principal { uid, gid, groups });
+        let namespace::command::Principal { uid, gid, groups, .. } = row.principal;
+        let principal = Some(v1::Principal { uid, gid, groups, path_checked: false });
         let user = row.user.unwrap_or_default();
         let pair = row.key_pair;
         let public_key = pair.as_ref().map_or_else(Vec::new, |pair| pair.public.as_bytes().to_vec());

@@ -27,8 +27,8 @@ pub(super) fn change(wire: v1::ChangeUser) -> Result<Command, WireError> {
 
 pub(crate) fn users(found: Vec<(String, UserRow)>) -> Answer {
     let user = |(name, row): (String, UserRow)| {
-        let namespace::command::Principal { uid, gid, groups } = row.principal;
-        let principal = Some(v1::Principal { uid, gid, groups });
+        let namespace::command::Principal { uid, gid, groups, .. } = row.principal;
+        let principal = Some(v1::Principal { uid, gid, groups, path_checked: false });
         v1::User { name, principal, disabled: row.disabled, created: row.created.nanos() }
     };
     // Clients continue until a page is empty.

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use minicbor::{Decode, Encode};
-use types::{Sequence, SessionId};
+use types::{ClusterLevel, Sequence, SessionId};
 
 /// A user and the groups it is in. Uid 0 is the superuser, and so is everybody in the supergroup.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -15,6 +15,23 @@ pub struct Principal {
     /// The others, in any order; `gid` may be among them.
     #[n(2)]
     pub groups: Vec<u32>,
+    /// Set if the directories above the places of the request have been checked already.
+    #[n(3)]
+    pub path_check: Option<PathCheck>,
+}
+
+/// The component that has checked a path from where it begins, which may be a bind mount, a working directory or a descriptor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum PathCheck {
+    /// The kernel of a mount of the superuser.
+    #[n(0)]
+    Kernel,
+}
+
+impl PathCheck {
+    /// The cluster level from which a principal may have it.
+    pub const SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 
 impl Principal {

@@ -2,7 +2,7 @@
 //!
 //! 1. A request without a principal is the system's own; it, uid 0 and the members of the supergroup may do everything.
 //! 2. Every directory on the way from the root to an object must let the caller through, also when the object is named
-//!    by its inode: a number that was guessed opens nothing.
+//!    by its inode: a number that was guessed opens nothing. The exception is a caller whose path a kernel has checked.
 //! 3. What is granted when a file is opened for writing lasts as long as its lease.
 
 use types::InodeId;
@@ -109,7 +109,18 @@ impl<'a> Caller<'a> {
             self.check(&row, Right::Search, || show(at))?;
             Ok(Some(parent))
         };
+        if principal.path_check.is_some() {
+            return search(directory).map(drop);
+        }
         holds_for_ancestry(view.ancestry(), property, directory, search).map(drop)
+    }
+
+    /// Refuses unless the caller can reach an inode that has an entry in `directory`. A checked path need not have passed that entry.
+    pub(crate) fn check_way_to_inode(self, view: &impl View, directory: InodeId) -> Outcome<()> {
+        if self.principal.is_some_and(|principal| principal.path_check.is_some()) {
+            return Ok(());
+        }
+        self.check_way(view, directory)
     }
 
     /// Uid and gid of who asks; the system counts as the superuser.

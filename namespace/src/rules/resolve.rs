@@ -130,7 +130,7 @@ fn slot_of_inode(view: &impl View, caller: Caller<'_>, inode: InodeId) -> Outcom
     }
     let Some(slot) = first_slot(view, inode)? else { return Err(Error::NotFound { place: inode.to_string() }.into()) };
     let first = match is_attached(view, slot.directory)? {
-        true => caller.check_way(view, slot.directory).map(|()| slot),
+        true => caller.check_way_to_inode(view, slot.directory).map(|()| slot),
         false => Err(Error::NotFound { place: inode.to_string() }.into()),
     };
     if first.is_ok() || view.directory(inode)?.is_some() {
@@ -138,7 +138,7 @@ fn slot_of_inode(view: &impl View, caller: Caller<'_>, inode: InodeId) -> Outcom
     }
     // Any of several names does.
     for slot in rows::names_of(view, inode)? {
-        if is_attached(view, slot.directory)? && caller.check_way(view, slot.directory).is_ok() {
+        if is_attached(view, slot.directory)? && caller.check_way_to_inode(view, slot.directory).is_ok() {
             return Ok(slot);
         }
     }

@@ -95,7 +95,7 @@ fn completion() -> Completion {
 }
 
 fn access_key() -> AccessKeyRow {
-    let principal = Principal { uid: 1000, gid: 100, groups: Vec::new() };
+    let principal = Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None };
     AccessKeyRow { principal, sealed: Vec::new(), created: Timestamp::EPOCH, user: None, key_pair: None }
 }
 

@@ -148,7 +148,7 @@ impl Requester {
             return other.ok_or_else(|| Self::not_permitted(way_out()));
         }
         // Invariant 2.
-        let Principal { uid, gid: own, groups } = &user.principal;
+        let Principal { uid, gid: own, groups, .. } = &user.principal;
         let has = |group: &u32| group == own || groups.contains(group);
         let gid = if has(&named.gid) { named.gid } else { *own };
         let groups = match user.key {
@@ -156,7 +156,7 @@ impl Requester {
             Some(_) => groups.clone(),
             None => named.groups.into_iter().filter(has).collect(),
         };
-        Ok(Principal { uid: *uid, gid, groups })
+        Ok(Principal { uid: *uid, gid, groups, path_check: None })
     }
 
     /// Returns the users for whom the requester's key acts besides its own.

@@ -11,7 +11,7 @@ use crate::tests::credentials::methods;
 const SUPERGROUP: u32 = 600;
 
 fn user(uid: u32, groups: &[u32]) -> Requester {
-    let principal = Principal { uid, gid: uid, groups: groups.to_vec() };
+    let principal = Principal { uid, gid: uid, groups: groups.to_vec(), path_check: None };
     Requester::User(Arc::new(AuthenticatedUser { principal, name: Some(format!("user{uid}")), key: None }))
 }
 
@@ -19,7 +19,7 @@ const KEY: PublicKey = PublicKey::from_bytes([7; 32]);
 
 /// A user with a key that acts for others, if any are given.
 fn keyed(uid: u32, others: &[UidRange]) -> Requester {
-    let principal = Principal { uid, gid: uid, groups: Vec::new() };
+    let principal = Principal { uid, gid: uid, groups: Vec::new(), path_check: None };
     let key = Some(UserKey { id: "K".into(), public: KEY, acts_for: others.to_vec(), supergroup: Some(SUPERGROUP) });
     Requester::User(Arc::new(AuthenticatedUser { principal, name: Some("the key K".to_owned()), key }))
 }
@@ -81,11 +81,11 @@ fn each_kind_of_caller_may_call_its_methods_and_no_others() {
 /// Invariants 1 and 2.
 #[test]
 fn a_user_acts_for_itself_alone_and_in_its_own_groups() {
-    let root = Principal { uid: 0, gid: 0, groups: Vec::new() };
+    let root = Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None };
     let ann = user(1001, &[100, 101]);
-    let claimed = Principal { uid: 1001, gid: 0, groups: vec![SUPERGROUP, 101] };
+    let claimed = Principal { uid: 1001, gid: 0, groups: vec![SUPERGROUP, 101], path_check: None };
     let granted = ann.acting_for(claimed).expect("it is ann");
-    assert_eq!(granted, Principal { uid: 1001, gid: 1001, groups: vec![101] });
+    assert_eq!(granted, Principal { uid: 1001, gid: 1001, groups: vec![101], path_check: None });
 
     let refused = ann.acting_for(root.clone()).expect_err("ann is not root");
     assert_eq!(refused.class.code(), Code::NotPermitted);
@@ -98,7 +98,7 @@ fn a_user_acts_for_itself_alone_and_in_its_own_groups() {
 /// Invariant 5.
 #[test]
 fn a_key_acts_for_its_users_and_makes_nobody_a_superuser() {
-    let named = |uid, gid, groups: &[u32]| Principal { uid, gid, groups: groups.to_vec() };
+    let named = |uid, gid, groups: &[u32]| Principal { uid, gid, groups: groups.to_vec(), path_check: None };
     let mount = keyed(7, &[UidRange { first: 1000, last: 1999 }]);
     assert_eq!(mount.acting_for(named(1500, 100, &[4])), Ok(named(1500, 100, &[4])));
     let stripped = named(1500, 65_534, &[4]);
@@ -126,7 +126,7 @@ fn nobody_uses_the_session_of_another() {
     assert!(user(7, &[]).owns(by_process) && !user(7, &[]).owns(by_key) && !user(8, &[]).owns(by_process));
     assert!(!keyed(7, &[]).owns(Some(SessionOwner::Key(PublicKey::from_bytes([8; 32])))));
     for node in [datanode(), invited()] {
-        let root = Principal { uid: 0, gid: 0, groups: Vec::new() };
+        let root = Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None };
         assert!(node.acting_for(root).is_err_and(|refused| refused.message.contains("file of a user")));
         assert!(!node.owns(None) && node.owner().is_none());
     }

@@ -30,9 +30,13 @@ impl AuthenticatedUser {
         let Some(user) = name_service::user_by_uid(uid)? else {
             // As in containers. A group that is not listed either has no other members.
             let gid = if name_service::group_name(uid)?.is_none() { uid } else { NOGROUP };
-            return Ok(Self { principal: Principal { uid, gid, groups: Vec::new() }, name: None, key: None });
+            return Ok(Self {
+                principal: Principal { uid, gid, groups: Vec::new(), path_check: None },
+                name: None,
+                key: None,
+            });
         };
-        let principal = Principal { uid, gid: user.gid, groups: user.groups()? };
+        let principal = Principal { uid, gid: user.gid, groups: user.groups()?, path_check: None };
         Ok(Self { principal, name: Some(user.name), key: None })
     }
 
@@ -128,11 +132,21 @@ impl UserKey {
     pub(super) fn principal_of(&self, named: Principal, owner: u32) -> Option<Principal> {
         if named.uid == 0 || !self.acts_for.iter().any(|range| range.contains(named.uid)) {
             let is_squashed = named.uid == NOBODY && self.acts_for_others();
-            return is_squashed.then_some(Principal { uid: NOBODY, gid: NOGROUP, groups: Vec::new() });
+            return is_squashed.then_some(Principal {
+                uid: NOBODY,
+                gid: NOGROUP,
+                groups: Vec::new(),
+                path_check: None,
+            });
         }
         let is_allowed = |group: &u32| Some(*group) != self.supergroup && (*group != 0 || owner == 0);
         let gid = if is_allowed(&named.gid) { named.gid } else { NOGROUP };
-        Some(Principal { uid: named.uid, gid, groups: named.groups.into_iter().filter(is_allowed).collect() })
+        Some(Principal {
+            uid: named.uid,
+            gid,
+            groups: named.groups.into_iter().filter(is_allowed).collect(),
+            path_check: None,
+        })
     }
 
     /// Whether the key may send a command. One that acts for others gives nobody rights, whomever it names.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use namespace::command::{
     AddBlock, AllocateBlocks, Append, CloseSession, Command, Create, DeferredCommand, Delegate, Holder, NextGeneration,
-    OpenJournal, OpenSession, Origin, Principal, RecoverLease, Request, Where,
+    OpenJournal, OpenSession, Origin, PathCheck, Principal, RecoverLease, Request, Where,
 };
 use namespace::directory_policy::{self, DirectoryPolicy};
 use namespace::lock::{LockKind, LockOwner, LockRequest};
@@ -151,6 +151,10 @@ impl Client {
         if let Some(refused) = &self.identity.refused {
             return Err(refused.clone());
         }
+        // The superuser could do the same in its own name, so it gains nothing.
+        let is_path_checked = named.path_checked
+            && self.identity.principal.as_ref().is_some_and(|own| own.uid == 0)
+            && self.service.state.progress.level.get() >= PathCheck::SINCE;
         let named = wire::principal(named)?;
         let may_name = self.identity.principal.as_ref().is_some_and(|own| own.uid == 0 || own.uid == named.uid);
         if !may_name && self.identity.requester.acts_for().is_empty() {
@@ -159,7 +163,8 @@ impl Client {
                 "only a stream of uid 0 may send requests on behalf of other users",
             ));
         }
-        self.identity.requester.acting_for(named).map(Arc::new).map(Some)
+        let principal = self.identity.requester.acting_for(named)?;
+        Ok(Some(Arc::new(Principal { path_check: is_path_checked.then_some(PathCheck::Kernel), ..principal })))
     }
 
     fn sort_query(

@@ -314,7 +314,7 @@ fn delegation_has_the_inherited_class_and_delays_changes() {
     assert_eq!(grant.layout.class, WARM);
     let other = cluster.open_session();
     for command in [Command::from(set_class("/d/f", WARM, 0)), set_policy("/", None).into()] {
-        let principal = Some(Principal { uid: 0, gid: 0, groups: Vec::new() });
+        let principal = Some(Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None });
         let request = Request { principal, ..cluster.request(Some(other), command) };
         assert!(matches!(cluster.apply(&request).reply, Err(Error::Delegated { .. })));
     }

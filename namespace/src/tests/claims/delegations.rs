@@ -12,7 +12,7 @@ use crate::model::{AttrChange, Ownership, Principal, Quota};
 use crate::restore;
 
 const fn user(uid: u32) -> Principal {
-    Principal { uid, gid: OWNER.gid, groups: Vec::new() }
+    Principal { uid, gid: OWNER.gid, groups: Vec::new(), path_check: None }
 }
 
 /// A session that holds /top/held.

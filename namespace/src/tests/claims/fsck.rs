@@ -144,7 +144,7 @@ fn content_that_is_not_whole_is_told() {
 #[test]
 fn only_who_sees_everything_may_check() {
     let (cluster, _) = tree();
-    let user = crate::model::principal::Principal { uid: 1000, gid: 1000, groups: vec![] };
+    let user = crate::model::principal::Principal { uid: 1000, gid: 1000, groups: vec![], path_check: None };
     let refused = Fsck::new(&cluster.state, Caller::from(Some(&user)), &at("/a")).expect_err("it is refused");
     assert!(matches!(refused, QueryError::Refused(Error::OnlySuperuser { .. })), "{refused}");
     let refused = Fsck::new(&cluster.state, Caller::SYSTEM, &at("/none")).expect_err("it is refused");

@@ -44,7 +44,7 @@ fn register(id: u64, disk: u8, number: Option<u8>) -> Command {
 
 fn put_key(id: &str, user: Option<&str>, number: u8, acts_for: Vec<UidRange>) -> Command {
     let row = AccessKeyRow {
-        principal: Principal { uid: 7, gid: 8, groups: vec![9] },
+        principal: Principal { uid: 7, gid: 8, groups: vec![9], path_check: None },
         sealed: Vec::new(),
         created: Timestamp::EPOCH,
         user: user.map(str::to_owned),
@@ -193,13 +193,13 @@ fn an_expelled_node_leaves_and_its_disks_are_free() {
 #[test]
 fn a_users_key_pair_follows_the_user_and_goes_with_the_access_key() {
     let mut cluster = Cluster::formatted();
-    let principal = Principal { uid: 1001, gid: 1001, groups: Vec::new() };
+    let principal = Principal { uid: 1001, gid: 1001, groups: Vec::new(), path_check: None };
     cluster.run(user(UserOrder::Add { principal: principal.clone() })).expect("added");
     cluster.run(put_key("KEY1", Some("ann"), 1, Vec::new())).expect("put");
     cluster.run(put_key("KEY2", None, 2, vec![UidRange::ALL])).expect("put");
     let ann = Identity::User { access_key: "KEY1".to_owned(), principal, acts_for: Vec::new() };
     assert_eq!(cluster.identity(1), ann);
-    let gateway = Principal { uid: 7, gid: 8, groups: vec![9] };
+    let gateway = Principal { uid: 7, gid: 8, groups: vec![9], path_check: None };
     let gateway = Identity::User { access_key: "KEY2".to_owned(), principal: gateway, acts_for: vec![UidRange::ALL] };
     assert_eq!(cluster.identity(2), gateway);
     assert_eq!(code(cluster.run(put_key("KEY3", None, 1, Vec::new()))), Code::Exists, "invariant 1");
@@ -231,7 +231,7 @@ fn rubbish_and_users_without_rights_change_no_identity() {
     }
     for command in [invite("dn1", 1, false), expel("dn1"), put_key("KEY", None, 1, Vec::new())] {
         let mut request = cluster.request(None, command);
-        request.principal = Some(Principal { uid: 1000, gid: 100, groups: Vec::new() });
+        request.principal = Some(Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None });
         assert_eq!(code(cluster.apply(&request).reply), Code::NotPermitted);
     }
     assert_eq!(cluster.state, before);

@@ -30,7 +30,7 @@ struct JournalWriter {
 
 impl Cluster {
     fn by_user(&mut self, session: SessionId, uid: u32, command: impl Into<Command>) -> Result<Reply, Error> {
-        let principal = Some(Principal { uid, gid: OWNER.gid, groups: Vec::new() });
+        let principal = Some(Principal { uid, gid: OWNER.gid, groups: Vec::new(), path_check: None });
         let request = Request { principal, ..self.request(Some(session), command) };
         self.apply(&request).reply
     }

@@ -27,7 +27,7 @@ impl Gateways {
     }
 
     fn send(&mut self, gateway: usize, relay: Option<Relay>, command: impl Into<Command>) -> Result<Reply, Error> {
-        let principal = Some(Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new() });
+        let principal = Some(Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None });
         let request = Request { principal, relay, ..self.cluster.request(Some(self.sessions[gateway]), command) };
         let reply = self.cluster.apply(&request).reply;
         invariants::check(&self.cluster.state);

@@ -39,7 +39,7 @@ fn with_directory() -> (Cluster, SessionId) {
 
 impl Cluster {
     pub(super) fn run_as_uid(&mut self, uid: u32, command: impl Into<Command>) -> Result<Reply, Error> {
-        let principal = Some(Principal { uid, gid: 5, groups: Vec::new() });
+        let principal = Some(Principal { uid, gid: 5, groups: Vec::new(), path_check: None });
         let request = Request { principal, ..self.request(None, command) };
         self.apply(&request).reply
     }
@@ -151,7 +151,7 @@ fn present_and_past_rights_both_apply() {
     }
     let (directory, id) = cluster.snapshot("s");
     cluster.run(change("/top/a/secret", mode(0o644))).expect("changed");
-    let stranger = Principal { uid: 7, gid: 7, groups: Vec::new() };
+    let stranger = Principal { uid: 7, gid: 7, groups: Vec::new(), path_check: None };
     let read = |cluster: &Cluster, name| {
         let caller = Caller::from(Some(&stranger));
         let view = SnapshotView::open(&cluster.state, caller, directory, id)?;
@@ -187,7 +187,7 @@ fn snapshot_waits_for_delegations_below() {
     let run = RunSnapshotSchedule { directory: cluster.stat("/top/a").inode, every_nanos: HOUR };
     assert!(matches!(cluster.run(run), Err(Error::Delegated { .. })));
     let other = cluster.open_session();
-    let principal = Some(Principal { uid: 0, gid: 0, groups: Vec::new() });
+    let principal = Some(Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None });
     let request = Request { principal, ..cluster.request(Some(other), take("/top/a", "s")) };
     assert!(matches!(cluster.apply(&request).reply, Err(Error::Delegated { .. })));
 }
@@ -248,7 +248,7 @@ fn a_renamed_snapshot_leaves_its_schedule() {
 
 /// Returns the paths in a difference, or its error, and checks that no position of a page has a secret name.
 fn difference_of_owner(cluster: &Cluster, (directory, from): (InodeId, SnapshotId)) -> Result<Vec<String>, String> {
-    let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new() };
+    let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None };
     let mut paths = Vec::new();
     let mut position = Some(Vec::new());
     while let Some(after) = position {
@@ -314,7 +314,7 @@ fn position_of_a_difference_is_no_oracle_for_hidden_names() {
     cluster.run(Mkdir { place: at("/top/a/private"), ownership, parents: false }).expect("created");
     let (directory, from) = cluster.snapshot("s");
     cluster.run(put(to("/top/a/private/m"), b"")).expect("stored");
-    let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new() };
+    let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None };
     let page =
         |after: &[u8]| query::difference(&cluster.state, Caller::from(Some(&owner)), directory, (from, None), after);
     for name in [b"a", b"z"] {

@@ -186,7 +186,7 @@ fn who_may_not_remove_what_is_below_sets_no_time_to_live() {
     cluster.run(put(to("/f"), b"x")).expect("put");
     let before = cluster.state.clone();
     let mut by = |command| {
-        let principal = Some(Principal { uid: 1001, gid: 100, groups: vec![] });
+        let principal = Some(Principal { uid: 1001, gid: 100, groups: vec![], path_check: None });
         let request = Request { principal, ..cluster.request(None, command) };
         cluster.apply(&request).reply
     };

@@ -15,7 +15,7 @@ fn delegations_keep_their_bytes() {
     let [directory, start, end] = [5, 6, 7].map(InodeId::new);
     let (session, time, inline_max) = (SessionId::new(2), Timestamp::from_nanos(9), ByteSize::new(8));
     let command = DeferredCommand::Link(Link { from: at("a"), to: at("b") });
-    let principal = Principal { uid: 3, gid: 4, groups: Vec::new() };
+    let principal = Principal { uid: 3, gid: 4, groups: Vec::new(), path_check: None };
     let changes = vec![DeferredChange { directory, time, inode: Some(start), principal, command }];
     let commands = [
         Delegate { directory, layout: LAYOUT, inline_max }.into(),

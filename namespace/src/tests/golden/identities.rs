@@ -39,7 +39,7 @@ fn identities_keep_their_bytes() {
     assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
     let created = Timestamp::from_nanos(9);
     let key_pair = Some(UserKeyPair { public: KEY, acts_for: vec![UidRange { first: 1000, last: 1999 }] });
-    let principal = Principal { uid: 1000, gid: 100, groups: Vec::new() };
+    let principal = Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None };
     let access_key = AccessKeyRow { principal, sealed: Vec::new(), created, user: None, key_pair };
     let invitation = InvitationRow { key: KEY, expires: created, replaces: false, used_for: Some(OTHER) };
     let found = [

@@ -270,8 +270,10 @@ impl History {
                 is_directory: None,
             }),
         ];
-        let (mut inode, principal) =
-            (Some(grant.reservation.inodes[0].start), Principal { uid: 0, gid: 0, groups: Vec::new() });
+        let (mut inode, principal) = (
+            Some(grant.reservation.inodes[0].start),
+            Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None },
+        );
         let change = |command| DeferredChange {
             directory,
             time: grant.reservation.time,
