@@ -31,3 +31,9 @@ def blocks(page: str, heading: str, language: str = "sh") -> list[str]:
     if not found:
         raise LookupError(f"{page} has no {language} block below {heading!r}")
     return found
+
+
+def run_as(user: int, groups: list[int], script: str, cwd: Path) -> subprocess.CompletedProcess[str]:
+    """Runs a script as another user, who need not be able to reach the directory."""
+    command = ["setpriv", f"--reuid={user}", f"--regid={user}", f"--groups={','.join(map(str, [user, *groups]))}", "sh", "-ec", script]
+    return subprocess.run(command, check=False, capture_output=True, text=True, cwd=cwd, timeout=600)

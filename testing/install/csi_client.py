@@ -37,9 +37,10 @@ class CsiClient:
         send = self.channel.unary_unary(f"/{method.containing_service.full_name}/{name}", request.SerializeToString, reply.FromString)
         return send(request(**fields), timeout=120, wait_for_ready=True)
 
-    def create(self, name: str, size: int = 64 << 20, **source: str) -> str:
+    def create(self, name: str, size: int = 64 << 20, parameters: dict[str, str] | None = None, **source: str) -> str:
         origin = {kind: {"id": value} for kind, value in source.items()} or None
-        return self.call("CreateVolume", name=name, capacity={"required_bytes": size}, capabilities=[MANY_WRITERS], source=origin).volume.id
+        fields = {"capacity": {"required_bytes": size}, "capabilities": [MANY_WRITERS], "parameters": parameters, "source": origin}
+        return self.call("CreateVolume", name=name, **fields).volume.id
 
     def snapshot(self, volume: str, name: str) -> str:
         return self.call("CreateSnapshot", volume_id=volume, name=name).snapshot.id

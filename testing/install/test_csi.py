@@ -1,6 +1,7 @@
 """The CSI driver, with csi-sanity and with data in its volumes."""
 
 import errno
+import json
 import os
 import re
 import subprocess
@@ -8,17 +9,18 @@ import subprocess
 import grpc
 import pytest
 from cluster import Cluster
-from commands import ASHLAR, run
+from commands import ASHLAR, run, run_as
 from csi_client import CsiClient
 from stores import wait_until
 
 MIB = 1 << 20
 
 
-def start_mount(cluster):
-    subprocess.run(["umount", "--quiet", "--lazy", cluster.point], check=False)
-    cluster.spawn("mount", "mount", "-f", f"--config={cluster.root}/client.toml", "--subdir=/k/volumes", "-o", "allow_other", str(cluster.point))
-    wait_until("the volumes are mounted", cluster.point.is_mount)
+def start_mount(cluster, point=None, options="allow_other"):
+    name, point = (point.name, point) if point else ("mount", cluster.point)
+    subprocess.run(["umount", "--quiet", "--lazy", point], check=False)
+    cluster.spawn(name, "mount", "-f", f"--config={cluster.root}/client.toml", "--subdir=/k/volumes", "-o", options, str(point))
+    wait_until("the volumes are mounted", point.is_mount)
 
 
 @pytest.fixture(scope="module")
@@ -118,6 +120,62 @@ def test_wrong_requests_have_the_codes_of_the_specification(csi, tmp_path):
     assert code_of(lambda: csi.create("one", volume=other)) == "ALREADY_EXISTS"
     assert code_of(lambda: csi.create("huge", 1 << 62)) == "OUT_OF_RANGE"
     assert code_of(lambda: csi.call("CreateVolume", name="block", capabilities=[{"access_mode": {"number": 1}}])) == "INVALID_ARGUMENT"
+
+
+@pytest.mark.parametrize("durability", ["close", "fsync"])
+def test_users_without_root_have_the_rights_of_the_mode_bits(cluster, csi, tmp_path, durability):
+    (point := tmp_path / f"mount-{durability}").mkdir()
+    start_mount(cluster, point, f"allow_other,durability={durability}")
+    data = point / csi.create(f"shared-{durability}") / "data"
+    run("sh", "-ec", "mkdir -m 2770 group; chgrp 2000 group; mkdir -m 700 private; mkdir -m 777 private/sub; echo a >of-root", cwd=data)
+    work = "mkdir d; echo a >d/f; ln d/f d/g; mv d/f f; chmod 600 f; flock f cat f; truncate -s 9M f; sync f .; ls -lR d; stat -f .; rm -r d f"
+    for user, groups, directory in [(1000, [], "."), (65534, [], "."), (1_000_680_000, [2000], "group"), (1000, [], "private/sub")]:
+        done = run_as(user, groups, work, data / directory)
+        assert done.returncode == 0, done.stderr
+    for script in ("ls group", "ls private/sub", "echo b >>of-root", "chmod 700 .", "ls ../.."):
+        assert re.search("denied|not permitted", run_as(1000, [], script, data).stderr), script
+    run("umount", point)
+
+
+@pytest.mark.parametrize(("options", "user"), [("path_checks=cluster", 1000), ("root_squash", 0)])
+def test_cluster_checks_the_ancestors_on_request_and_for_squashed_users(cluster, csi, tmp_path, options, user):
+    (point := tmp_path / f"mount-{user}").mkdir()
+    volume = csi.create(f"checked-{user}")
+    start_mount(cluster, point, f"allow_other,{options}")
+    refused = subprocess.run(["sh", "-c", f"cd {point}/{volume}/data && setpriv --reuid={user} mkdir d"], capture_output=True, text=True, check=False)
+    assert refused.returncode != 0
+    assert cluster.run("fs", "ls", f"/k/volumes/{volume}/data") == ""
+    run("umount", point)
+
+
+def quota_of(cluster, directory):
+    return json.loads(cluster.run("fs", "stat", "--json", directory))[0]["quota"]["raw_bytes"]
+
+
+def test_parameters_set_the_replication_and_the_class(cluster, csi):
+    cluster.run("admin", "class", "set", "VOLUMES", "any")
+    parameters = {"replication": "2", "storageClass": "VOLUMES"}
+    assert csi.create("tuned", 8 * MIB, parameters) == csi.create("tuned", 8 * MIB, parameters)
+    cluster.run("fs", "put", "/usr/bin/bash", "/k/volumes/tuned/data/file")
+    file = json.loads(cluster.run("fs", "stat", "--json", "/k/volumes/tuned/data/file"))[0]
+    assert (file["replication"], file["class"], quota_of(cluster, "/k/volumes/tuned")) == (2, "VOLUMES", 16 * MIB)
+    assert code_of(lambda: csi.create("tuned", 8 * MIB)) == "ALREADY_EXISTS"
+    for wrong in ({"storageClass": "MISSING"}, {"replication": "255"}, {"replicas": "2"}):
+        assert code_of(lambda wrong=wrong: csi.create("refused", MIB, wrong)) == "INVALID_ARGUMENT"
+    assert "refused" not in cluster.run("fs", "ls", "/k/volumes")
+
+
+def test_controller_completes_the_volumes_of_a_copy(cluster, csi):
+    csi.create("copied", 8 * MIB, {"replication": "2"})
+    cluster.run("fs", "mkdir", "-p", "/copy/volumes/copied/data", "/copy/volume-records")
+    cluster.run("fs", "cp", "/k/volume-records/copied", "/copy/volume-records/")
+    cluster.spawn("second", "csi", "--endpoint=/run/second.sock", "--controller=/copy", f"--config={cluster.root}/client.toml")
+    second = CsiClient("/run/second.sock")
+    snapshot = second.snapshot("copied", "later")
+    assert quota_of(cluster, "/copy/volumes/copied") == 16 * MIB
+    second.call("DeleteVolume", id="copied")
+    second.call("DeleteSnapshot", id=snapshot)
+    assert cluster.run("fs", "ls", "/copy/volumes") == ""
 
 
 def test_volume_is_published_again_after_the_mount_was_killed(cluster, csi, tmp_path):

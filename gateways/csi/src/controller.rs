@@ -1,11 +1,16 @@
 //! The controller service: creates, expands and deletes volumes and snapshots.
 
+use std::time::Duration;
+
+use async_recursion::async_recursion as boxed;
 use client::Client;
+use futures::{StreamExt as _, stream};
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 use types::Path;
 
 use crate::id::ResourceId;
+use crate::parameters::{self, VolumeParameters};
 use crate::pending::{PendingOperation, PendingOperations};
 use crate::proto::content_source::Origin;
 use crate::proto::controller_server::Controller;
@@ -22,18 +27,60 @@ const CREATE_DELETE_SNAPSHOT: i32 = 5;
 const CLONE_VOLUME: i32 = 7;
 const EXPAND_VOLUME: i32 = 9;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
+/// The time between two queries of the cluster's default replication.
+const REPLICATION_POLL: Duration = Duration::from_secs(30);
+/// The volumes whose records are applied at a time.
+const CONCURRENT_VOLUMES: usize = 16;
 
 /// The controller service. Only one may run for a directory, and its client must be the superuser.
 #[derive(Debug, Clone)]
 pub struct ControllerService {
     store: VolumeStore,
     pending: PendingOperations,
+    /// The default replication with which all records were applied at the start, unless that failed for some.
+    applied_at_start: Option<u8>,
 }
 
 impl ControllerService {
-    /// Prepares the directory `root` of the cluster.
+    /// Prepares the directory `root` of the cluster, and applies the records of its volumes.
+    #[boxed]
     pub async fn open(client: Client, root: Path) -> Result<Self, Status> {
-        Ok(Self { store: VolumeStore::open(client, root).await?, pending: PendingOperations::default() })
+        let store = VolumeStore::open(client, root).await?;
+        let service = Self { store, pending: PendingOperations::default(), applied_at_start: None };
+        Ok(Self { applied_at_start: service.apply_records(None).await?, ..service })
+    }
+
+    /// Applies all records again whenever the default replication changes, and repeats that after failures. It never ends.
+    pub(crate) async fn maintain(self) {
+        let mut applied = self.applied_at_start;
+        loop {
+            tokio::time::sleep(REPLICATION_POLL).await;
+            match self.apply_records(applied).await {
+                Ok(replication) => applied = replication,
+                Err(status) => warn!(error = status.message(), "cannot check the volumes"),
+            }
+        }
+    }
+
+    /// Applies all records, unless the default replication is `applied`. Returns that replication if no volume has failed.
+    #[boxed]
+    async fn apply_records(&self, applied: Option<u8>) -> Result<Option<u8>, Status> {
+        let replication = self.store.default_replication().await?;
+        if applied == Some(replication) {
+            return Ok(applied);
+        }
+        let apply = |id: ResourceId| async move {
+            let result = match self.lock_volume(&id) {
+                Ok(_lock) => self.store.apply_record(&id, replication).await,
+                Err(busy) => Err(busy),
+            };
+            result
+                .inspect_err(|status| warn!(volume = %id, error = status.message(), "cannot apply the record"))
+                .is_ok()
+        };
+        let results = stream::iter(self.store.volumes().await?).map(apply).buffer_unordered(CONCURRENT_VOLUMES);
+        let results: Vec<bool> = results.collect().await;
+        Ok((!results.contains(&false)).then_some(replication))
     }
 
     /// Completes a change even if the caller stops waiting. A large clone would otherwise start again with every retry.
@@ -79,8 +126,8 @@ impl ControllerService {
     async fn create(self, request: CreateVolumeRequest) -> Result<CreatedVolume, Status> {
         let id = ResourceId::for_name(&request.name)?;
         request::unsupported(&request.capabilities)?.map_or(Ok(()), |reason| Err(Status::invalid_argument(reason)))?;
-        request::check_parameters(&request.parameters)?;
-        request::check_parameters(&request.mutable_parameters)?;
+        let parameters = VolumeParameters::parse(&request.parameters)?;
+        parameters::refuse_all(&request.mutable_parameters)?;
         let bounds = CapacityBounds::parse(request.capacity)?;
         let source = match request.source.as_ref().map(|source| &source.origin) {
             None => None,
@@ -96,9 +143,16 @@ impl ControllerService {
         };
         let _lock = self.lock_volume(&id)?;
         let capacity = match self.store.volume(&id).await? {
-            Some(record) if record.source == source && bounds.contains(record.capacity) => record.capacity,
+            Some(record)
+                if (&record.source, &record.parameters) == (&source, &parameters)
+                    && bounds.contains(record.capacity) =>
+            {
+                record.capacity
+            }
             Some(_) => {
-                return Err(Status::already_exists(format!("volume {id} exists with another capacity or source")));
+                return Err(Status::already_exists(format!(
+                    "volume {id} exists with another capacity, source or parameter"
+                )));
             }
             None => {
                 let origin = match &source {
@@ -107,7 +161,7 @@ impl ControllerService {
                 };
                 let capacity = bounds.choose(origin.as_ref().map_or(0, |(_, _, capacity)| *capacity))?;
                 let origin_volume = origin.as_ref().map(|(_, volume, _)| volume);
-                self.store.create_volume(&id, &VolumeRecord { capacity, source }, origin_volume).await?;
+                self.store.create_volume(&id, &VolumeRecord { capacity, source, parameters }, origin_volume).await?;
                 info!(volume = %id, capacity, "volume created");
                 capacity
             }
@@ -142,7 +196,7 @@ impl ControllerService {
     async fn take_snapshot(self, request: CreateSnapshotRequest) -> Result<CreatedSnapshot, Status> {
         let id = ResourceId::for_name(&request.name)?;
         let volume = ResourceId::existing("source volume ID", &request.volume_id)?;
-        request::check_parameters(&request.parameters)?;
+        parameters::refuse_all(&request.parameters)?;
         let _locks = (self.lock_snapshot(&id)?, self.lock_volume(&volume)?);
         let record = self.store.snapshot(&id).await?;
         if record.as_ref().is_some_and(|record| record.volume != volume) {

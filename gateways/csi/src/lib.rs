@@ -8,6 +8,7 @@ mod controller;
 mod id;
 mod identity;
 mod node;
+mod parameters;
 mod pending;
 mod proto;
 mod request;

@@ -1,7 +1,5 @@
 //! Validates the parts of requests.
 
-use std::collections::HashMap;
-
 use tonic::Status;
 
 use crate::proto::{CapacityRange, VolumeCapability};
@@ -45,14 +43,6 @@ pub(crate) fn unsupported(capabilities: &[VolumeCapability]) -> Result<Option<St
         return Err(Status::invalid_argument("the volume capabilities are missing"));
     }
     Ok(capabilities.iter().find_map(|capability| mount_options(capability).err()))
-}
-
-/// Refuses all parameters except those that Kubernetes adds.
-pub(crate) fn check_parameters(parameters: &HashMap<String, String>) -> Result<(), Status> {
-    match parameters.keys().find(|key| !key.starts_with("csi.storage.k8s.io/")) {
-        Some(key) => Err(Status::invalid_argument(format!("the parameter {key:?} is unknown; this driver has none"))),
-        None => Ok(()),
-    }
 }
 
 /// The capacities that a caller accepts.

@@ -3,6 +3,7 @@
 use async_recursion::async_recursion as boxed;
 use tokio::net::UnixListener;
 use tokio_stream::wrappers::UnixListenerStream;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Server;
 
 use crate::controller::ControllerService;
@@ -20,6 +21,8 @@ pub async fn serve(
     controller: Option<ControllerService>,
     node: Option<NodeService>,
 ) -> Result<(), tonic::transport::Error> {
+    let maintenance = controller.clone().map(|controller| tokio::spawn(controller.maintain()));
+    let _maintenance = maintenance.map(AbortOnDropHandle::new);
     Server::builder()
         .add_service(IdentityServer::new(IdentityService { name }))
         .add_optional_service(controller.map(ControllerServer::new))

@@ -3,13 +3,17 @@
 //! A record is written after its volume is complete and removed before its data, so every operation can be repeated after a crash. The
 //! caller must not run two operations on one volume at a time.
 
-use client::{Client, CreateOptions, MkdirOptions, Quota, Snapshot, TransferProgress};
+use client::{
+    Client, CreateOptions, DirectorySetting, MkdirOptions, PATH_CHECKS_ATTRIBUTE, Quota, Snapshot, TransferProgress,
+    XattrMode,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 use types::{Code, Path, Reason};
 
 use crate::id::{DATA_DIRECTORY, ResourceId};
+use crate::parameters::VolumeParameters;
 
 const VOLUMES: &str = "volumes";
 const VOLUME_RECORDS: &str = "volume-records";
@@ -32,6 +36,8 @@ pub(crate) enum VolumeSource {
 pub(crate) struct VolumeRecord {
     pub(crate) capacity: u64,
     pub(crate) source: Option<VolumeSource>,
+    #[serde(flatten)]
+    pub(crate) parameters: VolumeParameters,
 }
 
 /// The place of a snapshot, and the capacity of its volume when it was taken.
@@ -61,7 +67,30 @@ impl VolumeStore {
             let private = MkdirOptions { parents: true, mode: 0o700, ..MkdirOptions::default() };
             store.client.mkdir(store.path(&[name])?, private).await.map_err(status)?;
         }
+        // Pods reach their volumes through bind mounts, and could not pass the private directory above them.
+        let volumes = store.path(&[VOLUMES])?;
+        store.client.set_xattr(volumes, PATH_CHECKS_ATTRIBUTE, b"kernel", XattrMode::Any).await.map_err(status)?;
         Ok(store)
+    }
+
+    /// Returns the IDs of all volumes.
+    pub(crate) async fn volumes(&self) -> Result<Vec<ResourceId>, Status> {
+        let directory = self.path(&[VOLUME_RECORDS])?;
+        let mut ids = Vec::new();
+        let mut after = Vec::new();
+        loop {
+            let (page, has_more) = self.client.list_page(&directory, &after).await.map_err(status)?;
+            ids.extend(page.iter().filter_map(|entry| ResourceId::try_from(entry.name.to_string()).ok()));
+            match page.last().filter(|_| has_more) {
+                Some(last) => after = last.name.as_bytes().to_vec(),
+                None => return Ok(ids),
+            }
+        }
+    }
+
+    /// Returns the present default of the cluster. That of the client is from the time of its connection.
+    pub(crate) async fn default_replication(&self) -> Result<u8, Status> {
+        Ok(self.client.admin().writable(None).await.map_err(status)?.replication)
     }
 
     pub(crate) async fn volume(&self, id: &ResourceId) -> Result<Option<VolumeRecord>, Status> {
@@ -84,7 +113,11 @@ impl VolumeStore {
             .mkdir(&directory, MkdirOptions { parents: true, ..MkdirOptions::default() })
             .await
             .map_err(status)?;
-        self.client.allow_snapshots(&directory, MAX_SNAPSHOTS).await.map_err(status)?;
+        if let Err(refusal) = self.apply_settings(&directory, &record.parameters).await {
+            // The caller does not delete a volume whose creation was refused.
+            self.remove_unused_directory(id).await?;
+            return Err(refusal);
+        }
         found(self.client.delete(&data, true).await)?;
         match record.source.as_ref().zip(origin) {
             Some((source, origin)) => self.copy(source, &self.directory(origin)?, &directory).await?,
@@ -100,12 +133,53 @@ impl VolumeStore {
 
     /// Applies the capacity of a record, and writes it.
     pub(crate) async fn save_volume(&self, id: &ResourceId, record: &VolumeRecord) -> Result<(), Status> {
-        let directory = self.directory(id)?;
-        let policy = self.client.directory_policy(&directory).await.map_err(status)?;
-        let replicas = policy.replication.map_or(self.client.defaults().replication, |(count, _)| count);
-        let quota = Quota { raw_bytes: Some(record.capacity.saturating_mul(replicas.into())), inodes: None };
-        self.client.set_quota(&directory, quota).await.map_err(status)?;
+        self.raise_quota(&self.directory(id)?, record.capacity, self.default_replication().await?).await?;
         self.write_record(VOLUME_RECORDS, id, record).await
+    }
+
+    /// Gives a volume all that its record implies. A mirror or a copy of the driver's directory lacks some of that.
+    pub(crate) async fn apply_record(&self, id: &ResourceId, default_replication: u8) -> Result<(), Status> {
+        let Some(record) = self.volume(id).await? else { return Ok(()) };
+        let directory = self.directory(id)?;
+        self.apply_settings(&directory, &record.parameters).await?;
+        self.raise_quota(&directory, record.capacity, default_replication).await
+    }
+
+    async fn apply_settings(&self, directory: &Path, parameters: &VolumeParameters) -> Result<(), Status> {
+        let refused = |parameter: &str, error: client::Error| match error.code() {
+            Code::InvalidArgument | Code::NotFound => Status::invalid_argument(format!("{parameter}: {error}")),
+            _ => status(error),
+        };
+        if self.client.snapshots(directory).await.map_err(status)?.is_none() {
+            self.client.allow_snapshots(directory, MAX_SNAPSHOTS).await.map_err(status)?;
+        }
+        if let Some(count) = parameters.replication {
+            let setting = DirectorySetting::Replication(Some(count.get()));
+            self.client
+                .set_directory_policy(directory, setting)
+                .await
+                .map_err(|error| refused("replication", error))?;
+        }
+        if let Some(class) = &parameters.storage_class {
+            self.client
+                .set_directory_class(directory, Some(class))
+                .await
+                .map_err(|error| refused("storageClass", error))?;
+        }
+        Ok(())
+    }
+
+    /// Makes room for a capacity. It never lowers a quota, because existing files keep their replicas.
+    async fn raise_quota(&self, directory: &Path, capacity: u64, default_replication: u8) -> Result<(), Status> {
+        let policy = self.client.directory_policy(directory).await.map_err(status)?;
+        let replicas = policy.replication.map_or(default_replication, |(count, _)| count);
+        let raw_bytes = Some(capacity.saturating_mul(replicas.into()));
+        let present = self.client.stat(directory).await.map_err(status)?.quota;
+        if present.and_then(|quota| quota.raw_bytes) < raw_bytes {
+            let quota = Quota { raw_bytes, inodes: present.and_then(|quota| quota.inodes) };
+            self.client.set_quota(directory, quota).await.map_err(status)?;
+        }
+        Ok(())
     }
 
     /// Deletes a volume, if it exists. Its snapshots stay.
@@ -194,7 +268,7 @@ impl VolumeStore {
 
 fn found<T>(result: Result<T, client::Error>) -> Result<Option<T>, Status> {
     match result {
-        Err(error) if error.code() == Code::NotFound => Ok(None),
+        Err(error) if error.code() == Code::NotFound || error.reason() == Some(Reason::SnapshotsNotAllowed) => Ok(None),
         result => result.map(Some).map_err(status),
     }
 }
@@ -218,8 +292,19 @@ mod tests {
     #[test]
     fn records_keep_their_format() {
         let id = |name| ResourceId::for_name(name).expect("an ID");
-        let volume = VolumeRecord { capacity: 7, source: Some(VolumeSource::Snapshot(id("s"))) };
-        assert_eq!(serde_json::to_string(&volume).expect("JSON"), r#"{"capacity":7,"source":{"snapshot":"s"}}"#);
+        let parameters = VolumeParameters { replication: 2.try_into().ok(), storage_class: Some("COLD".to_owned()) };
+        for (source, parameters, text) in [
+            (
+                Some(VolumeSource::Snapshot(id("s"))),
+                VolumeParameters::default(),
+                r#"{"capacity":7,"source":{"snapshot":"s"}}"#,
+            ),
+            (None, parameters, r#"{"capacity":7,"source":null,"replication":2,"storage_class":"COLD"}"#),
+        ] {
+            let volume = VolumeRecord { capacity: 7, source, parameters };
+            assert_eq!(serde_json::to_string(&volume).expect("JSON"), text);
+            assert_eq!(serde_json::from_str::<VolumeRecord>(text).expect("a record"), volume);
+        }
         let snapshot = SnapshotRecord { volume: id("v"), capacity: 7 };
         assert_eq!(serde_json::to_string(&snapshot).expect("JSON"), r#"{"volume":"v","capacity":7}"#);
         assert!(serde_json::from_str::<SnapshotRecord>(r#"{"volume":"../v","capacity":7}"#).is_err());
