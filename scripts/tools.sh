@@ -182,7 +182,7 @@ go_program() {
 install_packaging() {
     # These tests need root.
     [ "$(id -u)" -eq 0 ] || return 0
-    scripts/packages.sh buildah debootstrap dpkg-dev openssl python3-grpcio python3-protobuf python3-pytest runc systemd-container
+    scripts/packages.sh buildah debootstrap dpkg-dev openssl python3-grpcio python3-protobuf python3-pytest python3-yaml runc systemd-container
     optional once debian_root debian systemd sudo curl fuse3 jq libgssapi-krb5-2 openssl
     optional once conda_environment kubernetes kubernetes-{server,client}=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 docker-compose=5.5.1
     optional once go_program csi-sanity github.com/kubernetes-csi/csi-test/v5/cmd/csi-sanity@v5.6.0

@@ -136,7 +136,7 @@ class Pod:
         mounts += [Mount(self.directory / "account", "/var/run/secrets/kubernetes.io/serviceaccount")] if self.has_token else []
         command = [expand(word) for word in container.get("command", self.sandbox.configuration["Entrypoint"]) + container.get("args", [])]
         context = self.spec["securityContext"] | container["securityContext"]
-        spec = ContainerSpec(command, environment, mounts, context["runAsUser"], context.get("privileged", False))
+        spec = ContainerSpec(command, environment, mounts, context["runAsUser"], context.get("privileged", False), self.spec.get("hostPID", False))
         return Container(self.sandbox, self.address, f"{self.name}.{container['name']}", spec)
 
     def supervise(self) -> bool:
@@ -162,8 +162,8 @@ class Pod:
             return succeeds("bash", "-c", f": </dev/tcp/{self.address}/{ports[probe['tcpSocket']['port']]}")
         return succeeds(*self.containers[container["name"]].exec_command("true"))
 
-    def exec(self, *command: str) -> str:
-        return run(*self.containers[next(iter(self.own))].exec_command(*command))
+    def exec(self, *command: str, container: str = "") -> str:
+        return run(*self.containers[container or next(iter(self.own))].exec_command(*command))
 
     def start_hooks(self) -> list[subprocess.Popen[bytes]]:
         hooks = {name: container["lifecycle"]["preStop"]["exec"]["command"] for name, container in self.own.items() if "lifecycle" in container}

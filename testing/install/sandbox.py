@@ -31,6 +31,7 @@ class ContainerSpec:
     # The default is the user of the image.
     user: int | None = None
     is_privileged: bool = False
+    has_host_pids: bool = False
 
 
 class Sandbox(ExitStack):
@@ -112,9 +113,10 @@ class Container:
 
 def runtime_configuration(sandbox: Sandbox, host: str, spec: ContainerSpec) -> dict[str, Any]:
     user = int(sandbox.configuration["User"].partition(":")[0]) if spec.user is None else spec.user
-    capabilities = (ROOT_CAPABILITIES if user == 0 else []) + (["CAP_SYS_ADMIN"] if spec.is_privileged else [])
+    capabilities = (ROOT_CAPABILITIES if user == 0 else []) + (["CAP_SYS_ADMIN", "CAP_SYS_PTRACE"] if spec.is_privileged else [])
     files = [Mount(sandbox.directory / name, f"/etc/{name}") for name in ("hosts", "resolv.conf")]
     devices = [Mount(Path("/dev/fuse"), "/dev/fuse")] if spec.is_privileged else []
+    namespaces = ["mount", "ipc"] + ([] if spec.has_host_pids else ["pid"])
     binds = [
         {"destination": mount.target, "type": "bind", "source": str(mount.source), "options": ["rbind", *mount.options]}
         for mount in files + devices + spec.mounts
@@ -137,7 +139,7 @@ def runtime_configuration(sandbox: Sandbox, host: str, spec: ContainerSpec) -> d
             *binds,
         ],
         "linux": {
-            "namespaces": [{"type": "pid"}, {"type": "mount"}, {"type": "ipc"}, {"type": "network", "path": f"/run/netns/{host}"}],
+            "namespaces": [*({"type": kind} for kind in namespaces), {"type": "network", "path": f"/run/netns/{host}"}],
             "rootfsPropagation": "rshared" if spec.is_privileged else "rprivate",
             "resources": {"devices": [{"allow": spec.is_privileged, "access": "rwm"}]},
         },

@@ -8,7 +8,8 @@ import shutil
 import subprocess
 
 import pytest
-from commands import CHECKOUT, LAST_RELEASE, RELEASED, blocks, run
+import yaml
+from commands import CHECKOUT, LAST_RELEASE, RELEASED, blocks, run, run_as
 from csi_client import CsiClient
 from kubernetes import NAMESPACE, Pod, create, get, kubectl, start_api_server
 from sandbox import Sandbox
@@ -31,6 +32,11 @@ EVERYTHING = [
         "datanode.replicas=2",
         "datanode.storage.size=big",
         "s3.plainFrom={everywhere}",
+        "s3.plainFrom={10.0.0.300/8}",
+        "metrics.from={10.0.0.0/99}",
+        "csi.mountOptions={durability=fsnc}",
+        "csi.mount.afinity=1",
+        "setup.tolerations=1",
         "csi.root=relative",
         "replication=three",
         "hdfs.replicas=1",
@@ -40,6 +46,37 @@ def test_wrong_value_is_named(setting):
     with pytest.raises(RuntimeError) as failure:
         run("helm", "template", "ashlar", CHART, "--set=image.repository=ashlar", "--set", setting)
     assert all(name in str(failure.value).partition("\n")[2] for name in setting.partition("=")[0].replace("hdfs.replicas", "hdfs.simple").split("."))
+
+
+def render(*options):
+    """Returns the pod template of each workload, as Argo CD would render it."""
+    objects = yaml.safe_load_all(run("helm", "template", "ashlar", CHART, "--set=image.repository=ashlar", *EVERYTHING, *options))
+    return {found["metadata"]["name"]: found["spec"]["template"] for found in objects if found and "template" in found.get("spec", {})}
+
+
+def test_all_pods_and_containers_take_the_usual_values():
+    affinity = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": []}}
+    pod = {"nodeSelector": {"a": "b"}, "tolerations": [{"key": "c"}], "priorityClassName": "high"}
+    values = pod | {"affinity": affinity, "podAnnotations": {"d": "e"}, "podLabels": {"f": "g"}, "resources": {"limits": {"cpu": 3}}}
+    values |= {"podSecurityContext": {"supplementalGroups": [7]}, "securityContext": {"readOnlyRootFilesystem": False}}
+    roles = ("namenode", "datanode", "s3", "hdfs", "setup", "csi.controller", "csi.node", "csi.mount")
+    settings = [f"--set-json={role}.{key}={json.dumps(value)}" for role in roles for key, value in values.items()]
+    templates = render(*settings, "--set=helpers.resources.limits.cpu=3,podSecurityContext.runAsUser=null")
+    assert len(templates) == len(roles) + 1
+    for template in templates.values():
+        spec = template["spec"]
+        assert (template["metadata"]["annotations"]["d"], template["metadata"]["labels"]["f"]) == ("e", "g")
+        assert pod.items() <= spec.items() and affinity.items() <= spec["affinity"].items()
+        assert spec["securityContext"]["supplementalGroups"] == [7] and "runAsUser" not in spec["securityContext"]
+        assert spec["containers"][0]["securityContext"]["readOnlyRootFilesystem"] is False
+        for container in spec.get("initContainers", []) + spec["containers"]:
+            assert container["resources"]["limits"] == {"cpu": 3} and container["resources"]["requests"].keys() == {"cpu", "memory"}
+    assert "podAntiAffinity" in templates["ashlar-datanode"]["spec"]["affinity"]
+
+
+def test_rendered_jobs_change_their_names_with_their_templates():
+    old, new = ({name for name, template in render(f"--set=image.tag={tag}").items() if "restartPolicy" in template["spec"]} for tag in "ab")
+    assert len(old) == 2 and not old & new
 
 
 def test_chart_has_the_version_of_the_program():
@@ -92,7 +129,7 @@ class Release:
         self.until("the pods are ready", lambda: sum(pod.supervise() for pod in self.pods.values()) == len(self.pods))
 
     def run_job(self, name):
-        job = Pod(self.sandbox, f"job/ashlar-{name}")
+        job = Pod(self.sandbox, next(found for found in kubectl("get", "jobs", "--output=name").split() if name in found))
         self.until(f"{name} is complete", job.supervise)
 
     def until(self, what, condition):
@@ -105,9 +142,10 @@ class Release:
         return self.pods["namenode-0"].exec("ashlar", *command.split())
 
     def follow(self, heading, part=None):
-        """Runs the commands of a section that are for the first namenode."""
-        lines = "".join(blocks(PAGE, heading)[part or slice(None)]).splitlines()
-        return [self.pods["namenode-0"].exec(*shlex.split(line.partition(" -- ")[2])) for line in lines if "exec ashlar-namenode-0 -- " in line]
+        """Runs the commands of a section that are for a container."""
+        text = "".join(blocks(PAGE, heading)[part or slice(None)])
+        commands = re.findall(r"exec ashlar-(\S+)(?: -c (\S+))? -- (.*)", text)
+        return [self.pods[pod].exec(*shlex.split(command), container=container) for pod, container, command in commands]
 
 
 @pytest.fixture(scope="module")
@@ -127,9 +165,9 @@ def release(tmp_path_factory):
             assert template["securityContext"]["runAsNonRoot"] and not any("hostPath" in volume for volume in template["volumes"])
         run("helm", "upgrade", "ashlar", CHART, "--reuse-values", *EVERYTHING)
         made = Release(sandbox)
-        made.run_job("create-keys-2")
+        made.run_job("create-keys")
         made.start(*(f"{role}-{number}" for role in ("namenode", "datanode") for number in range(3)))
-        made.run_job("finish-setup-2")
+        made.run_job("finish-setup")
         made.start("s3-0", "hdfs-0")
         made.ashlar("admin wait")
         made.ashlar("fs put /usr/bin/bash /file")
@@ -173,10 +211,11 @@ def test_zones_are_racks(release):
 
 def test_repeated_jobs_keep_the_keys_and_founders_are_fixed(release):
     secrets = get("secret/ashlar-cluster")["data"], get("secret/ashlar-gateway")["data"]
-    release.run_job("create-keys-2")
-    release.run_job("finish-setup-2")
+    release.run_job("create-keys")
+    release.run_job("finish-setup")
     assert secrets == (get("secret/ashlar-cluster")["data"], get("secret/ashlar-gateway")["data"])
     assert not any(name.startswith("founder") for name in secrets[0])
+    assert len(kubectl("get", "secrets", "--selector=app.kubernetes.io/instance=ashlar", "--output=name").split()) == 4
     with pytest.raises(RuntimeError, match="namenode.replicas must stay 3"):
         run("helm", "upgrade", "ashlar", CHART, "--reuse-values", "--set=namenode.replicas=5")
 
@@ -225,6 +264,8 @@ def test_volume_outlives_the_driver(release):
         release.start("csi-node-0", "csi-controller-0")
         log.write(b"after")
     assert (pods / "reader/log").read_text() == "before during after"
+    run("sh", "-ec", "mkdir -m 2770 group; chgrp 2000 group", cwd=pods / "writer")
+    assert run_as(1000, [2000], "echo text >group/file; ls group", pods / "writer").stdout == "file\n"
     with pytest.raises(OSError, match="Read-only"):
         (pods / "reader/log").write_text("")
     for name in ("writer", "reader"):
@@ -236,23 +277,90 @@ def test_volume_outlives_the_driver(release):
         run("kubectl", "create", "--filename=-", stdin=claim)
 
 
-def test_new_datanode_joins(release):
+def test_datanode_joins_and_is_in_service_again_after_a_removal(release):
+    def service():
+        datanodes = json.loads(release.ashlar("admin report --json"))["datanodes"]
+        return [(datanode["rack"], datanode["state"], datanode["service"]) for datanode in datanodes if datanode["host"] == "ashlar-datanode-3"]
+
     run("bash", "-ec", blocks(PAGE, "Add and remove datanodes")[0], cwd=CHECKOUT)
     assert kubectl("get", "statefulset/ashlar-datanode", "--output=jsonpath={.spec.replicas}") == "4"
     release.start("datanode-3")
-    release.until("it is registered", lambda: "/zone3" in release.ashlar("admin report"))
+    release.until("it is registered", lambda: service() == [("/zone3", "alive", "in-service")])
+    release.follow("Add and remove datanodes")
+    removed = release.pods.pop("datanode-3")
+    removed.stop()
+    removed.lose_volume()
+    release.start("datanode-3")
+    release.until("it is in service", lambda: service() == [("/zone3", "alive", "in-service")])
 
 
-@pytest.mark.parametrize(("name", "heading"), [("namenode-2", "A namenode has lost its volume"), ("datanode-2", "A datanode has lost its volume")])
-def test_lost_volume_is_replaced(release, name, heading):
-    pod = release.pods.pop(name)
+def test_namenode_is_replaced_after_the_loss_of_its_volume(release):
+    heading, pod = "A namenode has lost its volume", release.pods.pop("namenode-2")
     pod.stop("KILL")
     pod.lose_volume()
-    if name.startswith("namenode"):
-        release.follow(heading, slice(1))
-    release.start(name)
+    release.follow(heading, slice(1))
+    release.start("namenode-2")
     release.follow(heading, slice(-1, None))
     assert_file_is_intact(release)
+
+
+def test_empty_volume_of_a_datanode_keeps_its_key_until_the_operator_decides(release):
+    name, log = "datanode-2", release.sandbox.directory / "ashlar-datanode-2.prepare.log"
+
+    def start_on_empty_volume():
+        log.write_text("")
+        release.pods[name] = Pod(release.sandbox, "statefulset/ashlar-datanode", 2, "node2")
+        release.until("it asks", lambda: not release.pods[name].supervise() and "replace-lost-volume" in log.read_text())
+
+    def stop():
+        pod = release.pods.pop(name)
+        pod.stop("KILL")
+        return pod.volumes["data"]
+
+    volume = stop()
+    disk = volume.rename(volume.with_name("unmounted"))
+    start_on_empty_volume()
+    shutil.rmtree(stop())
+    disk.rename(volume)
+    release.start(name)
+    assert_file_is_intact(release)
+
+    shutil.rmtree(stop())
+    start_on_empty_volume()
+    release.follow("A datanode has lost its volume", slice(1))
+    release.start()
+    release.follow("A datanode has lost its volume", slice(-1, None))
+    assert_file_is_intact(release)
+    assert not (volume / "replace-lost-volume").exists()
+
+
+@pytest.mark.usefixtures("release")
+def test_disks_grow_as_the_page_says():
+    upgrade = ["helm", "upgrade", "ashlar", CHART, "--reuse-values"]
+    with pytest.raises(RuntimeError, match="datanode.storage.size cannot change from 100Gi"):
+        run(*upgrade, "--set=datanode.storage.size=200Gi")
+    # No controller runs that would release the pods and finish the deletion.
+    commands = blocks(PAGE, "Grow the disks")[-1].replace("--cascade=orphan", "--cascade=background")
+    run("bash", "-ec", commands, cwd=CHECKOUT)
+    assert get("statefulset/ashlar-datanode")["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"] == {"storage": "200Gi"}
+    run(*upgrade, "--set=datanode.storage.size=204800Mi")
+
+
+def mount_template(*options):
+    found = json.loads(kubectl("get", "daemonsets", "--selector=app.kubernetes.io/component=csi-mount", "--output=json", *options))["items"][0]
+    return found["spec"]["template"]["spec"]
+
+
+@pytest.mark.usefixtures("release")
+def test_upgrade_changes_the_mounts_only_on_request():
+    def upgrade(setting):
+        run("helm", "upgrade", "ashlar", CHART, "--reuse-values", "--set", setting)
+        return mount_template()
+
+    before = mount_template()
+    assert upgrade("image.tag=next") == before
+    assert upgrade("csi.mount.revision=1")["containers"][0]["image"].endswith(":next")
+    assert upgrade("csi.mountOptions={durability=fsync}")["containers"][0]["args"][-1].endswith(",durability=fsync")
 
 
 @pytest.mark.usefixtures("release")
@@ -268,7 +376,10 @@ def test_upgrade_from_the_last_release_keeps_all_resources(tmp_path):
         return {(item["kind"], item["metadata"]["name"], item["metadata"]["uid"]) for item in items}
 
     run("helm", "install", "upgraded", tmp_path / "ashlar", namespace, "--create-namespace", names, *EVERYTHING)
-    before = resources()
+    before, mount = resources(), mount_template(namespace)
     run("helm", "upgrade", "upgraded", CHART, namespace, "--reuse-values")
+    assert mount_template(namespace) == mount
+    run("helm", "upgrade", "upgraded", CHART, namespace, "--reuse-values", "--set=csi.mount.revision=1")
+    assert mount_template(namespace)["hostPID"]
     assert {"StatefulSet", "CSIDriver"} <= {kind for kind, _, _ in before}
     assert not before - resources()

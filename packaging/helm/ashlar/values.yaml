@@ -21,6 +21,29 @@ stopWaitSeconds: 1800
 # An existing Secret with tls.crt and tls.key for HTTPS, and ca.crt for Prometheus. By default the chart creates one.
 tlsSecret: ""
 
+# For all pods except csi-node and csi-mount. On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 900
+  runAsGroup: 900
+  fsGroup: 900
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# Each kind of pod takes the same values: namenode, datanode, s3, hdfs, setup, csi.controller, csi.node and csi.mount.
+#   resources                                              of the main container
+#   nodeSelector, tolerations, affinity, priorityClassName
+#   podAnnotations, podLabels
+#   podSecurityContext, securityContext                    each key replaces that of the default
+
+# Init containers, the stop guards of datanodes, and the sidecars of the CSI driver.
+helpers:
+  resources: {requests: {cpu: 10m, memory: 32Mi}}
+
+# The jobs that create the keys.
+setup:
+  resources: {requests: {cpu: 10m, memory: 32Mi}}
+
 namenode:
   # 1, 3 or 5. It cannot change after the installation.
   replicas: 3
@@ -75,8 +98,18 @@ csi:
   snapshots: false
   # Further options of `ashlar mount -o`, such as durability=fsync.
   mountOptions: []
+  # For csi.node and csi.mount.
   nodeSelector: {}
   tolerations: [{operator: Exists}]
+  controller:
+    resources: {requests: {cpu: 10m, memory: 32Mi}}
+  node:
+    resources: {requests: {cpu: 10m, memory: 32Mi}}
+  mount:
+    # An upgrade keeps the image of the mounts. Raise this number to give new mount pods the present one.
+    revision: 0
+    # Set no limit on memory: the end of a mount breaks all volumes of its node.
+    resources: {requests: {cpu: 100m, memory: 256Mi}}
   images:
     provisioner: registry.k8s.io/sig-storage/csi-provisioner:v5.2.0
     resizer: registry.k8s.io/sig-storage/csi-resizer:v1.13.2

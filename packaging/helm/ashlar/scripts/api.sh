@@ -29,7 +29,8 @@ create_secret() {
     local file
     for file in "${@:2}"; do
         jq --null-input --arg name "${file##*/}" --rawfile content "$file" '{($name): $content}'
-    done | jq --slurp --arg name "$1" '{metadata: {name: $name}, stringData: add}' |
+    done | jq --slurp --arg name "$1" --arg release "${RELEASE:?}" \
+        '{metadata: {name: $name, labels: {"app.kubernetes.io/name": "ashlar", "app.kubernetes.io/instance": $release}}, stringData: add}' |
         api "$(secrets)" --fail --header 'Content-Type: application/json' --data-binary @- --output /dev/null
     echo "created the Secret $1"
 }

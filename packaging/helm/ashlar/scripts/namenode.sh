@@ -12,7 +12,12 @@ if [ ! -e founder ] && [ ! -e replacement ]; then
         sync -f new && mv new founder
     else
         members=$(ashlar admin raft status) || true
-        if [[ $members = *"${ADDRESS:?}"* ]]; then
+        if [[ $members != *" leader "* ]]; then
+            echo "the volume is empty, and no namenode leads the cluster of the Secret ${PREFIX:=ashlar}-cluster. Start the other namenodes," \
+                "or attach this pod's disk. To give up that cluster with all its data and found a new one: uninstall, delete the claims and" \
+                "the Secrets $PREFIX-cluster, $PREFIX-gateway, $PREFIX-csi and $PREFIX-tls, and install again" >&2
+            exit 1
+        elif [[ $members = *"${ADDRESS:?}"* ]]; then
             echo "the volume is empty, but $ADDRESS is a member; remove it with: ashlar admin raft remove NUMBER" >&2
             exit 1
         fi

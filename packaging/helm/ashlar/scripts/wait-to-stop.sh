@@ -8,7 +8,8 @@ while [ "$SECONDS" -lt "${STOP_WAIT:?}" ] && [ $((SECONDS - last_refusal)) -lt 3
     timeout 30 ashlar admin ok-to-stop "$1"
     case $? in
     0) break ;;
-    3) last_refusal=$SECONDS ;;
+    # An uninstallation has removed the Service of the namenodes. They cannot be reached then, which is a refusal too.
+    3) ! getent hosts "${SEED%:*}" >/dev/null || last_refusal=$SECONDS ;;
     esac
     sleep 2
 done

@@ -19,34 +19,6 @@ name: {{ include "ashlar.prefix" (first .) }}-{{ last . }}
 labels: {{- include "ashlar.selector" . | nindent 2 }}
 {{- end }}
 
-{{/* The metadata of a pod that restarts when the scripts change. */}}
-{{- define "ashlar.podMetadata" -}}
-labels: {{- include "ashlar.selector" . | nindent 2 }}
-annotations:
-  checksum/scripts: {{ ((first .).Files.Glob "scripts/*").AsConfig | sha256sum }}
-{{- end }}
-
-{{/* Where the pods of a role run: spread over zones, and on different nodes if they hold data. */}}
-{{- define "ashlar.placement" -}}
-{{- $ := first . }}{{ $role := get $.Values (last .) -}}
-nodeSelector: {{ toJson $role.nodeSelector }}
-tolerations: {{ toJson $role.tolerations }}
-topologySpreadConstraints:
-  - maxSkew: 1
-    topologyKey: {{ $.Values.rackLabel | default "kubernetes.io/hostname" | quote }}
-    whenUnsatisfiable: ScheduleAnyway
-    labelSelector:
-      matchLabels: {{- include "ashlar.selector" . | nindent 8 }}
-{{- if and $role.storage (not $.Values.allowSharedNodes) }}
-affinity:
-  podAntiAffinity:
-    requiredDuringSchedulingIgnoredDuringExecution:
-      - topologyKey: kubernetes.io/hostname
-        labelSelector:
-          matchLabels: {{- include "ashlar.selector" . | nindent 12 }}
-{{- end }}
-{{- end }}
-
 {{/* The arguments for the `settings` of a role. */}}
 {{- define "ashlar.settings" -}}
 {{- $role := last . }}
@@ -100,32 +72,6 @@ image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}
 
-{{- define "ashlar.restricted" -}}
-securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
-{{- end }}
-
-{{- define "ashlar.container" -}}
-{{ include "ashlar.image" . }}
-{{ include "ashlar.restricted" . }}
-{{- end }}
-
-{{/* Links to Services would add variables that start with ASHLAR_. */}}
-{{- define "ashlar.anyPod" -}}
-enableServiceLinks: false
-imagePullSecrets: [{{ range .Values.image.pullSecrets }}{name: {{ quote . }}}, {{ end }}]
-{{- end }}
-
-{{- define "ashlar.pod" -}}
-{{ include "ashlar.anyPod" . }}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 900
-  runAsGroup: 900
-  fsGroup: 900
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
-{{- end }}
-
 {{- define "ashlar.httpArguments" -}}
 - --set=http.listen=0.0.0.0:8030
 - --set=http.tls.certificate=/tls/tls.crt
@@ -141,4 +87,13 @@ securityContext:
 startupProbe: {httpGet: {{ $get }}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 1800}
 readinessProbe: {httpGet: {{ $get }}, periodSeconds: 5, timeoutSeconds: 5}
 livenessProbe: {httpGet: {{ $get }}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6, terminationGracePeriodSeconds: 30}
+{{- end }}
+
+{{/* The bytes of a quantity such as 1.5Ti, which the API server would rewrite as 1536Gi. */}}
+{{- define "ashlar.bytes" -}}
+{{- $bytes := regexFind "^[0-9.]+" . | float64 }}
+{{- $unit := regexFind "[A-Za-z]+$" . }}
+{{- $power := get (dict "" 0 "m" 0 "K" 1 "k" 1 "M" 2 "G" 3 "T" 4 "P" 5 "E" 6) (trimSuffix "i" $unit) }}
+{{- range until $power }}{{ $bytes = mulf $bytes (ternary 1024 1000 (hasSuffix "i" $unit)) }}{{ end }}
+{{- ternary (divf $bytes 1000) $bytes (eq $unit "m") | ceil | int64 }}
 {{- end }}

@@ -22,3 +22,12 @@
 {{- fail (printf "clusterDomain must stay as in the Secret %s-cluster" $prefix) }}
 {{- end }}
 {{- end }}
+{{- range $role := list "namenode" "datanode" }}
+{{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace (printf "%s-%s" $prefix $role) }}
+{{- $installed := (first .spec.volumeClaimTemplates).spec.resources.requests.storage }}
+{{- $wanted := (get $.Values $role).storage.size }}
+{{- if ne (include "ashlar.bytes" $installed) (include "ashlar.bytes" $wanted) }}
+{{- fail (printf "%s.storage.size cannot change from %s while the StatefulSet exists; see \"Grow the disks\" in the manual's page on Kubernetes" $role $installed) }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -58,14 +58,13 @@ spec:
   selector:
     matchLabels: {{- include "ashlar.selector" $role | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "ashlar.selector" $role | nindent 8 }}
+    metadata: {{- include "ashlar.podMetadata" $role | nindent 6 }}
     spec:
-      {{- include "ashlar.pod" . | nindent 6 }}
+      {{- include "ashlar.pod" $role | nindent 6 }}
       serviceAccountName: {{ $name }}
       containers:
         - name: driver
-          {{- include "ashlar.container" . | nindent 10 }}
+          {{- include "ashlar.container" $role | nindent 10 }}
           args: [csi, --endpoint=/csi/csi.sock, --name={{ $csi.driverName }}, --controller={{ $csi.root }}, --config=/keys/client.toml]
           volumeMounts:
             - {name: socket, mountPath: /csi}
@@ -73,7 +72,7 @@ spec:
         {{- range $sidecar := concat (list "provisioner" "resizer") (ternary (list "snapshotter") list $csi.snapshots) }}
         - name: {{ $sidecar }}
           image: {{ get $csi.images $sidecar | quote }}
-          {{- include "ashlar.restricted" $ | nindent 10 }}
+          {{- include "ashlar.helper" $role | nindent 10 }}
           args: [--csi-address=/csi/csi.sock]
           volumeMounts: [{name: socket, mountPath: /csi}]
         {{- end }}

@@ -31,13 +31,13 @@ spec:
   template:
     metadata: {{- include "ashlar.podMetadata" $role | nindent 6 }}
     spec:
-      {{- include "ashlar.pod" . | nindent 6 }}
-      {{- include "ashlar.placement" $role | nindent 6 }}
+      {{- include "ashlar.pod" $role | nindent 6 }}
       serviceAccountName: {{ $name }}
       terminationGracePeriodSeconds: {{ add .Values.stopWaitSeconds 90 }}
       initContainers:
         - name: prepare
-          {{- include "ashlar.container" . | nindent 10 }}
+          {{- include "ashlar.image" . | nindent 10 }}
+          {{- include "ashlar.helper" $role | nindent 10 }}
           command: [bash, /scripts/prepare-datanode.sh]
           env:
             - name: POD_NAME
@@ -46,6 +46,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - {name: ADDRESS, value: "$(POD_NAME).{{ include "ashlar.service" $role }}:9866"}
             - {name: SEED, value: "{{ include "ashlar.service" (list . "namenode") }}:8020"}
+            - {name: WAIT_FOR_OPERATOR, value: "true"}
             - {name: RACK_LABEL, value: {{ quote .Values.rackLabel }}}
             - {name: ASHLAR_CONFIG, value: /keys/client.toml}
           volumeMounts:
@@ -53,7 +54,7 @@ spec:
             - {name: data, mountPath: /data}
       containers:
         - name: datanode
-          {{- include "ashlar.container" . | nindent 10 }}
+          {{- include "ashlar.container" $role | nindent 10 }}
           command: [bash, -c, 'exec ashlar datanode --set "datanode.rack=$(cat /run/ashlar/rack)" "$@"', datanode]
           args:
             - --config=/data/node/node-$(POD_NAME).toml
@@ -72,7 +73,6 @@ spec:
           lifecycle:
             preStop: {exec: {command: [bash, -c, 'until [ -e /run/ashlar/may-stop ]; do sleep 1; done']}}
           {{- end }}
-          resources: {{ toJson .Values.datanode.resources }}
           volumeMounts:
             - {name: run, mountPath: /run/ashlar}
             - {name: tls, mountPath: /tls}
@@ -80,16 +80,17 @@ spec:
         {{- if $waitsToStop }}
         # `ok-to-stop` needs the superuser, whose key must stay out of the container that faces the network.
         - name: stop-guard
-          {{- include "ashlar.container" . | nindent 10 }}
+          {{- include "ashlar.image" . | nindent 10 }}
+          {{- include "ashlar.helper" $role | nindent 10 }}
           command: [bash, -c, 'trap "exit 0" TERM; sleep infinity & wait']
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - {name: SEED, value: "{{ include "ashlar.service" (list . "namenode") }}:8020"}
             - {name: STOP_WAIT, value: "{{ .Values.stopWaitSeconds }}"}
             - {name: ASHLAR_CONFIG, value: /keys/client.toml}
           lifecycle:
             preStop: {exec: {command: [bash, -c, 'bash /scripts/wait-to-stop.sh "$POD_NAME"']}}
-          resources: {requests: {cpu: 1m, memory: 16Mi}}
           volumeMounts: {{- include "ashlar.scriptMounts" . | nindent 12 }}
         {{- end }}
       volumes:

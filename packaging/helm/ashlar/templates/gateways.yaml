@@ -31,15 +31,13 @@ spec:
   selector:
     matchLabels: {{- include "ashlar.selector" $role | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "ashlar.selector" $role | nindent 8 }}
+    metadata: {{- include "ashlar.podMetadata" $role | nindent 6 }}
     spec:
-      {{- include "ashlar.pod" $ | nindent 6 }}
-      {{- include "ashlar.placement" $role | nindent 6 }}
+      {{- include "ashlar.pod" $role | nindent 6 }}
       automountServiceAccountToken: false
       containers:
         - name: {{ $name }}
-          {{- include "ashlar.container" $ | nindent 10 }}
+          {{- include "ashlar.container" $role | nindent 10 }}
           command:
             - bash
             - -euc
@@ -56,7 +54,6 @@ spec:
           # The Service sends new connections here for a moment after the deletion.
           lifecycle:
             preStop: {exec: {command: [sleep, "5"]}}
-          resources: {{ toJson $values.resources }}
           volumeMounts:
             - {name: run, mountPath: /run/ashlar}
             - {name: keys, mountPath: /keys}

@@ -11,13 +11,12 @@ spec:
   template:
     metadata: {{- include "ashlar.podMetadata" $role | nindent 6 }}
     spec:
-      {{- include "ashlar.pod" . | nindent 6 }}
-      {{- include "ashlar.placement" $role | nindent 6 }}
+      {{- include "ashlar.pod" $role | nindent 6 }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ add .Values.stopWaitSeconds 90 }}
       containers:
         - name: namenode
-          {{- include "ashlar.container" . | nindent 10 }}
+          {{- include "ashlar.container" $role | nindent 10 }}
           command: [bash, /scripts/namenode.sh]
           args:
             - --set=namenode.listen=0.0.0.0:8020
@@ -30,6 +29,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - {name: ADDRESS, value: "$(POD_NAME).{{ include "ashlar.service" $role }}:8020"}
             - {name: SEED, value: "{{ include "ashlar.service" $role }}:8020"}
+            - {name: PREFIX, value: {{ include "ashlar.prefix" . }}}
             - {name: STOP_WAIT, value: "{{ .Values.stopWaitSeconds }}"}
             - {name: ASHLAR_CONFIG, value: /keys/client.toml}
           ports:
@@ -40,7 +40,6 @@ spec:
           lifecycle:
             preStop: {exec: {command: [bash, -c, 'bash /scripts/wait-to-stop.sh "$ADDRESS"']}}
           {{- end }}
-          resources: {{ toJson .Values.namenode.resources }}
           volumeMounts:
             {{- include "ashlar.scriptMounts" . | nindent 12 }}
             - {name: tls, mountPath: /tls}

@@ -1,3 +1,41 @@
+{{- /* The pod template of a job. Takes (list $ JOB). */}}
+{{- define "ashlar.setupPod" -}}
+{{- $ := first . }}{{ $job := last . }}{{ $role := list $ "setup" }}{{ $prefix := include "ashlar.prefix" $ -}}
+metadata: {{- include "ashlar.podMetadata" $role | nindent 2 }}
+spec:
+  {{- include "ashlar.pod" $role | nindent 2 }}
+  serviceAccountName: {{ $prefix }}-setup
+  restartPolicy: OnFailure
+  containers:
+    - name: {{ $job }}
+      {{- include "ashlar.container" $role | nindent 6 }}
+      command: [bash, /scripts/{{ $job }}.sh]
+      env:
+        - {name: PREFIX, value: {{ $prefix }}}
+        - {name: RELEASE, value: {{ quote $.Release.Name }}}
+        - {name: TMPDIR, value: /run/ashlar}
+      {{- if eq $job "create-keys" }}
+        {{- if not $.Values.tlsSecret }}
+        - name: TLS_NAMES
+          value: DNS:localhost,DNS:{{ $prefix }}-s3,DNS:{{ $prefix }}-s3.{{ $.Release.Namespace }},DNS:{{ $prefix }}-s3.{{ $.Release.Namespace }}.svc
+            {{- range list "namenode" "datanode" "s3" }},DNS:{{ include "ashlar.service" (list $ .) }},DNS:*.{{ include "ashlar.service" (list $ .) }}{{ end }}
+        {{- end }}
+      args:
+        {{- range until (int $.Values.namenode.replicas) }}
+        - {{ $prefix }}-namenode-{{ . }}.{{ include "ashlar.service" (list $ "namenode") }}
+        {{- end }}
+      volumeMounts:
+        - {name: scripts, mountPath: /scripts}
+        - {name: run, mountPath: /run/ashlar}
+      {{- else }}
+        - {name: ASHLAR_CONFIG, value: /keys/client.toml}
+      volumeMounts: {{- include "ashlar.scriptMounts" $ | nindent 8 }}
+      {{- end }}
+  volumes:
+    {{- include "ashlar.scriptVolumes" $ | nindent 4 }}
+    {{- if eq $job "finish-setup" }}{{ include "ashlar.keys" (list $ "cluster") | nindent 4 }}{{ end }}
+{{- end }}
+
 {{- /* The jobs are not hooks, because the pods that `helm install --wait` waits for need their Secrets. */}}
 {{- $prefix := include "ashlar.prefix" . }}
 apiVersion: v1
@@ -25,43 +63,14 @@ metadata: {{- include "ashlar.metadata" (list . "setup") | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $prefix }}-setup}
 subjects: [{kind: ServiceAccount, name: {{ $prefix }}-setup, namespace: {{ quote .Release.Namespace }}}]
 {{- range $job := list "create-keys" "finish-setup" }}
+{{- $template := include "ashlar.setupPod" (list $ $job) }}
+{{- /* The template of a Job is immutable, and the revision is always 1 for `helm template`. */}}
+{{- $suffix := printf "%d %s" $.Release.Revision $template | sha256sum | trunc 8 }}
 ---
 apiVersion: batch/v1
 kind: Job
-metadata: {{- include "ashlar.metadata" (list $ (printf "%s-%d" $job $.Release.Revision)) | nindent 2 }}
+metadata: {{- include "ashlar.metadata" (list $ (printf "%s-%s" $job $suffix)) | nindent 2 }}
 spec:
   backoffLimit: 20
-  template:
-    metadata: {{- include "ashlar.podMetadata" (list $ "setup") | nindent 6 }}
-    spec:
-      {{- include "ashlar.pod" $ | nindent 6 }}
-      serviceAccountName: {{ $prefix }}-setup
-      restartPolicy: OnFailure
-      containers:
-        - name: {{ $job }}
-          {{- include "ashlar.container" $ | nindent 10 }}
-          command: [bash, /scripts/{{ $job }}.sh]
-          env:
-            - {name: PREFIX, value: {{ $prefix }}}
-            - {name: TMPDIR, value: /run/ashlar}
-          {{- if eq $job "create-keys" }}
-            {{- if not $.Values.tlsSecret }}
-            - name: TLS_NAMES
-              value: DNS:localhost,DNS:{{ $prefix }}-s3
-                {{- range list "namenode" "datanode" "s3" }},DNS:{{ include "ashlar.service" (list $ .) }},DNS:*.{{ include "ashlar.service" (list $ .) }}{{ end }}
-            {{- end }}
-          args:
-            {{- range until (int $.Values.namenode.replicas) }}
-            - {{ $prefix }}-namenode-{{ . }}.{{ include "ashlar.service" (list $ "namenode") }}
-            {{- end }}
-          volumeMounts:
-            - {name: scripts, mountPath: /scripts}
-            - {name: run, mountPath: /run/ashlar}
-          {{- else }}
-            - {name: ASHLAR_CONFIG, value: /keys/client.toml}
-          volumeMounts: {{- include "ashlar.scriptMounts" $ | nindent 12 }}
-          {{- end }}
-      volumes:
-        {{- include "ashlar.scriptVolumes" $ | nindent 8 }}
-        {{- if eq $job "finish-setup" }}{{ include "ashlar.keys" (list $ "cluster") | nindent 8 }}{{ end }}
+  template: {{- $template | nindent 4 }}
 {{- end }}

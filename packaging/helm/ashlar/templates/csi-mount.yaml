@@ -1,0 +1,56 @@
+{{- if .Values.csi.enabled }}
+{{- $csi := .Values.csi }}
+{{- $plugin := printf "%s/plugins/%s" $csi.kubeletDirectory $csi.driverName }}
+{{- $role := list . "csi-mount" }}
+{{- $values := include "ashlar.roleValues" $role | fromJson }}
+{{- /*
+`helm upgrade --wait` waits until all pods have the new template, which OnDelete never brings about. So the template stays as it is
+unless one of its own values changes. The DaemonSet of chart 0.3.0 has no checksum, and stays until a revision is set.
+*/}}
+{{- $checksum := list (omit $values "revision") (int $values.revision) $plugin $csi.root $csi.mountOptions .Values.image.pullSecrets | toJson | sha256sum }}
+{{- $installed := lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-csi-mount" (include "ashlar.prefix" .)) }}
+{{- $previous := dig "metadata" "annotations" "checksum/values" "" $installed }}
+{{- $isKept := and $installed (ternary (eq $previous $checksum) (not $values.revision) (ne $previous "")) }}
+# One mount serves all volumes of a node. It is apart from the driver, and an upgrade never restarts it: its end would break their mounts.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {{- include "ashlar.metadata" $role | nindent 2 }}
+  annotations: {checksum/values: {{ quote $checksum }}}
+spec:
+  updateStrategy: {type: OnDelete}
+  selector:
+    matchLabels: {{- include "ashlar.selector" $role | nindent 6 }}
+  {{- if $isKept }}
+  template: {{ toJson $installed.spec.template }}
+  {{- else }}
+  template:
+    metadata: {{- include "ashlar.podMetadata" $role | nindent 6 }}
+    spec:
+      {{- include "ashlar.pod" $role | nindent 6 }}
+      automountServiceAccountToken: false
+      # The mount reads the supplementary groups of its callers from /proc.
+      hostPID: true
+      terminationGracePeriodSeconds: 120
+      containers:
+        - name: mount
+          {{- include "ashlar.container" $role | nindent 10 }}
+          # A predecessor that was killed has left its mount.
+          command: [bash, -c, 'umount --lazy /plugin/volumes 2>/dev/null; mkdir -p /plugin/volumes && exec ashlar mount "$@"', mount]
+          args:
+            - /plugin/volumes
+            - --foreground
+            - --config=/keys/client.toml
+            - --subdir={{ $csi.root }}/volumes
+            - -o
+            - {{ concat (list "allow_other" "path_checks=kernel") $csi.mountOptions | join "," | quote }}
+          volumeMounts:
+            - {name: plugin, mountPath: /plugin, mountPropagation: Bidirectional}
+            - {name: sessions, mountPath: /run/ashlar-mounts}
+            - {name: keys, mountPath: /keys}
+      volumes:
+        - {name: plugin, hostPath: {path: {{ $plugin }}, type: DirectoryOrCreate}}
+        # A successor finds the session of a killed mount here, and releases its locks.
+        - {name: sessions, hostPath: {path: {{ $plugin }}/sessions, type: DirectoryOrCreate}}
+        {{- include "ashlar.keys" (list . "gateway") | nindent 8 }}
+  {{- end }}
+{{- end }}
