@@ -74,7 +74,9 @@ impl History {
         let key = KEYS[self.draws.below(KEYS.len())];
         let length = [9, 9, 100_000][self.draws.below(3)];
         let content = Pattern(self.draws.below(1 << 20) as u64).bytes(0, length);
-        let known = versions(client, bucket).await?;
+        let mut known = versions(client, bucket).await?;
+        // The key of a directory has no version to lock or restore.
+        known.retain(|version| !version.key.ends_with('/'));
         let chosen =
             known.get(self.draws.below(known.len() + 1)).map(|version| ((bucket, version.key.as_bytes()), version.id));
         let file = Path::parse(format!("{}/{key}", self.path).as_bytes())?;
