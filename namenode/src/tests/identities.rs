@@ -166,3 +166,36 @@ async fn a_user_with_a_key_acts_as_that_user_until_the_key_is_removed() {
     assert_eq!(code(&heir.read(Kind::KeepAlive(v1::KeepAlive {})).await), Some(Code::SessionExpired));
     keyed.cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_superuser_can_state_that_a_path_was_checked() {
+    let keyed = ClusterWithKeys::start().await;
+    let own = KeyPair::generate();
+    let mut operator = keyed.greet(&keyed.operator.key_pair, 0).await;
+    operator.open_session().await;
+    assert_eq!(code(&operator.update(1, mkdir("/private/open", true)).await), None);
+    let place = Some(v1::Where { base: 0, path: b"/private".to_vec() });
+    let chmod = v1::SetAttr { place, mode: Some(0o700), ..Default::default() };
+    assert_eq!(code(&operator.update(2, Kind::SetAttr(chmod)).await), None);
+    let user = |path_checked| v1::Principal { uid: 1001, gid: 1001, groups: Vec::new(), path_checked };
+    // A key cannot keep the statement either.
+    let key = v1::AccessKey {
+        id: "ANNSKEY".to_owned(),
+        principal: Some(user(true)),
+        public_key: own.public().as_bytes().to_vec(),
+        ..Default::default()
+    };
+    assert_eq!(code(&operator.update(3, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await), None);
+    let v1::reply::Result::Attributes(open) = operator.read(super::stat("/private/open")).await else {
+        panic!("it exists")
+    };
+    let place = || Some(v1::Where { base: open.inode, path: Vec::new() });
+    let stat = || Kind::Stat(v1::Stat { place: place(), with_writers: false });
+
+    assert_eq!(code(&operator.read_as(user(true), stat()).await), None);
+    assert_eq!(code(&operator.read_as(user(false), stat()).await), Some(Code::Denied));
+    let mut ann = keyed.greet(&own, 1001).await;
+    assert_eq!(code(&ann.read(stat()).await), Some(Code::Denied));
+    assert_eq!(code(&ann.read_as(user(true), stat()).await), Some(Code::Denied));
+    keyed.cluster.stop_all().await;
+}
