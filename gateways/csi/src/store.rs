@@ -75,17 +75,12 @@ impl VolumeStore {
 
     /// Returns the IDs of all volumes.
     pub(crate) async fn volumes(&self) -> Result<Vec<ResourceId>, Status> {
-        let directory = self.path(&[VOLUME_RECORDS])?;
+        let mut listing = self.client.list(self.path(&[VOLUME_RECORDS])?).await.map_err(status)?;
         let mut ids = Vec::new();
-        let mut after = Vec::new();
-        loop {
-            let (page, has_more) = self.client.list_page(&directory, &after).await.map_err(status)?;
+        while let Some(page) = listing.next_page().await.map_err(status)? {
             ids.extend(page.iter().filter_map(|entry| ResourceId::try_from(entry.name.to_string()).ok()));
-            match page.last().filter(|_| has_more) {
-                Some(last) => after = last.name.as_bytes().to_vec(),
-                None => return Ok(ids),
-            }
         }
+        Ok(ids)
     }
 
     /// Returns the present default of the cluster. That of the client is from the time of its connection.
