@@ -143,7 +143,7 @@ def test_cluster_checks_the_ancestors_on_request_and_for_squashed_users(cluster,
     volume = csi.create(f"checked-{user}")
     start_mount(cluster, point, f"allow_other,{options}")
     refused = subprocess.run(["sh", "-c", f"cd {point}/{volume}/data && setpriv --reuid={user} mkdir d"], capture_output=True, text=True, check=False)
-    assert refused.returncode != 0
+    assert re.search("Permission denied|can't cd", refused.stderr), refused.stderr
     assert cluster.run("fs", "ls", f"/k/volumes/{volume}/data") == ""
     run("umount", point)
 
