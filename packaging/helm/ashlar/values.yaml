@@ -21,7 +21,7 @@ stopWaitSeconds: 1800
 # An existing Secret with tls.crt and tls.key for HTTPS, and ca.crt for Prometheus. By default the chart creates one.
 tlsSecret: ""
 
-# For all pods except csi-node and csi-mount. On OpenShift, set the three ids to null.
+# For all pods except csi-node and csi-mount. Set a key to null to leave it to the platform.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 900
