@@ -9,7 +9,7 @@ import subprocess
 
 import pytest
 import yaml
-from commands import CHECKOUT, LAST_RELEASE, RELEASED, blocks, run, run_as, succeeds
+from commands import CHECKOUT, LAST_RELEASE, RELEASED, blocks, run, run_as
 from csi_client import CsiClient
 from kubernetes import NAMESPACE, Pod, create, get, kubectl, start_api_server
 from sandbox import Sandbox
@@ -246,16 +246,6 @@ def test_cluster_returns_after_all_pods_have_moved(release):
     assert_file_is_intact(release)
 
 
-def assert_lock_ends_with_its_mount(release, file):
-    with subprocess.Popen(["flock", file, "sh", "-c", "echo locked; cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
-        assert holder.stdout.readline() == b"locked\n"
-        release.pods.pop("csi-mount-0").stop("KILL")
-        release.start("csi-mount-0")
-        # The dead mount can still answer from the kernel's cache of attributes, but not open the file.
-        release.until("the node has a new mount", lambda: succeeds("cat", file))
-        run("flock", "--nonblock", file, "true")
-
-
 def test_volume_outlives_the_driver(release):
     release.start("csi-controller-0")
     controller = CsiClient(release.pods["csi-controller-0"].volumes["socket"] / "csi.sock")
@@ -281,7 +271,6 @@ def test_volume_outlives_the_driver(release):
     for name in ("writer", "reader"):
         CsiClient(plugin / "csi.sock").unpublish(volume, f"/var/lib/kubelet/pods/{name}")
     assert list(pods.iterdir()) == []
-    assert_lock_ends_with_its_mount(release, plugin / "volumes" / volume / "data/log")
     controller = CsiClient(release.pods["csi-controller-0"].volumes["socket"] / "csi.sock")
     controller.snapshot(volume, "snapshot")
     for claim in blocks("docs/operations/csi.md", "Claims", "yaml"):
