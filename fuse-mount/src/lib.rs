@@ -9,8 +9,10 @@ mod host;
 mod kernel;
 mod model;
 mod session;
+mod succession;
 mod tree;
 
+pub use host::keeper::Keeper;
 pub use host::read_ahead::raise as raise_read_ahead;
 pub use model::options::{AccessTimes, Durability, Options, PathChecks, Refused};
 pub use session::{Mount, MountError, PATIENCE};

@@ -2,36 +2,36 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use client::{Client, User};
 use fuser::{MountOption, Session, SessionACL};
-use rustix::mount::UnmountFlags;
 use tokio::sync::oneshot;
-use write_back::WriteBack;
 
 use crate::coherence::Coherence;
-use crate::handles::accesses::Accesses;
 use crate::handles::files::Files;
+use crate::host::keeper::KeeperLink;
+use crate::host::mount_point::{HELPER, detach, resolve};
 use crate::host::predecessor::SessionRecords;
-use crate::host::read_ahead;
 use crate::host::watchdog::Watchdog;
+use crate::host::{connection, read_ahead};
+use crate::kernel::intake::Intake;
 use crate::kernel::mounted::Mounted;
 use crate::model::attributes::Numbers;
 use crate::model::options::{Durability, Options, PathChecks, Refused};
 use crate::model::personal::PersonalIds;
 use crate::model::users::UserMap;
+use crate::succession::{self, Succession};
 use crate::tree::names::Names;
 
 /// How long programs that use files of a mount keep it from ending.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 /// How long a mount that ends tries to report its losses.
 const LAST_REPORT: Duration = Duration::from_secs(2);
-/// What mounts and unmounts for users other than root.
-const HELPER: &str = "fusermount3";
+/// How long a handover waits for the requests in progress. A wait for a lock may never end.
+const LAST_REQUESTS: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum MountError {
@@ -57,9 +57,10 @@ pub enum MountError {
 #[derive(Debug)]
 pub struct Mount {
     point: PathBuf,
-    write_back: Arc<WriteBack>,
-    accesses: Arc<Accesses>,
-    client: Client,
+    files: Arc<Files>,
+    intake: Arc<Intake>,
+    threads: usize,
+    keeper: Option<KeeperLink>,
     /// Names this mount in reports to the leader.
     description: Arc<str>,
     /// The threads that take requests have ended.
@@ -67,7 +68,8 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// Mounts on `point`, a directory of this machine. What a mount daemon left there that is gone is taken away first.
+    /// Mounts on `point`, a directory of this machine. The mount of an ended daemon is resumed if the keeper has it, and
+    /// otherwise removed first.
     /// Must be called on a runtime, which then serves it.
     #[boxed]
     pub async fn new(client: Client, point: &Path, options: Options) -> Result<Self, MountError> {
@@ -85,8 +87,17 @@ impl Mount {
             path = directory;
         }
         may_mount()?;
+        let at = point.to_owned();
+        let terms = succession::terms(client.cluster(), root.inode, &options);
+        let succession = match options.keeper.clone() {
+            Some(socket) => Some(blocking(move || Succession::begin(socket, &at, terms)).await.map_err(failed)?),
+            None => None,
+        };
         // Before mounting: afterwards the path cannot be resolved until the mount is served.
-        let point = &resolve(point).map_err(failed)?;
+        let point = &match &succession {
+            Some(succession) => succession.point.clone(),
+            None => resolve(point).map_err(failed)?,
+        };
         if let Some(records) = SessionRecords::new(&client, point) {
             records.end_predecessors().await;
             tokio::spawn(records.maintain());
@@ -102,13 +113,14 @@ impl Mount {
         let numbers = Numbers { root: root.inode, personal };
         let (coherence, notices) = Coherence::new(&client, users.clone(), (numbers, above), options.attr_timeout);
         coherence.register_locator();
-        let files = Arc::new(Files::new(client.clone(), coherence.clone(), &options));
-        let (write_back, accesses) = (files.write_back.clone(), files.accesses.clone());
-        let names = Names::new(client.clone(), files.clone(), (root, numbers), users);
-        let filesystem = Mounted::new(names, files);
+        let writers = succession.as_ref().map(|succession| succession.writers.clone());
+        let files = Arc::new(Files::new(client.clone(), coherence.clone(), &options, writers));
+        let names = Names::new(client, files.clone(), (root, numbers), users);
+        let filesystem = Mounted::new(names, files.clone());
+        let intake = filesystem.intake.clone();
         let at = point.to_owned();
-        let session = tokio::task::spawn_blocking(move || Session::new(filesystem, at, &config));
-        let session = session.await.map_err(|error| failed(io::Error::other(error)))?.map_err(failed)?;
+        let (session, keeper) = blocking(move || connect(filesystem, &at, config, succession)).await.map_err(failed)?;
+        let is_resumable = keeper.is_some();
         coherence.serve(session.notifier(), notices).map_err(failed)?;
         if let Err(error) = read_ahead::raise(point) {
             tracing::debug!(%error, "cannot raise the read-ahead of the kernel");
@@ -116,8 +128,8 @@ impl Mount {
         let (sender, ended) = oneshot::channel();
         let at = point.to_owned();
         let run = move || {
-            let watchdog =
-                Watchdog::of_mount(&at).inspect_err(|error| tracing::debug!(%error, "the mount has no watchdog"));
+            let watchdog = Watchdog::of_mount(&at, is_resumable)
+                .inspect_err(|error| tracing::debug!(%error, "the mount has no watchdog"));
             let served = session.run();
             drop(watchdog);
             drop(sender.send(served));
@@ -125,8 +137,8 @@ impl Mount {
         std::thread::Builder::new().name("fuse".to_owned()).spawn(run).map_err(failed)?;
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let description: Arc<str> = format!("the mount on {host}:{}", point.display()).into();
-        write_back.report_as(description.clone());
-        Ok(Self { point: point.to_owned(), ended, write_back, accesses, client, description })
+        files.write_back.report_as(description.clone());
+        Ok(Self { point: point.to_owned(), files, intake, threads: options.threads, keeper, description, ended })
     }
 
     pub fn point(&self) -> &Path {
@@ -138,29 +150,78 @@ impl Mount {
     pub async fn ended(&mut self) -> io::Result<usize> {
         let served = (&mut self.ended).await.map_err(io::Error::other).flatten();
         // Written data is stored even if serving the kernel failed.
-        self.accesses.tell().await;
-        let lost = self.write_back.drain().await;
-        // The log and the exit code have them in any case.
-        let _ =
-            tokio::time::timeout(LAST_REPORT, self.write_back.losses().publish(&self.client, &self.description)).await;
+        let lost = self.store_remaining_data().await;
         served.map(|()| lost)
+    }
+
+    async fn store_remaining_data(&self) -> usize {
+        self.files.accesses.tell().await;
+        let lost = self.files.write_back.drain().await;
+        // The log and the exit code have them in any case.
+        let _ = tokio::time::timeout(
+            LAST_REPORT,
+            self.files.write_back.losses().publish(&self.files.client, &self.description),
+        )
+        .await;
+        lost
+    }
+
+    /// Returns whether a keeper holds the mount, so that it can be [handed over](Self::hand_over).
+    pub fn is_kept(&self) -> bool {
+        self.keeper.as_ref().is_some_and(KeeperLink::is_kept)
+    }
+
+    /// Stops serving, stores all data, and leaves the mount to a successor. The process must end afterwards. Returns the same as
+    /// [`Self::ended`].
+    pub async fn hand_over(self) -> usize {
+        // Most data is stored first, while programs are still served.
+        self.files.write_back.drain().await;
+        let coherence = self.files.coherence.clone();
+        drop(tokio::time::timeout(LAST_REQUESTS, tokio::task::spawn_blocking(move || coherence.stop_notices())).await);
+        let closed = tokio::time::timeout(LAST_REQUESTS, self.intake.close(self.point.clone(), self.threads)).await;
+        let lost = self.store_remaining_data().await;
+        if let Some(writers) = self.files.writers.as_ref().filter(|_| closed.is_ok() && lost == 0) {
+            writers.erase_own_handles();
+        }
+        lost
     }
 
     /// Writes what is left, and unmounts. The name is gone at once; programs that still use files here are served until they
     /// close them, for at most [`PATIENCE`], and get errors when this process ends. Tells what [`Self::ended`] does.
     pub async fn unmount(mut self) -> io::Result<usize> {
         // Whatever ends this process while it waits for others finds nothing left to write.
-        self.write_back.drain().await;
+        self.files.write_back.drain().await;
         let point = self.point.clone();
-        tokio::task::spawn_blocking(move || detach(&point)).await.map_err(io::Error::other)??;
+        blocking(move || detach(&point)).await?;
         match tokio::time::timeout(PATIENCE, self.ended()).await {
             Ok(ended) => ended,
             Err(_) => {
                 tracing::warn!(point = %self.point.display(), "unmounting while programs still use files; they will get errors");
-                Ok(self.write_back.drain().await)
+                Ok(self.files.write_back.drain().await)
             }
         }
     }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+}
+
+/// Mounts the file system, or resumes the mount of a predecessor.
+fn connect(
+    filesystem: Mounted,
+    point: &Path,
+    config: fuser::Config,
+    succession: Option<Succession>,
+) -> io::Result<(Session<Mounted>, Option<KeeperLink>)> {
+    let offer = filesystem.offer.clone();
+    let session = match succession.as_ref().and_then(|succession| succession.inherited.as_ref()) {
+        Some(inherited) => connection::resume(filesystem, &inherited.connection, inherited.offer, config)?,
+        None => Session::new(filesystem, point, &config)?,
+    };
+    let offer = *offer.get().expect("the handshake is complete");
+    let keeper = succession.map(|succession| succession.deposit(&session, offer)).transpose()?;
+    Ok((session, keeper))
 }
 
 /// Returns the option `path_checks`, or else the default that the superuser has set on the mounted directory.
@@ -200,18 +261,6 @@ fn may_mount() -> Result<(), MountError> {
     Ok(())
 }
 
-/// Takes the name of a mount away.
-fn detach(point: &Path) -> io::Result<()> {
-    match rustix::mount::unmount(point, UnmountFlags::DETACH) {
-        // Whoever is not root leaves it to the program that mounted it.
-        Err(rustix::io::Errno::PERM) => {
-            let status = Command::new(HELPER).args(["-u", "-z", "--"]).arg(point).stdin(Stdio::null()).status()?;
-            if status.success() { Ok(()) } else { Err(io::Error::other(format!("{HELPER} ended with {status}"))) }
-        }
-        done => Ok(done?),
-    }
-}
-
 fn config(options: &Options) -> fuser::Config {
     let mut config = fuser::Config::default();
     let unless = |what, allowed, refused| if options.refused.contains(&what) { refused } else { allowed };
@@ -230,18 +279,4 @@ fn config(options: &Options) -> fuser::Config {
     config.n_threads = Some(options.threads);
     config.clone_fd = options.threads > 1;
     config
-}
-
-/// Resolves a mount point to its canonical path. Unmounts the mounts that killed daemons have left there.
-fn resolve(point: &Path) -> io::Result<PathBuf> {
-    let point: PathBuf = std::path::absolute(point)?.components().collect();
-    // The kernel answers stat(2) from its cache even for a dead mount, but never statfs(2).
-    while rustix::fs::statfs(&point).is_err_and(|error| error == rustix::io::Errno::NOTCONN) {
-        tracing::warn!(point = %point.display(), "unmounting a stale mount whose daemon has exited");
-        detach(&point)?;
-    }
-    if !std::fs::metadata(&point)?.is_dir() {
-        return Err(io::ErrorKind::NotADirectory.into());
-    }
-    point.canonicalize()
 }

@@ -53,7 +53,7 @@ const FUSE_MOUNT: Layers = &[
     ("coherence", &["model"]),
     ("handles", &["model", "coherence"]),
     ("tree", &["model", "coherence", "handles"]),
-    ("kernel", &["model", "coherence", "handles", "tree"]),
+    ("kernel", &["model", "host", "coherence", "handles", "tree"]),
 ];
 
 const CLI: Layers = &[
@@ -67,8 +67,9 @@ const CLI: Layers = &[
     ("admin", &["base", "config", "cluster", "fs"]),
     ("mount", &["base", "cluster"]),
     ("csi", &["base", "cluster"]),
+    ("csi_mounts", &["base", "cluster"]),
     ("nbd", &["base", "cluster"]),
-    ("init", &["base", "config"]),
+    ("init", &["base", "config", "cluster"]),
     ("serve", &["base", "config", "init", "mount"]),
     ("bench", &["base", "config", "cluster", "init", "serve"]),
 ];

@@ -33,7 +33,7 @@ pub(crate) struct MountArgs {
     subdir: Option<String>,
     /// Comma-separated options: durability=fsync (fast changes that are durable after fsync, as on a local disk), ro, sync, allow_other,
     /// root_squash, path_checks=kernel, timeout=60s, attr_timeout=60s, write_memory=256MiB, threads=4, subdir=/path, cluster=host:port,
-    /// config=FILE, log_file=FILE
+    /// config=FILE, log_file=FILE, keeper=SOCKET
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<MountOption>,
     /// Stay in the foreground, until Ctrl-C or an unmount
@@ -131,7 +131,9 @@ pub(crate) async fn run(mut args: MountArgs) -> Result<(), Failure> {
     if args.options.contains(&MountOption::Remount) {
         return options::remount(&args.point, &options);
     }
-    if let Err(error) = std::fs::symlink_metadata(&args.point)
+    // A mount that waits for its successor would not answer.
+    if options.keeper.is_none()
+        && let Err(error) = std::fs::symlink_metadata(&args.point)
         && error.kind() == ErrorKind::NotFound
     {
         return Err(Failure::Failed(format!(
@@ -177,7 +179,11 @@ async fn serve(args: &MountArgs, options: Options) -> Result<(), Failure> {
     }
     tokio::select! {
         ended = mounted.ended() => return ended,
-        reason = stop.wanted() => tracing::info!(reason, "unmounting"),
+        reason = stop.wanted() => tracing::info!(reason, "stopping"),
+    }
+    if mounted.mount.is_kept() {
+        let point = mounted.mount.point().to_owned();
+        return outcome(&point, Ok(mounted.mount.hand_over().await), &mounted.client).await;
     }
     mounted.unmount().await
 }

@@ -31,6 +31,7 @@ pub(super) enum MountOption {
     Cluster(String),
     Config(PathBuf),
     LogFile(PathBuf),
+    Keeper(PathBuf),
     /// For mount(8), or what we do anyway.
     Nothing,
 }
@@ -55,7 +56,7 @@ const IGNORED: [&str; 16] = [
     "user_id",
     "group_id",
 ];
-const KNOWN: [&str; 24] = [
+const KNOWN: [&str; 25] = [
     "durability",
     "dirsync",
     "remount",
@@ -80,6 +81,7 @@ const KNOWN: [&str; 24] = [
     "cluster",
     "config",
     "log_file",
+    "keeper",
 ];
 
 impl FromStr for MountOption {
@@ -128,6 +130,8 @@ impl FromStr for MountOption {
             "config" => Self::Config(value.into()),
             "log_file" if value.is_empty() => return Err(wants("/var/log/ashlar-mount.log")),
             "log_file" => Self::LogFile(value.into()),
+            "keeper" if value.is_empty() => return Err(wants("/run/csi.sock.keeper")),
+            "keeper" => Self::Keeper(std::path::absolute(value).map_err(|error| error.to_string())?),
             _ if IGNORED.contains(&word) || word.starts_with("x-") || word.starts_with("comment") => Self::Nothing,
             _ => return Err(unknown(word)),
         })
@@ -159,6 +163,7 @@ impl MountOption {
             Self::AttrTimeout(timeout) => options.attr_timeout = *timeout,
             Self::WriteMemory(size) => options.write_memory = *size,
             Self::Threads(threads) => options.threads = *threads,
+            Self::Keeper(socket) => options.keeper = Some(socket.clone()),
             Self::Subdir(path) => options.subdir = path.clone(),
             Self::Cluster(address) => cluster.push(address.clone()),
             Self::Config(_) | Self::LogFile(_) | Self::Remount | Self::Nothing => {}

@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use client::{Attributes, Client, Event, Kind, Watcher};
 use fuser::{INodeNo, Notifier};
-use nonpoison::{Mutex, MutexGuard};
+use nonpoison::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
@@ -86,6 +86,8 @@ pub(crate) struct Coherence {
     told: Notify,
     runtime: tokio::runtime::Handle,
     notifier: OnceLock<Notifier>,
+    /// Locked for reading while a notice is passed to the kernel.
+    passes_notices: RwLock<bool>,
     /// When the leader was last asked whether it is there.
     probed: Mutex<Instant>,
     names: mpsc::Sender<Notice>,
@@ -119,6 +121,7 @@ impl Coherence {
             told: Notify::new(),
             runtime: tokio::runtime::Handle::current(),
             notifier: OnceLock::new(),
+            passes_notices: RwLock::new(true),
             probed: Mutex::new(Instant::now()),
             names,
             pages,
@@ -147,6 +150,11 @@ impl Coherence {
         }
         self.notifier.get_or_init(|| notifier);
         Ok(())
+    }
+
+    /// Blocks until no thread passes a notice, and discards all further ones. A notice can wait for a request that a successor must answer.
+    pub(crate) fn stop_notices(&self) {
+        *self.passes_notices.write() = false;
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -284,6 +292,10 @@ impl Coherence {
     /// Answers a request to open a file: whether the kernel may use the pages that it has.
     pub(crate) fn tell_opened(&self, inode: InodeId, ticket: Ticket, reply: impl FnOnce(bool)) {
         let mut state = self.lock();
+        if !state.lookups.contains_key(&inode) {
+            // The kernel has them from a predecessor, and has missed all changes since.
+            self.drop_attributes([inode]);
+        }
         let is_fresh = state.is_fresh(inode, ticket);
         let has_pages = match state.nodes.get_mut(&inode) {
             Some(node) if is_fresh => std::mem::replace(&mut node.pages, true),

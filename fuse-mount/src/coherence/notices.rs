@@ -28,6 +28,10 @@ pub(crate) struct Notices {
 pub(super) fn pass_on(mut notices: mpsc::Receiver<Notice>, notifier: &Notifier, coherence: &Weak<Coherence>) {
     while let Some(notice) = notices.blocking_recv() {
         let Some(coherence) = coherence.upgrade() else { return };
+        let passes_notices = coherence.passes_notices.read();
+        if !*passes_notices {
+            continue;
+        }
         let numbers = coherence.numbers;
         let passed = match &notice {
             Notice::Name(slot) => expire(notifier, numbers.to_kernel(slot.directory), OsStr::from_bytes(&slot.name)),

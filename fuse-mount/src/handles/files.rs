@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use client::{Attributes, Client, FileReader};
 use fuser::{Errno, FileHandle};
 use nonpoison::{Mutex, MutexGuard};
+use rustix::time::{ClockId, clock_gettime};
 use types::{InodeId, WATCHED_NAMES};
 use write_back::{Actor, BufferedFile, FOREVER, Outage, WriteBack};
 
@@ -17,9 +18,16 @@ use crate::handles::admission::Admission;
 use crate::handles::closed_files::ClosedFiles;
 use crate::handles::holds::{Hold, Holds};
 use crate::handles::locks::Locks;
+use crate::handles::writers::{LedgerEntry, WriterLedger};
 use crate::model::errno::Failure;
 use crate::model::flags::Flags;
 use crate::model::options::{AccessTimes, Options};
+
+/// Returns the nanoseconds since the start of the machine. A predecessor has opened less than one handle in each, so its numbers are lower.
+pub(crate) fn first_handle() -> u64 {
+    let now = clock_gettime(ClockId::Boottime);
+    now.tv_sec.cast_unsigned() * 1_000_000_000 + now.tv_nsec.cast_unsigned()
+}
 
 /// One `open` of a file.
 #[derive(Debug)]
@@ -40,6 +48,8 @@ pub(crate) struct OpenFile {
     pub(crate) bounds: Vec<InodeId>,
     /// Shared with the task that stores what is still dirty when the handle is closed.
     pub(crate) hold: Arc<Hold>,
+    /// Shared like the hold.
+    pub(crate) ledger_entry: Option<Arc<LedgerEntry>>,
 }
 
 /// A file that is open here or has dirty data.
@@ -96,10 +106,17 @@ pub(crate) struct Files {
     pub(crate) accesses: Arc<Accesses>,
     pub(crate) locks: Arc<Locks>,
     pub(crate) admission: Admission,
+    /// Only a mount with a keeper has one.
+    pub(crate) writers: Option<Arc<WriterLedger>>,
 }
 
 impl Files {
-    pub(crate) fn new(client: Client, coherence: Arc<Coherence>, options: &Options) -> Self {
+    pub(crate) fn new(
+        client: Client,
+        coherence: Arc<Coherence>,
+        options: &Options,
+        writers: Option<Arc<WriterLedger>>,
+    ) -> Self {
         let outage = Outage::new(&client);
         let write_back =
             WriteBack::new(&client, coherence.clone(), outage.clone(), options.write_memory, options.timeout);
@@ -109,6 +126,7 @@ impl Files {
             accesses: Accesses::new(client.clone(), options.access_times == AccessTimes::Strict),
             admission: Admission::new(client.clone(), coherence.clone(), outage.clone(), write_back.clone()),
             locks: Locks::new(client.clone(), coherence.clone()),
+            writers,
             write_back,
             client,
             coherence,
@@ -118,7 +136,7 @@ impl Files {
             open: Mutex::default(),
             by_inode: Mutex::default(),
             mappable: Mutex::default(),
-            next_handle: AtomicU64::new(1),
+            next_handle: AtomicU64::new(first_handle()),
         }
     }
 
@@ -221,6 +239,7 @@ impl Files {
             *self.mappable().entry(inode).or_default() += 1;
         }
         let executes = flags.executes();
+        let writers = self.writers.as_ref().filter(|_| flags.writes());
         let open = Arc::new(OpenFile {
             file,
             actor,
@@ -231,14 +250,23 @@ impl Files {
             executes,
             bounds,
             hold: Arc::new(hold),
+            ledger_entry: writers.map(|writers| Arc::new(writers.record(inode, FileHandle(handle)))),
         });
         self.open.lock().insert(handle, open);
         FileHandle(handle)
     }
 
+    /// Fails for a handle of a predecessor.
     pub(crate) fn handle(&self, handle: FileHandle) -> Result<Arc<OpenFile>, Failure> {
         let open = self.open.lock();
-        open.get(&handle.0).cloned().ok_or_else(|| Errno::EBADF.into())
+        open.get(&handle.0).cloned().ok_or_else(|| Errno::ESTALE.into())
+    }
+
+    /// To be called for a close or a sync. If the handle is one of a predecessor, its failure tells the program that writes are lost.
+    pub(crate) fn acknowledge_loss(&self, inode: InodeId, handle: FileHandle) {
+        if let Some(writers) = &self.writers {
+            writers.report_loss(inode, Some(handle));
+        }
     }
 
     /// Returns on whose behalf a handle was opened.

@@ -253,6 +253,10 @@ impl Files {
     /// Makes the file durable, with all changes that were made before.
     pub(crate) async fn sync(&self, handle: FileHandle) -> Result<(), Failure> {
         let file = &self.handle(handle)?.file;
+        if self.writers.as_ref().is_some_and(|writers| writers.report_loss(file.inode, None)) {
+            tracing::warn!(inode = %file.inode, "a sync fails, because the previous mount may have lost writes to the file");
+            return Err(Errno::EIO.into());
+        }
         let stored = self.checked(handle, file.sync().await).await;
         // First: its failure is the cause of the other.
         self.barrier(file.inode).await.and(stored)
@@ -284,6 +288,9 @@ impl Files {
         }
         let actor = self.actor_of(handle);
         let is_unlock = request.kind == libc::F_UNLCK;
+        if !is_unlock {
+            self.handle(handle)?;
+        }
         if !is_unlock && self.outage.is_declared() {
             return Err(Errno::EIO.into());
         }
@@ -306,7 +313,7 @@ impl Files {
         }
         let dirty = open.file.dirty_since().map(|_| open.file.clone());
         // Ends after the handle is closed, and outside the locks that this takes.
-        let hold = open.hold.clone();
+        let hold = (open.hold.clone(), open.ledger_entry.clone());
         drop(open);
         if let Some(owner) = owner {
             self.locks.closed(inode, owner.0).await;

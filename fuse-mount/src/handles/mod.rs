@@ -9,3 +9,4 @@ pub(crate) mod io;
 pub(crate) mod locks;
 pub(crate) mod registration;
 mod scan;
+pub(crate) mod writers;

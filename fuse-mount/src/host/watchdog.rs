@@ -2,7 +2,7 @@
 //!
 //! A thread that invalidates a cache waits in the kernel for requests that this process must answer. On Linux 6.1 and 6.12, `SIGKILL`
 //! does not end that wait. The thread then keeps `/dev/fuse` open, and the programs on the mount hang with it. Only another process can
-//! end that, so a shell waits beside the mount.
+//! end that, so a shell waits beside the mount. For a mount that a successor can resume, it aborts only if the process is stuck.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -16,6 +16,9 @@ use crate::host::mount_table;
 
 /// Writes to its standard output on `SIGUSR1`. It survives the signals with which a mount is ended in order.
 const SCRIPT: &str = "trap '' HUP INT TERM; trap 'echo 1; exit' USR1; echo >&2; read -r line";
+/// The same, unless its standard input is closed within ten seconds, together with all other descriptors of the mount.
+const PATIENT_SCRIPT: &str =
+    "trap '' HUP INT TERM; trap 'timeout -s KILL 10 cat || echo 1; exit' USR1; echo >&2; read -r line";
 
 /// Aborts the connection if the thread that has created it ends without dropping it.
 #[derive(Debug)]
@@ -23,16 +26,17 @@ pub(crate) struct Watchdog(Child);
 
 impl Watchdog {
     /// Fails if the control file system of FUSE is not mounted, as in most containers.
-    pub(crate) fn of_mount(point: &Path) -> io::Result<Self> {
+    pub(crate) fn of_mount(point: &Path, is_resumable: bool) -> io::Result<Self> {
         let device = mount_table::device_number(point)?;
         let connection = device.strip_prefix("0:").ok_or(io::ErrorKind::InvalidData)?;
         // An open file stays with this connection, even if its number is used again.
-        Self::start(File::options().write(true).open(format!("/sys/fs/fuse/connections/{connection}/abort"))?)
+        let abort = File::options().write(true).open(format!("/sys/fs/fuse/connections/{connection}/abort"))?;
+        Self::start(abort, if is_resumable { PATIENT_SCRIPT } else { SCRIPT })
     }
 
-    fn start(abort: File) -> io::Result<Self> {
+    fn start(abort: File, script: &str) -> io::Result<Self> {
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", SCRIPT, "fuse-watchdog"]).env_clear().current_dir("/").process_group(0);
+        shell.args(["-c", script, "fuse-watchdog"]).env_clear().current_dir("/").process_group(0);
         shell.stdin(Stdio::piped()).stdout(abort).stderr(Stdio::piped());
         // SAFETY: the closure makes one system call, and neither allocates nor takes a lock.
         unsafe { shell.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::USR1))?)) };
@@ -57,20 +61,26 @@ mod tests {
     use super::*;
 
     /// Returns what a watchdog writes to the control file, and keeps the watchdog beyond its thread if `is_killed`.
-    fn written(is_killed: bool) -> String {
+    fn written(script: &'static str, is_killed: bool, is_stuck: bool) -> String {
         let (reader, writer) = io::pipe().expect("a pipe");
         let thread = std::thread::spawn(move || {
-            let watchdog = Watchdog::start(OwnedFd::from(writer).into()).expect("starts");
+            let watchdog = Watchdog::start(OwnedFd::from(writer).into(), script).expect("starts");
             let pid = rustix::process::Pid::from_child(&watchdog.0);
             rustix::process::kill_process(pid, Signal::TERM).expect("it runs");
             is_killed.then_some(watchdog)
         });
-        let _kept = thread.join().expect("no panic");
+        let mut kept = thread.join().expect("no panic");
+        kept.iter_mut().filter(|_| !is_stuck).for_each(|watchdog| watchdog.0.stdin = None);
         io::read_to_string(reader).expect("readable")
     }
 
     #[test]
     fn connection_is_aborted_only_if_the_thread_dies() {
-        assert_eq!([true, false].map(written), ["1\n", ""]);
+        assert_eq!([true, false].map(|is_killed| written(SCRIPT, is_killed, true)), ["1\n", ""]);
+    }
+
+    #[test]
+    fn resumable_connection_is_aborted_only_if_the_process_is_stuck() {
+        assert_eq!([true, false].map(|is_stuck| written(PATIENT_SCRIPT, true, is_stuck)), ["1\n", ""]);
     }
 }

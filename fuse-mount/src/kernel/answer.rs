@@ -129,6 +129,7 @@ impl Mounted {
         operation: impl Future<Output = Result<T, Failure>> + Send + 'static,
         accept: impl FnOnce(R, T) + Send + 'static,
     ) {
+        let _turn = self.intake.turn();
         let (outage, thread) = (self.outage.clone(), request.pid());
         let (is_hopeless, retries) = (outage.is_declared(), self.stale_retries.clone());
         let finish = move |outage: &Arc<Outage>, reply: R, done| match done {
@@ -151,7 +152,7 @@ impl Mounted {
             }
             Begun::Waiting(operation) => operation,
         };
-        self.runtime.spawn(async move {
+        let waiting = async move {
             let given_up = tokio::select! {
                 // First, so that operations which need no namenode succeed during an outage.
                 biased;
@@ -168,7 +169,8 @@ impl Mounted {
             if !is_hopeless {
                 drop(operation.await);
             }
-        });
+        };
+        self.intake.requests.spawn_on(waiting, &self.runtime);
     }
 
     /// Runs a future on this thread until it has to wait.
@@ -188,7 +190,7 @@ impl Mounted {
     ) -> impl Future<Output = Done> + Send + 'static {
         let begun = match self.begin(contain_panic(operation)) {
             Begun::Done(done) => Either::Left(std::future::ready(done)),
-            Begun::Waiting(operation) => Either::Right(self.runtime.spawn(operation)),
+            Begun::Waiting(operation) => Either::Right(self.intake.requests.spawn_on(operation, &self.runtime)),
         };
         async move {
             match begun {

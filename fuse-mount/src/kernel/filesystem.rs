@@ -22,6 +22,7 @@ use write_back::AttributeCache as _;
 use crate::handles::files::Opening;
 use crate::handles::io::WriteTerms;
 use crate::handles::locks::LockCall;
+use crate::host::connection::KernelOffer;
 use crate::kernel::answer::GENERATION;
 use crate::kernel::mounted::Mounted;
 use crate::model::attributes;
@@ -32,6 +33,21 @@ use crate::tree::statfs::BLOCK;
 
 /// Requests that the kernel has under way on its own account: read-ahead and write-back.
 const BACKGROUND: u16 = 256;
+
+/// Requested from the kernel, as far as it has them.
+pub(crate) const CAPABILITIES: InitFlags = InitFlags::FUSE_PARALLEL_DIROPS
+    .union(InitFlags::FUSE_DO_READDIRPLUS)
+    .union(InitFlags::FUSE_ASYNC_DIO)
+    .union(InitFlags::FUSE_AUTO_INVAL_DATA)
+    .union(InitFlags::FUSE_POSIX_ACL)
+    .union(InitFlags::FUSE_DONT_MASK)
+    .union(InitFlags::FUSE_HANDLE_KILLPRIV_V2)
+    .union(InitFlags::FUSE_ATOMIC_O_TRUNC)
+    .union(InitFlags::FUSE_POSIX_LOCKS)
+    .union(InitFlags::FUSE_FLOCK_LOCKS)
+    .union(InitFlags::FUSE_CACHE_SYMLINKS)
+    .union(InitFlags::FUSE_EXPORT_SUPPORT)
+    .union(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
 
 /// How the kernel is to treat its pages of a file. `kept`: those that it has are good.
 fn page_cache(flags: Flags, kept: bool) -> FopenFlags {
@@ -61,22 +77,11 @@ impl FileFlags {
 
 impl fuser::Filesystem for Mounted {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        let wanted = InitFlags::FUSE_PARALLEL_DIROPS
-            | InitFlags::FUSE_DO_READDIRPLUS
-            | InitFlags::FUSE_ASYNC_DIO
-            | InitFlags::FUSE_AUTO_INVAL_DATA
-            | InitFlags::FUSE_POSIX_ACL
-            | InitFlags::FUSE_DONT_MASK
-            | InitFlags::FUSE_HANDLE_KILLPRIV_V2
-            | InitFlags::FUSE_ATOMIC_O_TRUNC
-            | InitFlags::FUSE_POSIX_LOCKS
-            | InitFlags::FUSE_FLOCK_LOCKS
-            | InitFlags::FUSE_CACHE_SYMLINKS
-            | InitFlags::FUSE_EXPORT_SUPPORT
-            | InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
-        if let Err(missing) = config.add_capabilities(wanted) {
+        let capabilities = config.capabilities().bits();
+        self.offer.get_or_init(|| KernelOffer { minor_version: config.kernel_abi().1, capabilities });
+        if let Err(missing) = config.add_capabilities(CAPABILITIES) {
             // An older kernel: each of them makes something exact that is then nearly so.
-            let _ = config.add_capabilities(wanted - missing);
+            let _ = config.add_capabilities(CAPABILITIES - missing);
             debug!(?missing, "the kernel lacks some FUSE capabilities");
         }
         let at_most = |set: Result<u32, u32>| set.is_ok();
@@ -274,7 +279,10 @@ impl fuser::Filesystem for Mounted {
         reply.ok();
     }
 
-    fn fsyncdir(&self, request: &Request, inode: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+    fn fsyncdir(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
+        if !self.names.is_open_directory(handle) {
+            return reply.error(Errno::ESTALE);
+        }
         let (files, inode) = (self.files.clone(), self.names.numbers.of_kernel(inode));
         self.empty(("fsyncdir", request), reply, async move { files.barrier(inode).await });
     }
@@ -422,14 +430,16 @@ impl fuser::Filesystem for Mounted {
         self.answer(("write", request), reply, written, |reply, size| reply.written(size));
     }
 
-    fn flush(&self, request: &Request, _: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
+    fn flush(&self, request: &Request, inode: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
+        self.files.acknowledge_loss(self.names.numbers.of_kernel(inode), handle);
         let files = self.files.clone();
         // It releases locks, whether or not the program waits for that.
         let flushed = self.complete(async move { files.flush(handle, owner).await });
         self.empty(("flush", request), reply, flushed);
     }
 
-    fn fsync(&self, request: &Request, _: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
+    fn fsync(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
+        self.files.acknowledge_loss(self.names.numbers.of_kernel(inode), handle);
         let files = self.files.clone();
         self.empty(("fsync", request), reply, async move { files.sync(handle).await });
     }

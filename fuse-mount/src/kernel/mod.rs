@@ -2,4 +2,5 @@
 
 pub(crate) mod answer;
 pub(crate) mod filesystem;
+pub(crate) mod intake;
 pub(crate) mod mounted;

@@ -1,6 +1,6 @@
 //! The state that all handlers of kernel requests share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use client::User;
 use fuser::INodeNo;
@@ -8,6 +8,8 @@ use write_back::Outage;
 
 use crate::coherence::{Coherence, Slot};
 use crate::handles::files::Files;
+use crate::host::connection::KernelOffer;
+use crate::kernel::intake::Intake;
 use crate::tree::names::Names;
 use crate::tree::stale_retries::StaleRetries;
 
@@ -19,6 +21,9 @@ pub(crate) struct Mounted {
     pub(crate) coherence: Arc<Coherence>,
     pub(crate) outage: Arc<Outage>,
     pub(crate) stale_retries: Arc<StaleRetries>,
+    pub(crate) intake: Arc<Intake>,
+    /// Set by the handshake.
+    pub(crate) offer: Arc<OnceLock<KernelOffer>>,
     pub(crate) runtime: tokio::runtime::Handle,
 }
 
@@ -34,6 +39,8 @@ impl Mounted {
             coherence,
             outage,
             stale_retries: Arc::default(),
+            intake: Arc::default(),
+            offer: Arc::default(),
             runtime: tokio::runtime::Handle::current(),
         }
     }

@@ -1,5 +1,6 @@
 //! How a mount behaves.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use types::{ByteSize, Path};
@@ -66,6 +67,8 @@ pub struct Options {
     pub write_memory: ByteSize,
     /// Threads that take requests from the kernel.
     pub threads: usize,
+    /// The socket of a [`Keeper`](crate::Keeper). The mount then outlives its process, and a new one at the same point resumes it.
+    pub keeper: Option<PathBuf>,
 }
 
 /// The component that checks the directories above a file.
@@ -95,6 +98,7 @@ impl Default for Options {
             timeout: Duration::from_secs(60),
             write_memory: ByteSize::mib(256),
             threads: 4,
+            keeper: None,
         }
     }
 }

@@ -13,7 +13,7 @@ use nonpoison::Mutex;
 use types::{Code, InodeId, Name};
 
 use crate::coherence::{Coherence, Slot};
-use crate::handles::files::Files;
+use crate::handles::files::{Files, first_handle};
 use crate::handles::registration::{Access, Registration};
 use crate::model::attributes::Numbers;
 use crate::model::caller;
@@ -94,7 +94,7 @@ impl Names {
             numbers,
             directories: Mutex::default(),
             removed: RemovedDirectories::default(),
-            next_handle: AtomicU64::new(1),
+            next_handle: AtomicU64::new(first_handle()),
         }
     }
 
@@ -482,6 +482,11 @@ impl Names {
         FileHandle(handle)
     }
 
+    /// Returns false for a handle of a predecessor.
+    pub(crate) fn is_open_directory(&self, handle: FileHandle) -> bool {
+        self.directories.lock().contains_key(&handle.0)
+    }
+
     pub(crate) fn close_directory(&self, handle: FileHandle) {
         let closed = self.directories.lock().remove(&handle.0);
         drop(closed);
@@ -500,7 +505,7 @@ impl Names {
         plus: bool,
     ) -> Result<Part, Failure> {
         let open = self.directories.lock().get(&handle.0).cloned();
-        let open = open.ok_or(Errno::EBADF)?;
+        let open = open.ok_or(Errno::ESTALE)?;
         open.directory.read(&open.client, coherence, from, plus).await
     }
 }

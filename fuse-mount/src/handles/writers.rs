@@ -1,0 +1,144 @@
+//! Records the handles that are open for writing in a memory file, which a keeper passes to the successor of a killed mount.
+//!
+//! Data that such a handle had buffered is lost. Linux reports a failed write-back to the next `fsync` of the file through any descriptor,
+//! unless a program has seen it already, and databases that write in one process and sync in another depend on that. A successor does the
+//! same for the files in the ledger.
+
+use std::collections::{HashMap, HashSet};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
+
+use fuser::FileHandle;
+use nonpoison::Mutex;
+use rustix::fs::MemfdFlags;
+use tracing::warn;
+use types::InodeId;
+
+/// An inode and a handle. A free slot has zeros.
+const SLOT: usize = 16;
+
+/// The ledger of one mount, across its processes.
+#[derive(Debug)]
+pub(crate) struct WriterLedger {
+    file: File,
+    slots: Mutex<Slots>,
+}
+
+#[derive(Debug, Default)]
+struct Slots {
+    count: u64,
+    free: Vec<u64>,
+    /// The handles of killed processes whose loss has not been reported, each with its slot.
+    lost: HashMap<InodeId, Vec<(FileHandle, u64)>>,
+}
+
+/// A slot that is freed when this is dropped.
+#[derive(Debug)]
+pub(crate) struct LedgerEntry {
+    ledger: Arc<WriterLedger>,
+    slot: u64,
+}
+
+impl Drop for LedgerEntry {
+    fn drop(&mut self) {
+        self.ledger.free(self.slot);
+    }
+}
+
+impl WriterLedger {
+    pub(crate) fn create() -> io::Result<Self> {
+        Self::open(rustix::fs::memfd_create("ashlar-writers", MemfdFlags::CLOEXEC)?.into())
+    }
+
+    /// Takes over the ledger of a predecessor.
+    pub(crate) fn open(file: File) -> io::Result<Self> {
+        let mut slots = Slots { count: file.metadata()?.len() / SLOT as u64, ..Slots::default() };
+        for slot in 0..slots.count {
+            let mut bytes = [0; SLOT];
+            file.read_exact_at(&mut bytes, slot * SLOT as u64)?;
+            match u128::from_le_bytes(bytes) {
+                0 => slots.free.push(slot),
+                entry => {
+                    let handle = FileHandle((entry >> 64) as u64);
+                    slots.lost.entry(InodeId::new(entry as u64)).or_default().push((handle, slot));
+                }
+            }
+        }
+        Ok(Self { file, slots: Mutex::new(slots) })
+    }
+
+    pub(crate) const fn file(&self) -> &File {
+        &self.file
+    }
+
+    pub(crate) fn record(self: &Arc<Self>, inode: InodeId, handle: FileHandle) -> LedgerEntry {
+        let slot = {
+            let mut slots = self.slots.lock();
+            slots.free.pop().unwrap_or_else(|| {
+                slots.count += 1;
+                slots.count - 1
+            })
+        };
+        self.write(slot, u128::from(handle.0) << 64 | u128::from(inode.get()));
+        LedgerEntry { ledger: self.clone(), slot }
+    }
+
+    /// Returns whether writes to a file may be lost, and considers that reported. With a handle, it concerns only the writes of that.
+    pub(crate) fn report_loss(&self, inode: InodeId, only: Option<FileHandle>) -> bool {
+        let mut slots = self.slots.lock();
+        let Some(handles) = slots.lost.remove(&inode) else { return false };
+        let (reported, others): (Vec<_>, Vec<_>) =
+            handles.into_iter().partition(|(handle, _)| only.is_none_or(|only| only == *handle));
+        if !others.is_empty() {
+            slots.lost.insert(inode, others);
+        }
+        drop(slots);
+        reported.iter().for_each(|(_, slot)| self.free(*slot));
+        !reported.is_empty()
+    }
+
+    /// Erases the handles of this process, after all their data has been stored. It must not accept further writes.
+    pub(crate) fn erase_own_handles(&self) {
+        let slots = self.slots.lock();
+        let lost: HashSet<_> = slots.lost.values().flatten().map(|(_, slot)| *slot).collect();
+        (0..slots.count).filter(|slot| !lost.contains(slot)).for_each(|slot| self.write(slot, 0));
+    }
+
+    fn free(&self, slot: u64) {
+        // In this order: another thread may take the slot at once.
+        self.write(slot, 0);
+        self.slots.lock().free.push(slot);
+    }
+
+    fn write(&self, slot: u64, entry: u128) {
+        if let Err(error) = self.file.write_all_at(&entry.to_le_bytes(), slot * SLOT as u64) {
+            warn!(%error, "cannot record an open file for a successor of this mount");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn successor(ledger: &WriterLedger) -> Arc<WriterLedger> {
+        Arc::new(WriterLedger::open(ledger.file.try_clone().expect("a descriptor")).expect("readable"))
+    }
+
+    #[test]
+    fn loss_is_reported_once_and_passes_to_further_successors() {
+        let [closed, open, seen, stored] = [5, 6, 7, 8].map(InodeId::new);
+        let first = Arc::new(WriterLedger::create().expect("a memory file"));
+        drop(first.record(closed, FileHandle(1)));
+        let _killed = [first.record(open, FileHandle(2)), first.record(seen, FileHandle(3))];
+        let second = successor(&first);
+        assert!(!second.report_loss(open, Some(FileHandle(9))) && second.report_loss(seen, Some(FileHandle(3))));
+        let _handed_over = second.record(stored, FileHandle(4));
+        second.erase_own_handles();
+        let third = successor(&second);
+        let reported = [closed, open, open, seen, stored].map(|inode| third.report_loss(inode, None));
+        assert_eq!(reported, [false, true, false, false, false]);
+    }
+}

@@ -1,0 +1,106 @@
+//! Resumes the mount of an earlier process, and deposits this one with the keeper for the next.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tracing::warn;
+use types::{ClusterId, InodeId};
+
+use crate::handles::writers::WriterLedger;
+use crate::host::connection::{self, KernelOffer};
+use crate::host::keeper::{self, Deposit, KeeperLink};
+use crate::host::{mount_point, mount_table};
+use crate::kernel::filesystem::CAPABILITIES;
+use crate::model::options::{Options, Refused};
+
+/// Returns all that the kernel has fixed for the life of a mount. A successor must agree with it.
+pub(crate) fn terms(cluster: ClusterId, root: InodeId, options: &Options) -> String {
+    let refused =
+        [Refused::Privileges, Refused::Devices, Refused::Programs].map(|what| options.refused.contains(&what));
+    let flags = [options.read_only, options.allow_other].into_iter().chain(refused);
+    let flags: String = flags.map(|is_set| if is_set { '1' } else { '0' }).collect();
+    format!("{cluster} {} {} {flags}", root.get(), CAPABILITIES.bits())
+}
+
+/// The connection of a predecessor.
+#[derive(Debug)]
+pub(crate) struct Inheritance {
+    pub(crate) connection: OwnedFd,
+    pub(crate) offer: KernelOffer,
+    claim: UnixStream,
+}
+
+/// A mount with a keeper, before it is served. All calls block.
+#[derive(Debug)]
+pub(crate) struct Succession {
+    socket: PathBuf,
+    terms: String,
+    /// The canonical path.
+    pub(crate) point: PathBuf,
+    pub(crate) inherited: Option<Inheritance>,
+    pub(crate) writers: Arc<WriterLedger>,
+}
+
+impl Succession {
+    /// Claims the mount at `point`, or else prepares that for a new one.
+    pub(crate) fn begin(socket: PathBuf, point: &Path, terms: String) -> io::Result<Self> {
+        let point = mount_point::resolve_parent(point)?;
+        let claimed = match mount_table::device_number(&point) {
+            Ok(device) => keeper::claim(&socket, &device)?,
+            Err(_) => None,
+        };
+        if let Some((deposit, claim)) = claimed {
+            match (parse_state(&deposit.state, &terms), <[OwnedFd; 2]>::try_from(deposit.descriptors)) {
+                (Some(offer), Ok([connection, writers])) => {
+                    let writers = Arc::new(WriterLedger::open(File::from(writers))?);
+                    let inherited = Some(Inheritance { connection, offer, claim });
+                    return Ok(Self { socket, terms, point, inherited, writers });
+                }
+                _ => {
+                    warn!(point = %point.display(), "replacing a mount of another directory, or with other flags");
+                    mount_point::detach(&point)?;
+                }
+            }
+        }
+        let point = mount_point::resolve(&point)?;
+        Ok(Self { socket, terms, point, inherited: None, writers: Arc::new(WriterLedger::create()?) })
+    }
+
+    /// Deposits the connection of the session, now and whenever the keeper restarts.
+    pub(crate) fn deposit(self, session: impl AsFd, offer: KernelOffer) -> io::Result<KeeperLink> {
+        let deposit = Deposit {
+            device: mount_table::device_number(&self.point)?,
+            state: format!("{} {} {}", offer.minor_version, offer.capabilities, self.terms),
+            // No request is read from this descriptor, so the end of the process leaves none without an answer.
+            descriptors: vec![connection::clone_descriptor(session)?, self.writers.file().try_clone()?.into()],
+        };
+        KeeperLink::start(self.socket, deposit, self.inherited.map(|inherited| inherited.claim))
+    }
+}
+
+/// Returns the kernel's offer if the state has these terms.
+fn parse_state(state: &str, terms: &str) -> Option<KernelOffer> {
+    let (minor_version, capabilities) = state.strip_suffix(terms)?.strip_suffix(' ')?.split_once(' ')?;
+    Some(KernelOffer { minor_version: minor_version.parse().ok()?, capabilities: capabilities.parse().ok()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// If this changes, an upgrade cannot resume the mounts of the previous version.
+    #[test]
+    fn state_keeps_its_format() {
+        let options = Options { allow_other: true, ..Options::default() };
+        let terms = terms(ClusterId::from_bytes([1; 16]), InodeId::new(7), &options);
+        let state = "45 9 01010101010101010101010101010101 7 68997657690 01000";
+        assert_eq!(parse_state(state, &terms), Some(KernelOffer { minor_version: 45, capabilities: 9 }));
+        for other in ["", "45 9", &state.replace(" 7 ", " 8 "), &state.replace("45", "x"), &state[3..]] {
+            assert_eq!(parse_state(other, &terms), None, "{other}");
+        }
+    }
+}
