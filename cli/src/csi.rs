@@ -1,9 +1,11 @@
 //! `ashlar csi`: a driver for the Container Storage Interface.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use client::Client;
-use csi_driver::{ControllerService, NodeService};
+use csi_driver::{ControllerService, NodePaths, NodeService};
+use fuse_mount::Keeper;
 
 use crate::base::exit::Failure;
 use crate::base::logging::{self, LogFormat};
@@ -28,7 +30,7 @@ pub(crate) struct CsiArgs {
     /// Run the node service, for the node of this name; requires root
     #[arg(long, value_name = "NAME", requires = "volumes")]
     node_id: Option<String>,
-    /// Local directory at which `ashlar mount -o allow_other --subdir PATH/volumes` is mounted
+    /// Local directory on which `ashlar csi-mounts` mounts PATH/volumes
     #[arg(long, value_name = "DIR", requires = "node_id")]
     volumes: Option<PathBuf>,
     /// Log level: error, warn, info, debug, trace, or levels by module [default: RUST_LOG, or info]
@@ -74,10 +76,22 @@ async fn serve(args: CsiArgs, client: Option<Client>) -> Result<(), Failure> {
         ),
         None => None,
     };
-    let node = args.node_id.zip(args.volumes).map(|(node_id, volumes)| NodeService::new(node_id, volumes));
+    let paths = NodePaths::beside(&args.endpoint);
+    // The service works without it, for example if the longer name does not fit into the address of a socket.
+    if args.node_id.is_some()
+        && let Err(error) = start_keeper(&paths.keeper()).await
+    {
+        tracing::warn!(socket = %paths.keeper().display(), %error, "volumes will not survive a restart of their mount");
+    }
+    let node = args.node_id.zip(args.volumes);
+    let node = node.map(|(node_id, volumes)| NodeService::with_supervisor(node_id, volumes, Some(paths)));
     let listener =
         csi_driver::listen_privately(&args.endpoint).await.map_err(|error| Failure::local(&args.endpoint, &error))?;
     readiness::announce("csi", &args.name, args.endpoint.display())?;
     let served = csi_driver::serve(listener, args.name, controller, node).await;
     served.map_err(|error| Failure::Failed(format!("{}: {error}", args.endpoint.display())))
+}
+
+async fn start_keeper(socket: &Path) -> io::Result<()> {
+    Keeper::start(csi_driver::listen_privately(socket).await?.into_std()?)
 }

@@ -45,8 +45,9 @@ class CsiClient:
     def snapshot(self, volume: str, name: str) -> str:
         return self.call("CreateSnapshot", volume_id=volume, name=name).snapshot.id
 
-    def publish(self, volume: str, target: str | Path, read_only: bool = False) -> Path:
-        self.call("NodePublishVolume", volume_id=volume, target_path=str(target), capability=MANY_WRITERS, read_only=read_only)
+    def publish(self, volume: str, target: str | Path, read_only: bool = False, options: str = "", **attributes: str) -> Path:
+        capability = MANY_WRITERS | {"mount": {"mount_flags": options.split()}}
+        self.call("NodePublishVolume", volume_id=volume, target_path=str(target), capability=capability, read_only=read_only, attributes=attributes)
         return Path(target)
 
     def unpublish(self, volume: str, target: str | Path) -> None:

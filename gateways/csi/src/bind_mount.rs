@@ -23,6 +23,13 @@ pub(crate) enum MountState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DirectoryId(u32, u32, u64);
 
+impl DirectoryId {
+    /// Returns `MAJOR:MINOR`, as in the mount table.
+    pub(crate) fn device(self) -> String {
+        format!("{}:{}", self.0, self.1)
+    }
+}
+
 /// Returns the identity of a directory, and whether it is a mount point.
 pub(crate) fn identify(path: &Path) -> Result<(DirectoryId, bool), Errno> {
     let found = rustix::fs::statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW | AtFlags::STATX_DONT_SYNC, StatxFlags::INO)?;

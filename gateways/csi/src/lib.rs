@@ -1,12 +1,13 @@
 //! A driver for the Container Storage Interface. A volume is a directory with a quota.
 //!
-//! The controller service keeps all its state in the cluster. The node service only binds directories of a mount that another process
-//! serves, so either can restart without affecting the users of a volume.
+//! The controller service keeps all its state in the cluster. The node service only binds directories of mounts that other processes
+//! serve, so either can restart without affecting the users of a volume.
 
 mod bind_mount;
 mod controller;
 mod id;
 mod identity;
+mod mounts;
 mod node;
 mod parameters;
 mod pending;
@@ -16,6 +17,7 @@ mod server;
 mod store;
 
 pub use controller::ControllerService;
+pub use mounts::{MountCommand, MountSupervisor, NodePaths};
 pub use node::NodeService;
 pub use server::serve;
 pub use socket_owner::listen_privately;

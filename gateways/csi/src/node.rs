@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rustix::io::Errno;
 use tonic::{Request, Response, Status};
@@ -10,6 +11,7 @@ use types::text::io_reason;
 
 use crate::bind_mount::{self, DirectoryId, MountState};
 use crate::id::{DATA_DIRECTORY, ResourceId};
+use crate::mounts::{self, MountRequest, MountSpec, MountTable, NodePaths};
 use crate::pending::PendingOperations;
 use crate::proto::node_server::Node;
 use crate::proto::volume_statistics::{Unit, Usage};
@@ -24,24 +26,40 @@ const GET_VOLUME_STATS: i32 = 2;
 #[derive(Debug)]
 pub struct NodeService {
     node_id: String,
-    volumes: PathBuf,
+    mounts: Arc<NodeMounts>,
     pending: PendingOperations,
+}
+
+/// The FUSE mounts from which volumes are bound.
+#[derive(Debug)]
+struct NodeMounts {
+    volumes: PathBuf,
+    paths: Option<NodePaths>,
+    /// Shared while a mount on demand may have no bind yet, and exclusive while those without one are released.
+    binding: tokio::sync::RwLock<()>,
 }
 
 impl NodeService {
     /// `volumes` is the place at which another process mounts the directory `volumes` of the controller.
     pub fn new(node_id: String, volumes: PathBuf) -> Self {
-        Self { node_id, volumes, pending: PendingOperations::default() }
+        Self::with_supervisor(node_id, volumes, None)
+    }
+
+    /// Like [`Self::new`]. With the paths of a supervisor, it also serves existing directories and options of the FUSE mount.
+    pub fn with_supervisor(node_id: String, volumes: PathBuf, paths: Option<NodePaths>) -> Self {
+        let mounts = Arc::new(NodeMounts { volumes, paths, binding: Default::default() });
+        Self { node_id, mounts, pending: PendingOperations::default() }
     }
 
     /// Runs blocking calls. At most one thread waits for a subject, however often the caller retries.
     async fn run<T: Send + 'static>(
         &self,
         subject: String,
-        work: impl FnOnce(&Path) -> Result<T, Status> + Send + 'static,
+        work: impl FnOnce(&NodeMounts) -> Result<T, Status> + Send + 'static,
     ) -> RpcResult<T> {
-        let (lock, volumes) = (self.pending.begin(subject)?, self.volumes.clone());
-        let result = tokio::task::spawn_blocking(move || (work(&volumes), lock).0).await;
+        let lock = self.pending.begin(subject)?;
+        let mounts = self.mounts.clone();
+        let result = tokio::task::spawn_blocking(move || (work(&mounts), lock).0).await;
         let result = result.map_err(|error| Status::internal(error.to_string()))?;
         result.inspect_err(|status| warn!(code = ?status.code(), error = status.message())).map(Response::new)
     }
@@ -58,27 +76,113 @@ impl Node for NodeService {
     }
 
     async fn node_publish_volume(&self, request: Request<PublishRequest>) -> RpcResult<Empty> {
-        let PublishRequest { volume_id, target_path, capability, read_only } = request.into_inner();
+        let PublishRequest { volume_id, target_path, capability, read_only, attributes } = request.into_inner();
         let target = required_path(&target_path)?;
         let capability = capability.ok_or_else(|| Status::invalid_argument("the volume capability is missing"))?;
-        let mut options = request::mount_options(&capability).map_err(Status::invalid_argument)?;
+        let directory = request::existing_directory(&attributes)?;
+        let (mut options, fuse_options) =
+            request::mount_options(&capability, directory.is_some()).map_err(Status::invalid_argument)?;
         options.read_only |= read_only;
-        let id = ResourceId::existing("volume ID", &volume_id)?;
-        self.run(target_path, move |volumes| publish(volumes, &id, &target, options).map(|()| Empty {})).await
+        let id = match directory {
+            Some(_) => ResourceId::parse("volume ID", &volume_id).map(|_| None)?,
+            None => Some(ResourceId::existing("volume ID", &volume_id)?),
+        };
+        let spec = MountSpec { directory, options: fuse_options };
+        self.run(target_path, move |mounts| mounts.publish(spec, id.as_ref(), &target, options).map(|()| Empty {}))
+            .await
     }
 
     async fn node_unpublish_volume(&self, request: Request<PublishedVolume>) -> RpcResult<Empty> {
         let PublishedVolume { volume_id, path } = request.into_inner();
         let target = required_path(&path)?;
-        ResourceId::existing("volume ID", &volume_id)?;
-        self.run(path, move |_| unpublish(&target).map(|()| Empty {}).map_err(|error| failed(&target, &error))).await
+        ResourceId::parse("volume ID", &volume_id)?;
+        let work = move |mounts: &NodeMounts| {
+            unpublish(&target).map_err(|error| failed(&target, &error))?;
+            mounts.release_unused();
+            Ok(Empty {})
+        };
+        self.run(path, work).await
     }
 
     async fn node_get_volume_stats(&self, request: Request<PublishedVolume>) -> RpcResult<VolumeStatistics> {
         let PublishedVolume { volume_id, path } = request.into_inner();
         let target = required_path(&path)?;
-        let id = ResourceId::existing("volume ID", &volume_id)?;
-        self.run(format!("the statistics of {path}"), move |volumes| statistics(volumes, &id, &target)).await
+        let id = ResourceId::parse("volume ID", &volume_id)?;
+        let work = move |mounts: &NodeMounts| {
+            mounts.check_published(id.as_ref(), &target)?;
+            statistics(&target)
+        };
+        self.run(format!("the statistics of {path}"), work).await
+    }
+}
+
+impl NodeMounts {
+    /// Binds a volume, or without an ID the root of its mount.
+    fn publish(
+        &self,
+        spec: MountSpec,
+        id: Option<&ResourceId>,
+        target: &Path,
+        options: MountOptions,
+    ) -> Result<(), Status> {
+        let _binding = self.binding.blocking_read();
+        let point = if spec == MountSpec::default() {
+            self.volumes.clone()
+        } else {
+            let paths = self.paths.as_ref().ok_or_else(|| Status::unimplemented("this node has only one mount"))?;
+            let point = paths.directory().join(spec.name());
+            mounts::call(paths, &MountRequest::Attach(spec))?;
+            point
+        };
+        let (source, directory) = locate(&point, id)?;
+        let at_target = |error| failed(target, &error);
+        match bind_mount::state(target).map_err(at_target)? {
+            state if state == MountState::Mounted(directory, options) => return Ok(()),
+            MountState::Mounted(..) => {
+                return Err(Status::already_exists(format!(
+                    "{} has another volume, or other options",
+                    target.display()
+                )));
+            }
+            MountState::Dead => bind_mount::unmount(target).map_err(at_target)?,
+            MountState::Unmounted => std::fs::create_dir_all(target).map_err(at_target)?,
+        }
+        bind_mount::bind(&source, target, options).map_err(at_target)?;
+        info!(source = %source.display(), target = %target.display(), "volume published");
+        Ok(())
+    }
+
+    /// Ends the mounts on demand that no pod uses. Any that it misses are found by the next call.
+    fn release_unused(&self) {
+        let (Some(paths), Ok(_binding), Ok(table)) = (&self.paths, self.binding.try_write(), MountTable::read()) else {
+            return;
+        };
+        for name in table.unused() {
+            if let Err(status) = mounts::call(paths, &MountRequest::Release(name.to_owned())) {
+                warn!(name, error = status.message(), "cannot release a mount");
+            }
+        }
+    }
+
+    /// Fails unless the volume is at `target`. The lookup also shows a resumed mount which quota is above the volume.
+    fn check_published(&self, id: Option<&ResourceId>, target: &Path) -> Result<(), Status> {
+        let elsewhere = || Status::not_found(format!("the volume is not published at {}", target.display()));
+        let found = match bind_mount::state(target).map_err(|error| failed(target, &error))? {
+            MountState::Mounted(found, _) => found,
+            MountState::Dead => {
+                let advice = "start the mounts of the node, or restart its pod";
+                return Err(Status::unavailable(format!("the mount of {} has ended; {advice}", target.display())));
+            }
+            MountState::Unmounted => return Err(elsewhere()),
+        };
+        let table = MountTable::read().map_err(|error| failed(target, &error))?;
+        let on_demand = self.paths.as_ref().zip(table.name_of(&found.device()));
+        let on_demand = on_demand.map(|(paths, name)| paths.directory().join(name));
+        if on_demand.as_ref().is_some_and(|point| bind_mount::identify(point).is_ok_and(|(root, _)| root == found)) {
+            return Ok(());
+        }
+        let (_, directory) = locate(on_demand.as_ref().unwrap_or(&self.volumes), Some(id.ok_or_else(elsewhere)?))?;
+        if directory == found { Ok(()) } else { Err(elsewhere()) }
     }
 }
 
@@ -90,36 +194,23 @@ fn failed(path: &Path, error: &io::Error) -> Status {
     Status::internal(format!("{}: {}", path.display(), io_reason(error)))
 }
 
-/// Finds the directory of a volume on the node's mount.
-fn locate(volumes: &Path, id: &ResourceId) -> Result<(PathBuf, DirectoryId), Status> {
-    if !matches!(bind_mount::state(volumes).map_err(|error| failed(volumes, &error))?, MountState::Mounted(..)) {
+/// Finds the directory of a volume on a mount, or without an ID the root of that.
+fn locate(point: &Path, id: Option<&ResourceId>) -> Result<(PathBuf, DirectoryId), Status> {
+    let MountState::Mounted(root, _) = bind_mount::state(point).map_err(|error| failed(point, &error))? else {
         return Err(Status::unavailable(format!(
-            "{} is not mounted; is `ashlar mount` running on this node?",
-            volumes.display()
+            "{} is not mounted; do the mounts of this node run?",
+            point.display()
         )));
-    }
-    let source = volumes.join(id.as_str()).join(DATA_DIRECTORY);
+    };
+    let Some(id) = id else { return Ok((point.to_owned(), root)) };
+    let source = point.join(id.as_str()).join(DATA_DIRECTORY);
     match bind_mount::identify(&source) {
         Ok((directory, _)) => Ok((source, directory)),
-        Err(Errno::NOENT) => Err(Status::not_found(format!("volume {id} does not exist"))),
+        Err(Errno::NOENT) => Err(Status::not_found(format!(
+            "volume {id} does not exist; for an existing directory, give the volume the attribute `path`"
+        ))),
         Err(error) => Err(failed(&source, &error.into())),
     }
-}
-
-fn publish(volumes: &Path, id: &ResourceId, target: &Path, options: MountOptions) -> Result<(), Status> {
-    let (source, directory) = locate(volumes, id)?;
-    let at_target = |error| failed(target, &error);
-    match bind_mount::state(target).map_err(at_target)? {
-        state if state == MountState::Mounted(directory, options) => return Ok(()),
-        MountState::Mounted(..) => {
-            return Err(Status::already_exists(format!("{} has another volume, or other options", target.display())));
-        }
-        MountState::Dead => bind_mount::unmount(target).map_err(at_target)?,
-        MountState::Unmounted => std::fs::create_dir_all(target).map_err(at_target)?,
-    }
-    bind_mount::bind(&source, target, options).map_err(at_target)?;
-    info!(volume = %id, target = %target.display(), "volume published");
-    Ok(())
 }
 
 fn unpublish(target: &Path) -> io::Result<()> {
@@ -128,15 +219,7 @@ fn unpublish(target: &Path) -> io::Result<()> {
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-fn statistics(volumes: &Path, id: &ResourceId, target: &Path) -> Result<VolumeStatistics, Status> {
-    let (_, directory) = locate(volumes, id)?;
-    match bind_mount::state(target).map_err(|error| failed(target, &error))? {
-        MountState::Mounted(found, _) if found == directory => {}
-        MountState::Dead => {
-            return Err(Status::unavailable(format!("the mount of {} has ended; restart its pod", target.display())));
-        }
-        _ => return Err(Status::not_found(format!("volume {id} is not published at {}", target.display()))),
-    }
+fn statistics(target: &Path) -> Result<VolumeStatistics, Status> {
     let space = rustix::fs::statvfs(target).map_err(|error| failed(target, &error.into()))?;
     let usage = |unit: Unit, total: u64, available: u64| {
         let [total, available] = [total, available].map(|amount| i64::try_from(amount).unwrap_or(i64::MAX));

@@ -1,6 +1,9 @@
 //! Validates the parts of requests.
 
+use std::collections::HashMap;
+
 use tonic::Status;
+use types::Path;
 
 use crate::proto::{CapacityRange, VolumeCapability};
 
@@ -15,8 +18,29 @@ pub(crate) struct MountOptions {
     pub(crate) no_exec: bool,
 }
 
-/// Returns the options for a capability, or the reason for which it is not supported.
-pub(crate) fn mount_options(capability: &VolumeCapability) -> Result<MountOptions, String> {
+/// The options of `ashlar mount` that a volume may have. They give it a mount of its own, which checks their values.
+const FUSE_OPTIONS: [&str; 11] = [
+    "attr_timeout",
+    "dirsync",
+    "durability",
+    "noatime",
+    "relatime",
+    ROOT_SQUASH,
+    "strictatime",
+    "sync",
+    "threads",
+    "timeout",
+    "write_memory",
+];
+/// A squashed user cannot pass the private directory of the volumes, so this is only for existing directories.
+const ROOT_SQUASH: &str = "root_squash";
+const MAX_FUSE_OPTIONS: usize = 32;
+
+/// Returns the options of the bind and of the FUSE mount for a capability, or the reason for which it is not supported.
+pub(crate) fn mount_options(
+    capability: &VolumeCapability,
+    is_existing_directory: bool,
+) -> Result<(MountOptions, Vec<String>), String> {
     const READER_MODES: [i32; 2] = [2, 3];
     let mount = capability.mount.as_ref().ok_or("only file systems are supported, not block devices")?;
     let mode = capability.access_mode.map(|mode| mode.number).filter(|mode| (1..=7).contains(mode));
@@ -25,16 +49,39 @@ pub(crate) fn mount_options(capability: &VolumeCapability) -> Result<MountOption
         return Err(format!("the file system type {:?} is not supported; leave it empty", mount.fs_type));
     }
     let mut options = MountOptions { read_only: READER_MODES.contains(&mode), no_exec: false };
-    for flag in &mount.mount_flags {
-        match flag.as_str() {
-            "ro" => options.read_only = true,
-            "noexec" => options.no_exec = true,
+    let mut fuse_options = Vec::new();
+    for flag in mount.mount_flags.iter().flat_map(|flags| flags.split(',')) {
+        match flag.split_once('=').map_or(flag, |(name, _)| name) {
+            _ if flag == "ro" => options.read_only = true,
+            _ if flag == "noexec" => options.no_exec = true,
             "rw" | "nosuid" | "nodev" => {}
+            ROOT_SQUASH if !is_existing_directory => {
+                return Err(format!("the mount option {ROOT_SQUASH} is only for volumes with the attribute `path`"));
+            }
+            name if FUSE_OPTIONS.contains(&name) => fuse_options.push(flag.to_owned()),
             // The specification forbids logging flags, which may hold secrets.
-            _ => return Err("a mount option is not supported; use only ro, rw, noexec, nosuid and nodev".to_owned()),
+            _ => {
+                let others = FUSE_OPTIONS.join(", ");
+                return Err(format!(
+                    "a mount option is not supported; use only ro, rw, noexec, nosuid, nodev, {others}"
+                ));
+            }
         }
     }
-    Ok(options)
+    if fuse_options.len() > MAX_FUSE_OPTIONS {
+        return Err(format!("a volume can have at most {MAX_FUSE_OPTIONS} mount options"));
+    }
+    Ok((options, fuse_options))
+}
+
+/// Returns the existing directory that the attributes of a volume name, if any.
+pub(crate) fn existing_directory(attributes: &HashMap<String, String>) -> Result<Option<String>, Status> {
+    let Some(path) = attributes.get("path") else { return Ok(None) };
+    if !path.starts_with('/') {
+        return Err(Status::invalid_argument("the attribute `path` must start with /"));
+    }
+    Path::parse(path.as_bytes()).map_err(|error| Status::invalid_argument(format!("the attribute `path`: {error}")))?;
+    Ok(Some(path.clone()))
 }
 
 /// Returns the reason for which one of the capabilities is not supported, if any.
@@ -42,7 +89,7 @@ pub(crate) fn unsupported(capabilities: &[VolumeCapability]) -> Result<Option<St
     if capabilities.is_empty() {
         return Err(Status::invalid_argument("the volume capabilities are missing"));
     }
-    Ok(capabilities.iter().find_map(|capability| mount_options(capability).err()))
+    Ok(capabilities.iter().find_map(|capability| mount_options(capability, false).err()))
 }
 
 /// The capacities that a caller accepts.
