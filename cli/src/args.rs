@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use crate::{admin, csi, fs, manual, mirror, mount, nbd, object};
+use crate::{admin, csi, csi_mounts, fs, manual, mirror, mount, nbd, object};
 #[cfg(feature = "servers")]
 use crate::{bench, cluster::args::ClusterArgs, init, serve};
 
@@ -35,6 +35,9 @@ pub(crate) enum Command {
     /// Create the configuration files and directories of a cluster whose nodes run as separate processes
     #[cfg(feature = "servers")]
     Init(init::command::InitArgs),
+    /// Prepare the volume of a node before each start, in a container
+    #[cfg(feature = "servers")]
+    Prepare(init::prepare::PrepareArgs),
     /// Run a namenode
     #[cfg(feature = "servers")]
     Namenode(serve::ServerArgs),
@@ -56,6 +59,8 @@ pub(crate) enum Command {
     Nbd(nbd::NbdArgs),
     /// Run a CSI driver, which provides volumes to Kubernetes
     Csi(csi::CsiArgs),
+    /// Run the mounts of a node for the CSI driver
+    CsiMounts(csi_mounts::CsiMountsArgs),
     /// Manage files and directories
     Fs(fs::FsArgs),
     /// Manage buckets and objects

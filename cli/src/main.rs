@@ -14,6 +14,7 @@ mod cluster;
 mod config;
 mod copy;
 mod csi;
+mod csi_mounts;
 mod fs;
 #[cfg(feature = "servers")]
 mod init;
@@ -62,6 +63,8 @@ async fn run(command: Command) -> Result<(), Failure> {
         #[cfg(feature = "servers")]
         Command::Init(args) => init::command::run(&args).await,
         #[cfg(feature = "servers")]
+        Command::Prepare(args) => init::prepare::run(args).await,
+        #[cfg(feature = "servers")]
         Command::Namenode(args) => serve::namenode::run(args).await,
         #[cfg(feature = "servers")]
         Command::Datanode(args) => serve::datanode::run(args).await,
@@ -74,6 +77,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Mount(args) => mount::run(args).await,
         Command::Nbd(args) => nbd::run(args).await,
         Command::Csi(args) => csi::run(args).await,
+        Command::CsiMounts(args) => csi_mounts::run(args).await,
         Command::Completions(args) => manual::completions(&args, Arguments::command()),
         Command::Man(args) => manual::pages(&args, Arguments::command()),
         Command::Fs(args) => {

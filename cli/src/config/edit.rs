@@ -53,6 +53,11 @@ impl ConfigEditor {
         self.table(section).remove(key);
     }
 
+    /// Like [`Self::save`], but writes nothing if the file has this text, so that it works on a full disk.
+    pub(crate) fn save_if_changed(&self) -> Result<(), Failure> {
+        if super::read_text(&self.path)? == self.document.to_string() { Ok(()) } else { self.save() }
+    }
+
     /// Replaces the file in one durable step.
     pub(crate) fn save(&self) -> Result<(), Failure> {
         let replace = || -> io::Result<()> {

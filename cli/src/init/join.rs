@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use access_keys::SealingKey;
 use client::{Admin, Config, Credentials, MemberStatus};
@@ -83,7 +83,22 @@ fn bring_sealing_key(dir: &Path, from: Option<&Path>) -> Result<bool, Failure> {
     Ok(own.exists())
 }
 
-pub(super) async fn run(dir: &Path, wanted: &NewNamenode<'_>) -> Result<(), Failure> {
+/// A namenode whose directory is complete.
+#[derive(Debug)]
+pub(super) struct CreatedNamenode {
+    node: u64,
+    file: PathBuf,
+    listen: NodeAddress,
+    http: SocketAddr,
+    has_page: bool,
+}
+
+/// `choose_number` receives the least number above all that the cluster has had.
+pub(super) async fn create(
+    dir: &Path,
+    wanted: &NewNamenode<'_>,
+    choose_number: impl FnOnce(u64) -> u64,
+) -> Result<CreatedNamenode, Failure> {
     let seed = wanted.seed;
     let listen = listen_address(wanted.listen, seed)?;
     let config = Config { namenodes: vec![seed.to_owned()], ..Config::default() };
@@ -99,7 +114,7 @@ pub(super) async fn run(dir: &Path, wanted: &NewNamenode<'_>) -> Result<(), Fail
         let text = "the directories of its namenodes were made by an older program; its members cannot change";
         return Err(Failure::Failed(format!("{seed}: {text}")));
     }
-    let node = next_number(&status);
+    let node = choose_number(next_number(&status));
     let name = format!("nn{node}");
     let file = layout::node_file(&dir, &name);
     if file.exists() {
@@ -129,7 +144,11 @@ pub(super) async fn run(dir: &Path, wanted: &NewNamenode<'_>) -> Result<(), Fail
         let text = format!("# For commands on this host: ASHLAR_CONFIG=client.toml\n{head}");
         layout::write(&client, &text).map_err(|error| Failure::local(&client, &error))?;
     }
+    Ok(CreatedNamenode { node, file, listen, http, has_page })
+}
 
+pub(super) async fn run(dir: &Path, wanted: &NewNamenode<'_>) -> Result<(), Failure> {
+    let CreatedNamenode { node, file, listen, http, has_page } = create(dir, wanted, |unused| unused).await?;
     let mut out = Output::stdout();
     out.line(format!("created the directory of namenode {node}; start it:"))?;
     out.line(format!("  ashlar namenode -c {}", file.display()))?;

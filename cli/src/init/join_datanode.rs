@@ -1,5 +1,6 @@
 //! `ashlar init --join .. --datanode`: the directory of one more datanode of a running cluster.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use client::{Admin, Config, Credentials, Invitation, KeyPair};
@@ -69,7 +70,8 @@ impl JoinedCluster {
     }
 }
 
-pub(super) async fn run(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(), Failure> {
+/// Returns the path of the configuration file, and the address of the metrics.
+pub(super) async fn create(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(PathBuf, SocketAddr), Failure> {
     let NewDatanode { seed, name, .. } = *wanted;
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
     if name.is_empty() || name.starts_with('.') || !name.chars().all(plain) {
@@ -139,6 +141,12 @@ pub(super) async fn run(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(), Fail
         quoted(name),
     );
     layout::write(&file, &text).map_err(|error| Failure::local(&file, &error))?;
+    Ok((file, http))
+}
+
+pub(super) async fn run(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(), Failure> {
+    let (file, http) = create(dir, wanted).await?;
+    let name = wanted.name;
     let mut out = Output::stdout();
     out.line(format!("created the directory of datanode {name}; start it to join the cluster:"))?;
     out.line(format!("  ashlar datanode -c {}", file.display()))?;

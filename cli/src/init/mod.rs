@@ -9,4 +9,5 @@ pub(crate) mod join_datanode;
 pub(crate) mod keys;
 pub(crate) mod layout;
 pub(crate) mod ports;
+pub(crate) mod prepare;
 pub(crate) mod s3_files;

@@ -1,0 +1,85 @@
+//! `ashlar prepare datanode`
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+
+use client::health::{Facts, leader_first};
+use client::{Admin, Invitation, KeyPair, Service};
+use types::Code;
+
+use super::{NodeArgs, Operator, exists, ignore_missing, needs_operator};
+use crate::base::exit::Failure;
+use crate::init::join_datanode::{self, NewDatanode};
+use crate::init::layout;
+
+/// The operator creates this file on the empty volume, so the decision applies to no other volume.
+const CONSENT: &str = "replace-lost-volume";
+
+#[derive(Debug, clap::Args)]
+pub(super) struct DatanodeArgs {
+    #[command(flatten)]
+    node: NodeArgs,
+    /// Host name of the datanode
+    #[arg(long)]
+    name: String,
+    /// Address of any namenode
+    #[arg(long, value_name = "HOST:PORT")]
+    join: String,
+}
+
+pub(super) async fn prepare(args: &DatanodeArgs, operator: &Operator) -> Result<(), Failure> {
+    let DatanodeArgs { node, name, join } = args;
+    let directory = node.volume.join("node");
+    if !exists(&directory)? {
+        let staging = node.clear_staging()?;
+        let wanted = NewDatanode {
+            seed: join,
+            name,
+            listen: Some(&node.listen),
+            http_port: None,
+            rack: None,
+            volumes: &[],
+            invitation: Some(invite(args, operator).await?),
+            credentials: None,
+        };
+        join_datanode::create(&staging, &wanted).await?;
+        node.publish(&directory)?;
+    }
+    let consent = node.volume.join(CONSENT);
+    ignore_missing(&consent, fs::remove_file(&consent))?;
+    // Kubernetes may have made the key writable for a group, which is refused.
+    let key = directory.join(format!("{name}.key"));
+    fs::set_permissions(&key, Permissions::from_mode(0o600)).map_err(|error| Failure::local(&key, &error))?;
+    operator.edit(&layout::node_file(&directory, name))?.save_if_changed()
+}
+
+/// Returns an invitation, which revokes an earlier key of the name only if no data depends on that or the operator has consented.
+async fn invite(DatanodeArgs { node, name, .. }: &DatanodeArgs, operator: &Operator) -> Result<Invitation, Failure> {
+    let invitation = Invitation { cluster_key: operator.credentials.cluster_key, key_pair: KeyPair::generate() };
+    match Admin::unconnected(&operator.config).invite_node(name, &invitation, false).await {
+        Err(error) if error.code() == Code::Exists => {}
+        invited => return Ok(invited.map(|_| invitation)?),
+    }
+    // The report of another member could lack the datanode.
+    let leader = Facts::ask_namenodes(&operator.config).await.leader_address();
+    let leader = leader.ok_or_else(|| Failure::Failed("the namenodes have no leader".to_owned()))?;
+    let admin = Admin::unconnected(&leader_first(&operator.config, Some(leader)));
+    let mut earlier = admin.report().await?;
+    // If there is none, an earlier attempt has joined and never started, or the datanode was forgotten.
+    earlier.retain(|datanode| datanode.host == *name);
+    let (retired, needed): (Vec<_>, Vec<_>) =
+        earlier.iter().partition(|datanode| datanode.service == Service::Decommissioned);
+    let consent = node.volume.join(CONSENT);
+    if !needed.is_empty() && !exists(&consent)? {
+        return Err(needs_operator(&format!(
+            "the volume is empty, but {name} has stored data; mount its disk, or create {} if that is lost for good",
+            consent.display()
+        )));
+    }
+    // The new datanode would inherit their state.
+    for datanode in retired {
+        admin.forget(datanode.node).await?;
+    }
+    admin.invite_node(name, &invitation, true).await?;
+    Ok(invitation)
+}

@@ -1,0 +1,119 @@
+//! `ashlar prepare`: gives the volume of a container its identity in the cluster.
+//!
+//! An empty volume is that of a new node, a lost one, or a disk that is not mounted. Nothing here gives up an identity that may have data
+//! unless an operator has decided so. A directory gets its final name only when it is complete, so every step can be repeated.
+
+mod datanode;
+mod namenode;
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use client::{Config, Credentials};
+use tls::NodeAddress;
+
+use crate::base::exit::{self, Failure};
+use crate::cluster::args::ClusterArgs;
+use crate::config::ConfigEditor;
+
+/// The directory that is being prepared.
+const STAGING: &str = "new";
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "It needs a configuration with the cluster key. Exit code 3 if the volume is empty and an operator must decide; the message says how."
+)]
+pub(crate) struct PrepareArgs {
+    #[command(subcommand)]
+    role: Role,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Role {
+    /// Create VOLUME/founder for a new cluster, or VOLUME/replacement for a running one
+    Namenode(namenode::NamenodeArgs),
+    /// Create VOLUME/node
+    Datanode(datanode::DatanodeArgs),
+}
+
+/// The arguments of both roles.
+#[derive(Debug, clap::Args)]
+struct NodeArgs {
+    /// Directory that keeps its content between starts
+    volume: PathBuf,
+    /// Address at which other nodes reach this one
+    #[arg(long, value_name = "HOST:PORT")]
+    listen: NodeAddress,
+}
+
+/// The configuration of the operator.
+struct Operator {
+    file: PathBuf,
+    config: Config,
+    credentials: Credentials,
+}
+
+pub(crate) async fn run(args: PrepareArgs) -> Result<(), Failure> {
+    let (config, credentials) = args.cluster.config_and_credentials()?;
+    let (file, credentials) = args.cluster.file().zip(credentials).ok_or_else(|| {
+        Failure::Usage("the configuration has no keys; name the client.toml of the cluster with --config".to_owned())
+    })?;
+    // This also lets the process use the old key while the key of the cluster is being replaced.
+    args.cluster.client_config()?;
+    let operator = Operator { file, config, credentials };
+    match args.role {
+        Role::Namenode(args) => namenode::prepare(&args, &operator).await,
+        Role::Datanode(args) => datanode::prepare(&args, &operator).await,
+    }
+}
+
+fn needs_operator(message: &str) -> Failure {
+    exit::complain(message);
+    Failure::Unhealthy
+}
+
+fn exists(path: &Path) -> Result<bool, Failure> {
+    path.try_exists().map_err(|error| Failure::local(path, &error))
+}
+
+fn ignore_missing(path: &Path, removed: io::Result<()>) -> Result<(), Failure> {
+    match removed {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Failure::local(path, &error)),
+        _ => Ok(()),
+    }
+}
+
+impl NodeArgs {
+    /// Removes what an interrupted attempt has left, and returns the path for the next.
+    fn clear_staging(&self) -> Result<PathBuf, Failure> {
+        let staging = self.volume.join(STAGING);
+        ignore_missing(&staging, fs::remove_dir_all(&staging)).map(|()| staging)
+    }
+
+    /// Gives the prepared directory its final path, durably.
+    fn publish(&self, target: &Path) -> Result<(), Failure> {
+        let publish = || {
+            let volume = File::open(&self.volume)?;
+            rustix::fs::syncfs(&volume)?;
+            fs::rename(self.volume.join(STAGING), target)?;
+            volume.sync_all()
+        };
+        publish().map_err(|error| Failure::local(target, &error))
+    }
+}
+
+impl Operator {
+    /// Opens the configuration of a node, and sets the present public key of the cluster in it.
+    fn edit(&self, node_file: &Path) -> Result<ConfigEditor, Failure> {
+        let mut editor = ConfigEditor::open(node_file)?;
+        if editor.file.cluster != ConfigEditor::open(&self.file)?.file.cluster {
+            let files = format!("{} and {}", node_file.display(), self.file.display());
+            return Err(Failure::Failed(format!("{files} are of different clusters; attach the volume of this one")));
+        }
+        editor.set(&[], "cluster_key", self.credentials.cluster_key.to_string());
+        Ok(editor)
+    }
+}
