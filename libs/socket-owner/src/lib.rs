@@ -71,14 +71,11 @@ struct Entry {
 impl Entry {
     /// Finds the socket that is bound to `local` and connected to `remote`.
     fn find(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<Self>> {
-        match Self::query(local, remote) {
-            Ok(Some(found)) => Ok(Some(found)),
-            // Without the module or the right to use it, too, the kernel reports that there is no such socket.
-            Ok(None) | Err(_) => Self::read(local, remote),
-        }
+        // Without the module or the right to use it, too, the kernel reports that there is no such socket.
+        Self::query(local, remote).or_else(|_| Self::read(local, remote))
     }
 
-    /// Asks the kernel for this one socket.
+    /// Asks the kernel for this one socket. Returns `None` if it is no longer connected, and an error if the kernel does not find it.
     fn query(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<Self>> {
         let socket = netlink_sys::Socket::new(NETLINK_SOCK_DIAG)?;
         socket.connect(&netlink_sys::SocketAddr::new(0, 0))?;
@@ -107,14 +104,17 @@ impl Entry {
         let (reply, _) = socket.recv_from_full()?;
         let reply = NetlinkMessage::<SockDiagMessage>::deserialize(&reply).map_err(io::Error::other)?;
         let NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(found)) = reply.payload else {
-            return Ok(None);
+            return Err(io::ErrorKind::NotFound.into());
         };
         let (found, id) = (&found.header, &found.header.socket_id);
         let address = |ip: IpAddr, port| SocketAddr::new(ip.to_canonical(), port);
         let addresses =
             (address(id.source_address, id.source_port), address(id.destination_address, id.destination_port));
         // Invariant 1.
-        let is_connected = found.state == TCP_ESTABLISHED && found.inode != 0 && addresses == (local, remote);
+        if addresses != (local, remote) {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        let is_connected = found.state == TCP_ESTABLISHED && found.inode != 0;
         Ok(is_connected.then(|| Self { uid: found.uid, inode: found.inode.into() }))
     }
 
@@ -193,6 +193,8 @@ mod tests {
         let (own, peer) = (server.local_addr().expect("bound"), client.local_addr().expect("bound"));
         drop(client);
         assert!(matches!(find(&server), Err(OwnerError::Closed)));
+        // The tables, whose cost grows with all sockets of the machine, are not needed for that.
+        assert_eq!(Entry::query(peer, own).expect("the kernel answers"), None);
         // The client's side is in TIME_WAIT then, and the kernel reports it as root's.
         drop(server);
         assert_eq!(Entry::find(peer, own).expect("readable"), None);
