@@ -64,6 +64,7 @@ for suite in mount/fsx.sh mount/mount-programs.sh s3/s3-clients.sh s3/s3-matrix.
     read -ra command <<<"testing/$suite"
     step "coded data, $suite" env ASHLAR_TEST_CODED=1 scripts/isolate.sh "${command[@]}"
 done
+step "Kubernetes" scripts/isolate.sh testing/install/run.sh kubelet_long -s
 step "cookbook" testing/cookbook/run.sh
 step "all packages" make --no-print-directory dist
 step "their installation" env ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh packages

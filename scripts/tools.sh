@@ -168,14 +168,35 @@ debian_root() {
     rm "$tools/$1"/var/cache/apt/archives/*.deb "$tools/$1/etc/apt/sources.list"
 }
 
-# go_program NAME MODULE@VERSION: uses conda-forge's Go unless the machine has 1.26 or later. Debian 12 has 1.19.
-go_program() {
+# with_go ARGUMENT...: runs conda-forge's Go unless the machine has 1.26 or later. Debian 12 has 1.19.
+with_go() {
     local go=go
     if ! go version 2>/dev/null | grep -qE ' go1\.(2[6-9]|[3-9][0-9])'; then
-        once conda_environment go go-nocgo=1.26.3 || return
+        once conda_environment go go-nocgo=1.26.3 >&2 || return
         go=$tools/go/bin/go
     fi
-    CGO_ENABLED=0 GOBIN=$tools/bin "$go" install "$2"
+    CGO_ENABLED=0 GOBIN=$tools/bin "$go" "$@"
+}
+
+# go_program NAME MODULE@VERSION
+go_program() { with_go install "$2"; }
+
+# go_source MODULE@VERSION: prints the directory of its files.
+go_source() { with_go mod download "$1" && with_go list -m -f '{{.Dir}}' "$1"; }
+
+# csi_sidecars DIRECTORY PROVISIONER_VERSION SNAPSHOTTER_VERSION: builds their programs, and copies the definitions of the snapshot resources.
+# `go install` refuses modules that replace dependencies, so all are built in a copy of the provisioner, whose libraries they then share.
+csi_sidecars() {
+    local snapshotter=github.com/kubernetes-csi/external-snapshotter provisioner client
+    provisioner=$(go_source "github.com/kubernetes-csi/external-provisioner/v5@$2") || return
+    client=$(go_source "$snapshotter/client/v8@$3") || return
+    rm -rf "${tools:?}/$1"
+    mkdir -p "$tools/$1/source"
+    cp -r --no-preserve=mode "$provisioner"/{go.mod,go.sum,cmd,pkg} "$tools/$1/source/" &&
+        cp -r --no-preserve=mode "$client/config/crd" "$tools/$1/" &&
+        with_go -C "$tools/$1/source" mod edit "-require=$snapshotter/v8@$3" &&
+        with_go -C "$tools/$1/source" build -mod=mod -buildvcs=false -gcflags='all=-N -l' -ldflags='-s -w' -o ../bin/ \
+            ./cmd/csi-provisioner "$snapshotter"/v8/cmd/{csi-snapshotter,snapshot-controller}
 }
 
 # A clean Debian with systemd, a container runtime, and the control plane of Kubernetes.
@@ -186,6 +207,10 @@ install_packaging() {
     optional once debian_root debian systemd sudo curl fuse3 jq libgssapi-krb5-2 openssl
     optional once conda_environment kubernetes kubernetes-{server,client}=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 docker-compose=5.5.1
     optional once go_program csi-sanity github.com/kubernetes-csi/csi-test/v5/cmd/csi-sanity@v5.6.0
+    # A node with a real kubelet. The packages are only unpacked, because their installation would start a service.
+    optional once conda_environment coredns coredns=1.8.4
+    optional once from_debian containerd containerd containernetworking-plugins busybox-static
+    optional once csi_sidecars csi-sidecars v5.2.0 v8.2.0
 }
 
 install_bench() {

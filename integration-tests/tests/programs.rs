@@ -128,6 +128,16 @@ fn install_csi_driver_provides_volumes() -> Result<()> {
 }
 
 #[test]
+fn install_csi_volumes_outlive_their_mounts() -> Result<()> {
+    run("install/run.sh csi_mounts", &[])
+}
+
+#[test]
+fn install_chart_provisions_volumes_under_a_kubelet() -> Result<()> {
+    run("install/run.sh kubelet", &[])
+}
+
+#[test]
 fn web_page_works_in_a_browser() -> Result<()> {
     run("web/web-page.sh", &[])
 }

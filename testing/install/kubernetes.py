@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 import threading
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -23,25 +24,29 @@ PROPAGATION = {"Bidirectional": "rshared", "HostToContainer": "rslave"}
 Resource = dict[str, Any]
 
 
-def start_api_server(sandbox: Sandbox) -> None:
+def start_daemon(stack: ExitStack, directory: Path, *command: str | Path) -> None:
+    """Runs a program until the stack ends, with its log in the directory."""
+    with (directory / f"{Path(command[0]).name}.log").open("w") as log:
+        process = stack.enter_context(subprocess.Popen(command, stdout=log, stderr=log))
+    stack.callback(process.kill)
+
+
+def start_api_server(stack: ExitStack, directory: Path, address: str = HOST_ADDRESS, port: str = PORT, *options: str) -> None:
     """Starts etcd and the API server, and points kubectl and helm at them."""
-    directory = sandbox.directory
     key, certificate, tokens = directory / "api.key", directory / "api.crt", directory / "tokens"
-    subject = ["-subj", "/CN=api", "-addext", f"subjectAltName=IP:{HOST_ADDRESS}"]
+    subject = ["-subj", "/CN=api", "-addext", f"subjectAltName=IP:{address}"]
     run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", *subject, "-keyout", key, "-out", certificate)
     tokens.write_text("test,admin,1,system:masters\n")
     api = [
-        *("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--bind-address={HOST_ADDRESS}", f"--advertise-address={HOST_ADDRESS}"),
+        *("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--bind-address={address}", f"--advertise-address={address}"),
         *(f"--tls-cert-file={certificate}", f"--tls-private-key-file={key}", f"--token-auth-file={tokens}", "--authorization-mode=RBAC"),
         *(f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}", "--service-account-issuer=https://api"),
-        *("--service-cluster-ip-range=10.78.0.0/24", "--allow-privileged"),
+        *("--service-cluster-ip-range=10.96.0.0/24", "--allow-privileged", f"--secure-port={port}", *options),
     ]
-    for command in (["etcd", f"--data-dir={directory}/etcd"], api):
-        with (directory / f"{command[0]}.log").open("w") as log:
-            process = sandbox.enter_context(subprocess.Popen(command, stdout=log, stderr=log))
-        sandbox.callback(process.kill)
-    os.environ |= {"KUBECONFIG": f"{directory}/kubeconfig", "KUBECACHEDIR": f"{directory}/cache", "NO_PROXY": HOST_ADDRESS}
-    kubectl("config", "set-cluster", "test", f"--server=https://{HOST_ADDRESS}:{PORT}", f"--certificate-authority={certificate}")
+    start_daemon(stack, directory, "etcd", f"--data-dir={directory}/etcd", "--unsafe-no-fsync")
+    start_daemon(stack, directory, *api)
+    os.environ |= {"KUBECONFIG": f"{directory}/kubeconfig", "KUBECACHEDIR": f"{directory}/cache", "NO_PROXY": "*", "no_proxy": "*"}
+    kubectl("config", "set-cluster", "test", f"--server=https://{address}:{port}", f"--certificate-authority={certificate}")
     kubectl("config", "set-credentials", "admin", "--token=test")
     kubectl("config", "set-context", "test", "--cluster=test", "--user=admin", f"--namespace={NAMESPACE}")
     kubectl("config", "use-context", "test")

@@ -153,7 +153,7 @@ def release(tmp_path_factory):
     with Sandbox(tmp_path_factory.mktemp("sandbox")) as sandbox:
         (node := sandbox.directory / "node").mkdir()
         run("mount", "--bind", "--make-shared", node, node)
-        start_api_server(sandbox)
+        start_api_server(sandbox, sandbox.directory)
         create(custom_resource("monitoring.coreos.com", "ServiceMonitor", "servicemonitors", "Namespaced"))
         create(custom_resource("snapshot.storage.k8s.io", "VolumeSnapshotClass", "volumesnapshotclasses", "Cluster"))
         for number in range(4):
@@ -286,7 +286,7 @@ def test_datanode_joins_and_is_in_service_again_after_a_removal(release):
     assert kubectl("get", "statefulset/ashlar-datanode", "--output=jsonpath={.spec.replicas}") == "4"
     release.start("datanode-3")
     release.until("it is registered", lambda: service() == [("/zone3", "alive", "in-service")])
-    release.follow("Add and remove datanodes")
+    release.follow("Add and remove datanodes", slice(1, 2))
     removed = release.pods.pop("datanode-3")
     removed.stop()
     removed.lose_volume()
@@ -360,7 +360,7 @@ def test_upgrade_changes_the_mounts_only_on_request():
     before = mount_template()
     assert upgrade("image.tag=next") == before
     assert upgrade("csi.mount.revision=1")["containers"][0]["image"].endswith(":next")
-    assert upgrade("csi.mountOptions={durability=fsync}")["containers"][0]["args"][-1].endswith(",durability=fsync")
+    assert upgrade("csi.mountOptions={durability=fsync}")["containers"][0]["args"][-1] == "-o=durability=fsync"
 
 
 @pytest.mark.usefixtures("release")

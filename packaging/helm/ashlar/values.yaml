@@ -108,7 +108,7 @@ csi:
   mount:
     # An upgrade keeps the image of the mounts. Raise this number to give new mount pods the present one.
     revision: 0
-    # Set no limit on memory: the end of a mount breaks all volumes of its node.
+    # Set no limit on memory: the end of a mount breaks the open files in its volumes.
     resources: {requests: {cpu: 100m, memory: 256Mi}}
   images:
     provisioner: registry.k8s.io/sig-storage/csi-provisioner:v5.2.0

@@ -1,31 +1,25 @@
 #!/usr/bin/env bash
-# namenode.sh [ARGUMENT...]: prepares an empty volume as a founder of the cluster or as a replacement, and runs the namenode.
+# namenode.sh [ARGUMENT...]: prepares the volume, and runs the namenode. While the operator must decide, the container waits, so that a
+# backup can be restored in it.
 set -euo pipefail
 number=$((${POD_NAME##*-} + 1))
 cd /data
+trap 'exit 1' TERM
 
-if [ ! -e founder ] && [ ! -e replacement ]; then
-    rm -rf new
-    if [ -e "/keys/founder-$number.toml" ]; then
-        install -d -m 0700 new
-        install -m 0600 "/keys/founder-$number.toml" new/identity.toml
-        sync -f new && mv new founder
-    else
-        members=$(ashlar admin raft status) || true
-        if [[ $members != *" leader "* ]]; then
-            echo "the volume is empty, and no namenode leads the cluster of the Secret ${PREFIX:=ashlar}-cluster. Start the other namenodes," \
-                "or attach this pod's disk. To give up that cluster with all its data and found a new one: uninstall, delete the claims and" \
-                "the Secrets $PREFIX-cluster, $PREFIX-gateway, $PREFIX-csi and $PREFIX-tls, and install again" >&2
-            exit 1
-        elif [[ $members = *"${ADDRESS:?}"* ]]; then
-            echo "the volume is empty, but $ADDRESS is a member; remove it with: ashlar admin raft remove NUMBER" >&2
-            exit 1
-        fi
-        ashlar init new --join "${SEED:?}" --listen "${ADDRESS:?}" --config /keys/client.toml
-        # The keys stay in their Secret.
-        ln -sf /keys/{cluster.key,secrets.key} new/
-        sync -f new && mv new replacement
-    fi
+prepare() { ashlar prepare namenode "$PWD" --position $number --founder "/keys/founder-$number.toml" --listen "${ADDRESS:?}"; }
+
+# An image of version 0.3.0 lacks the command.
+if { [ ! -e founder ] && [ ! -e replacement ]; } || ashlar prepare --help >/dev/null 2>&1; then
+    reported=
+    until reason=$(prepare 2>&1); do
+        [ $? = 3 ] || { echo "$reason" >&2 && exit 1; }
+        [ "$reason" = "$reported" ] ||
+            echo "$reason"$'\n'"to give up the cluster with all its data and found a new one: uninstall, delete the claims and the Secrets" \
+                "${PREFIX:=ashlar}-cluster, $PREFIX-gateway, $PREFIX-csi and $PREFIX-tls, and install again" >&2
+        reported=$reason
+        [ -n "${WAIT_FOR_OPERATOR:-}" ] || exit 1
+        sleep 2
+    done
 fi
 
 if [ -e founder ]; then

@@ -11,7 +11,7 @@ unless one of its own values changes. The DaemonSet of chart 0.3.0 has no checks
 {{- $installed := lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-csi-mount" (include "ashlar.prefix" .)) }}
 {{- $previous := dig "metadata" "annotations" "checksum/values" "" $installed }}
 {{- $isKept := and $installed (ternary (eq $previous $checksum) (not $values.revision) (ne $previous "")) }}
-# One mount serves all volumes of a node. It is apart from the driver, and an upgrade never restarts it: its end would break their mounts.
+# The mounts of a node are apart from the driver, and an upgrade never restarts them: the files that pods have open would fail.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {{- include "ashlar.metadata" $role | nindent 2 }}
@@ -34,15 +34,17 @@ spec:
       containers:
         - name: mount
           {{- include "ashlar.container" $role | nindent 10 }}
-          # A predecessor that was killed has left its mount.
-          command: [bash, -c, 'umount --lazy /plugin/volumes 2>/dev/null; mkdir -p /plugin/volumes && exec ashlar mount "$@"', mount]
+          # The watchdogs of the mounts need the control file system of FUSE.
+          command: [bash, -c, 'mount -t fusectl fusectl /sys/fs/fuse/connections 2>/dev/null; exec ashlar csi-mounts "$@"', mounts]
           args:
-            - /plugin/volumes
-            - --foreground
+            - --endpoint=/plugin/csi.sock
+            - --root={{ $csi.root }}
+            - --volumes=/plugin/volumes
+            - --
             - --config=/keys/client.toml
-            - --subdir={{ $csi.root }}/volumes
-            - -o
-            - {{ concat (list "allow_other" "path_checks=kernel") $csi.mountOptions | join "," | quote }}
+            {{- with $csi.mountOptions }}
+            - {{ join "," . | printf "-o=%s" | quote }}
+            {{- end }}
           volumeMounts:
             - {name: plugin, mountPath: /plugin, mountPropagation: Bidirectional}
             - {name: sessions, mountPath: /run/ashlar-mounts}

@@ -30,6 +30,7 @@ spec:
             - {name: ADDRESS, value: "$(POD_NAME).{{ include "ashlar.service" $role }}:8020"}
             - {name: SEED, value: "{{ include "ashlar.service" $role }}:8020"}
             - {name: PREFIX, value: {{ include "ashlar.prefix" . }}}
+            - {name: WAIT_FOR_OPERATOR, value: "true"}
             - {name: STOP_WAIT, value: "{{ .Values.stopWaitSeconds }}"}
             - {name: ASHLAR_CONFIG, value: /keys/client.toml}
           ports:
