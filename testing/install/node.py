@@ -69,7 +69,7 @@ class Node(ExitStack):
         super().__init__()
         self.directory = directory
         self.version = run(ASHLAR, "--version").split()[1]
-        os.environ["PATH"] = f"{RUNTIME}/usr/bin:{os.environ['PATH']}"
+        os.environ["PATH"] = f"{Path(ASHLAR).parent}:{RUNTIME}/usr/bin:{os.environ['PATH']}"
         Path("/run/networks").mkdir()
         Path("/run/networks/pods.conflist").write_text(json.dumps({"cniVersion": "1.0.0", "name": "pods", "plugins": [BRIDGE]}))
         self.start("containerd", f"--config={self.write('containerd.toml', CONTAINERD)}")

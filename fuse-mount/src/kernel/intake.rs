@@ -1,6 +1,6 @@
 //! Stops the reading of requests, so that a successor gets all later ones from the kernel.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
@@ -36,11 +36,21 @@ impl Intake {
     /// Returns when all threads have stopped and all their requests are answered.
     pub(crate) async fn close(&self, point: PathBuf, threads: usize) {
         self.is_closed.store(true, Ordering::Relaxed);
-        // Each thread needs one more request. Those that no thread takes wait until this process ends.
-        std::thread::spawn(move || (0..threads).for_each(|_| _ = rustix::fs::statfs(&point)));
+        std::thread::spawn(move || send_requests(&point, threads));
         let mut stopped = self.stopped_threads.subscribe();
         drop(stopped.wait_for(|count| *count >= threads).await);
         self.requests.close();
         self.requests.wait().await;
+    }
+}
+
+/// Sends each reading thread the request after which it stops. One that no thread takes waits until this process ends.
+///
+/// Even `SIGKILL` does not end the wait for a request that has been read. The calling thread therefore gives up all descriptors first:
+/// otherwise it would keep open the one whose closing fails that request.
+fn send_requests(point: &Path, count: usize) {
+    // SAFETY: This thread gets a table of its own, so no other is affected, and it never uses a descriptor again.
+    if unsafe { libc::syscall(libc::SYS_close_range, 0, u32::MAX, libc::CLOSE_RANGE_UNSHARE) } == 0 {
+        (0..count).for_each(|_| _ = rustix::fs::statfs(point));
     }
 }
