@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use client::health::{Facts, leader_first};
 use client::{Admin, Invitation, KeyPair, Service};
-use types::Code;
+use types::Reason;
 
 use super::{NodeArgs, Operator, exists, ignore_missing, needs_operator};
 use crate::base::exit::Failure;
@@ -57,7 +57,7 @@ pub(super) async fn prepare(args: &DatanodeArgs, operator: &Operator) -> Result<
 async fn invite(DatanodeArgs { node, name, .. }: &DatanodeArgs, operator: &Operator) -> Result<Invitation, Failure> {
     let invitation = Invitation { cluster_key: operator.credentials.cluster_key, key_pair: KeyPair::generate() };
     match Admin::unconnected(&operator.config).invite_node(name, &invitation, false).await {
-        Err(error) if error.code() == Code::Exists => {}
+        Err(error) if error.reason() == Some(Reason::AdminConflict) => {}
         invited => return Ok(invited.map(|_| invitation)?),
     }
     // The report of another member could lack the datanode.
