@@ -31,6 +31,7 @@ EVERYTHING = [
         "namenode.replica=3",
         "datanode.replicas=2",
         "datanode.storage.size=big",
+        "datanode.settings.reserv=1",
         "s3.plainFrom={everywhere}",
         "s3.plainFrom={10.0.0.300/8}",
         "metrics.from={10.0.0.0/99}",
@@ -46,6 +47,16 @@ def test_wrong_value_is_named(setting):
     with pytest.raises(RuntimeError) as failure:
         run("helm", "template", "ashlar", CHART, "--set=image.repository=ashlar", "--set", setting)
     assert all(name in str(failure.value).partition("\n")[2] for name in setting.partition("=")[0].replace("hdfs.replicas", "hdfs.simple").split("."))
+
+
+@pytest.mark.parametrize(("role", "node"), [("namenode", "nn1"), ("datanode", "dn1"), ("s3", "s3"), ("hdfs", "hdfs")])
+def test_schema_has_the_settings_of_the_program(role, node, tmp_path):
+    run(os.environ["ASHLAR"], "init", tmp_path)
+    with pytest.raises(RuntimeError) as failure:
+        run(os.environ["ASHLAR"], "admin", "check-config", f"--set={role}.unknown=1", tmp_path / f"node-{node}.toml")
+    keys = str(failure.value).partition("known keys: ")[2].strip().replace(", ", "|")
+    schema = json.loads((CHART / "values.schema.json").read_text())
+    assert schema["properties"][role]["properties"]["settings"]["patternProperties"].keys() == {rf"^({keys})(\..+)?$"}
 
 
 def render(*options):
