@@ -30,6 +30,7 @@ test_release() {
 
 step "tools" scripts/tools.sh nextest cluster mount hdfs_programs packaging thrasher
 step "build" scripts/binary.sh
+step "last release" scripts/released.sh "$(<integration-tests/released/NEWEST)"
 [ "$step_status" -eq 0 ] || finish_steps
 
 for release in integration-tests/released/*/; do
@@ -64,7 +65,7 @@ for suite in mount/fsx.sh mount/mount-programs.sh s3/s3-clients.sh s3/s3-matrix.
     read -ra command <<<"testing/$suite"
     step "coded data, $suite" env ASHLAR_TEST_CODED=1 scripts/isolate.sh "${command[@]}"
 done
-step "Kubernetes" scripts/isolate.sh testing/install/run.sh kubelet_long -s
+for suite in kubelet_long kubelet_upgrade; do step "Kubernetes, $suite" scripts/isolate.sh testing/install/run.sh $suite -s; done
 step "cookbook" testing/cookbook/run.sh
 step "all packages" make --no-print-directory dist
 step "their installation" env ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh packages

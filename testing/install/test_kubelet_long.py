@@ -8,10 +8,10 @@ import time
 from pathlib import Path
 
 import pytest
-from commands import CHECKOUT, run, succeeds
+from commands import run, succeeds
 from kubernetes import get, kubectl
 from node import Node
-from workloads import Workload, ashlar, chart_values, create_from_manual, create_namespace, follow, install, is_ready, kill, pods_of
+from workloads import Workload, ashlar, chart_values, create_from_manual, create_namespace, follow, install, is_ready, kill, pods_of, upgrade
 
 VALUES = chart_values(nodes=3, gateways=1)
 POSTGRES_IMAGE = "registry.example/postgres:1"
@@ -34,10 +34,6 @@ def node(tmp_path_factory):
 def assert_file_is_intact():
     ashlar("admin", "wait")
     kubectl("exec", "--namespace=apps", "writer", "--", "bash", "-ec", "cd /shared; cp file copy; cmp copy /usr/bin/bash")
-
-
-def upgrade(*options):
-    run("helm", "upgrade", "ashlar", CHECKOUT / "packaging/helm/ashlar", "--reuse-values", "--wait", "--timeout=9m", *options)
 
 
 class Postgres:

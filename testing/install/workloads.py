@@ -38,6 +38,10 @@ def install(node: Node, values: dict[str, Any]) -> None:
     follow(node, "Install", 0, suffix=f"--values {node.write('values.json', json.dumps(values))}")
 
 
+def upgrade(*options: str) -> None:
+    run("helm", "upgrade", "ashlar", CHECKOUT / "packaging/helm/ashlar", "--reuse-values", "--wait", "--timeout=9m", *options)
+
+
 def create_namespace() -> None:
     create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "apps", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
 
