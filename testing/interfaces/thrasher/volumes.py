@@ -35,6 +35,8 @@ def published_volume(world: World) -> Iterator[str]:
     """Creates and publishes a volume, and yields its directory in the cluster."""
     socket = world.root / "csi.sock"
     if "csi" not in world.processes:
+        # The controller would create it as private, and the other interfaces could not reach the volume.
+        world.observer.makedirs(f"{CONTROLLER}/volumes")
         services = [f"--controller={CONTROLLER}", "--node-id=node", f"--volumes={world.root}/{MOUNT}"]
         world.spawn("csi", "csi", f"--endpoint={socket}", *services, f"--config={world.root}/client.toml")
         # gRPC would wait a second before it connects again.
