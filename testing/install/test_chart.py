@@ -19,6 +19,8 @@ PAGE = "docs/operations/kubernetes.md"
 CHART = CHECKOUT / "packaging/helm/ashlar"
 EVERYTHING = [
     "--set=csi.enabled=true,csi.snapshots=true,metrics.serviceMonitor.enabled=true,hdfs.replicas=1,datanode.settings.reserve=1000000",
+    # The tests kill one datanode five times. `admin wait` would last until its hold-down ends, which doubles each time.
+    "--set=namenode.settings.hold_down=0s",
     '--set-json=hdfs.simple=[{"from":["10.77.0.0/16"],"users":["*"]}]',
 ]
 
