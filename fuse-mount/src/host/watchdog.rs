@@ -17,8 +17,9 @@ use crate::host::mount_table;
 /// Writes to its standard output on `SIGUSR1`. It survives the signals with which a mount is ended in order.
 const SCRIPT: &str = "trap '' HUP INT TERM; trap 'echo 1; exit' USR1; echo >&2; read -r line";
 /// The same, unless its standard input is closed within ten seconds, together with all other descriptors of the mount.
+/// The shell reports the timeout on its standard error, which has no reader by then.
 const PATIENT_SCRIPT: &str =
-    "trap '' HUP INT TERM; trap 'timeout -s KILL 10 cat || echo 1; exit' USR1; echo >&2; read -r line";
+    "trap '' HUP INT PIPE TERM; trap 'timeout -s KILL 10 cat || echo 1; exit' USR1; echo >&2; read -r line";
 
 /// Aborts the connection if the thread that has created it ends without dropping it.
 #[derive(Debug)]
