@@ -181,16 +181,19 @@ async fn connect_and_copy(args: &MirrorArgs, options: MirrorOptions) -> Result<(
 }
 
 async fn copy(args: &MirrorArgs, options: MirrorOptions, source: &Client, target: &Client) -> Result<(), RoundError> {
-    let (from, to) = (&args.directory.path, &args.to.directory);
+    let from = &args.directory.path;
+    let to = &args.to.directory;
     let mirror = Mirror::new((source, from), (target, to)).await?;
     let mirror = args.keep.iter().fold(mirror, |mirror, (every, count)| mirror.keeping(*every, *count));
-    let (progress, started) = (TransferProgress::default(), Instant::now());
+    let progress = TransferProgress::default();
+    let started = Instant::now();
     let round = transfer::with_progress("mirrored", &progress, mirror.round(options, &progress)).await?;
     if let Some(replaced) = &round.replaced {
         to_stderr(&format!("the replaced content of {to} remains in the snapshot {}\n", replaced.name));
     }
     transfer::warn_of_omissions(&progress);
-    let (totals, seconds) = (transfer::totals(&progress), started.elapsed().as_secs_f64());
+    let totals = transfer::totals(&progress);
+    let seconds = started.elapsed().as_secs_f64();
     to_stderr(&format!(
         "mirrored {totals} in {seconds:.1}s; the recovery point is the snapshot {} of {to}\n",
         round.copy.name
@@ -199,7 +202,8 @@ async fn copy(args: &MirrorArgs, options: MirrorOptions, source: &Client, target
 }
 
 async fn verify(mirror: &Mirror, round: &MirrorRound) -> Result<(), RoundError> {
-    let (progress, mut mismatches) = (TransferProgress::default(), 0);
+    let progress = TransferProgress::default();
+    let mut mismatches = 0;
     let comparison = mirror.verify(round, &progress, |mismatch| {
         mismatches += 1;
         complain(&format!("./{}: {}", String::from_utf8_lossy(&mismatch.path), mismatch.problem));

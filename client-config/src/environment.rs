@@ -20,7 +20,8 @@ pub struct Variable {
 pub fn variables(all: impl Iterator<Item = (OsString, OsString)>) -> Vec<Variable> {
     let mut found: Vec<_> = all
         .filter_map(|(name, value)| {
-            let (name, value) = (name.into_string().ok()?, value.into_string().ok()?);
+            let name = name.into_string().ok()?;
+            let value = value.into_string().ok()?;
             let rest = name.strip_prefix(PREFIX)?;
             if RESERVED.contains(&name.as_str()) || !rest.contains("__") {
                 return None;

@@ -77,7 +77,8 @@ pub struct Admin {
 impl Admin {
     pub(crate) fn new(client: Client) -> Self {
         let config = client.0.config.clone();
-        let (by, connector) = (user(&config), client.0.metadata.connector().clone());
+        let by = user(&config);
+        let connector = client.0.metadata.connector().clone();
         Self { config, client: Some(client), by, connector }
     }
 
@@ -85,7 +86,8 @@ impl Admin {
     ///
     /// It needs no connection to a leader, so it also works while there is none.
     pub fn unconnected(config: &Config) -> Self {
-        let (by, connector) = (user(config), NamenodeConnector::of_process());
+        let by = user(config);
+        let connector = NamenodeConnector::of_process();
         Self { config: config.clone(), client: None, by, connector }
     }
 

@@ -123,7 +123,8 @@ impl Client {
             .map_err(|fault| Error::new("connect to", format!("[{subject}]"), fault))?;
         let datanodes = Arc::new(Pool::new(&config, metadata.cluster()));
         let buffers = Buffers::new(MAX_DATA, KEPT_BUFFERS);
-        let (write_memory, read_memory) = (Budget::new(config.write_memory), Budget::new(config.read_memory));
+        let write_memory = Budget::new(config.write_memory);
+        let read_memory = Budget::new(config.read_memory);
         Ok(Self(Arc::new(ClientState {
             config,
             metadata,
@@ -201,9 +202,13 @@ impl Client {
 
     fn shared_state(&self, metadata: Metadata, config: Config) -> ClientState {
         let ClientState { datanodes, write_memory, read_memory, buffers, spares, remembered, tasks, .. } = &*self.0;
-        let (datanodes, buffers, tasks) = (Arc::clone(datanodes), buffers.clone(), tasks.clone());
-        let (write_memory, read_memory) = (write_memory.clone(), read_memory.clone());
-        let (spares, remembered) = (Arc::clone(spares), Arc::clone(remembered));
+        let datanodes = Arc::clone(datanodes);
+        let buffers = buffers.clone();
+        let tasks = tasks.clone();
+        let write_memory = write_memory.clone();
+        let read_memory = read_memory.clone();
+        let spares = Arc::clone(spares);
+        let remembered = Arc::clone(remembered);
         ClientState {
             config,
             metadata,

@@ -129,7 +129,9 @@ impl Metadata {
             tasks.push(AbortOnDropHandle::new(tokio::spawn(connection.run())));
             reads
         });
-        let (tasks, principal, op_timeout) = (Arc::new(Mutex::new(tasks)), None, config.op_timeout);
+        let tasks = Arc::new(Mutex::new(tasks));
+        let principal = None;
+        let op_timeout = config.op_timeout;
         Ok(Self {
             requests,
             reads,
@@ -257,7 +259,8 @@ impl Metadata {
     /// Returns the level that the leader reports on a new stream, if it replies.
     #[boxed]
     async fn leader_level(&self) -> Option<u32> {
-        let (cluster, level) = (self.cluster.as_bytes().to_vec(), ClusterLevel::HIGHEST.get());
+        let cluster = self.cluster.as_bytes().to_vec();
+        let level = ClusterLevel::HIGHEST.get();
         let hello = v1::Hello { protocol: proto::PROTOCOL, cluster, level, ..v1::Hello::default() };
         let (_, stream) = dial::dial(self.connector.clone(), self.leader()?, hello, LEAVING).await;
         Some(stream.ok()?.welcome.level)
@@ -284,7 +287,8 @@ impl Metadata {
     pub(crate) async fn close_abandoned(&self, session: SessionId) -> Result<(), Fault> {
         let no_answer = |reason: &str| Fault::NoAnswer { after: LEAVING, reason: reason.to_owned() };
         let leader = self.leader().ok_or_else(|| no_answer("there is no leader"))?;
-        let (cluster, session) = (self.cluster.as_bytes().to_vec(), session.get());
+        let cluster = self.cluster.as_bytes().to_vec();
+        let session = session.get();
         let hello = v1::Hello { protocol: proto::PROTOCOL, cluster, session, ..v1::Hello::default() };
         let close = v1::op::Kind::CloseSession(v1::CloseSession {});
         let reply = tokio::time::timeout(LEAVING, dial::call_once(self.connector.clone(), leader, hello, close)).await;

@@ -519,7 +519,8 @@ impl Objects {
 
     /// Stores an access key that follows the named user. Requires the superuser.
     pub async fn put_access_key_of(&self, id: &str, name: &str, sealed: Vec<u8>) -> Result<(), Error> {
-        let (id, user) = (id.to_owned(), name.to_owned());
+        let id = id.to_owned();
+        let user = name.to_owned();
         self.put_key(v1::AccessKey { id, user, sealed, ..Default::default() }).await
     }
 

@@ -59,7 +59,8 @@ async fn put_files(files: u32, reuse: Reuse) -> (u32, usize) {
     let counts = Arc::new(Counts::default());
     let shared = Arc::clone(&counts);
     let datanode = Datanode::start(move |peer| serve(peer, reuse, Arc::clone(&shared))).await;
-    let (target, next) = (location(1, datanode.address), AtomicU32::new(1));
+    let target = location(1, datanode.address);
+    let next = AtomicU32::new(1);
     let new_block = move || v1::NewBlock {
         block: Some(v1::BlockId { inode: 9, number: next.fetch_add(1, Ordering::Relaxed) }),
         generation: 1,

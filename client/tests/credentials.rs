@@ -12,7 +12,8 @@ use cluster::{Act, Namenode, config, file, path};
 
 /// A namenode that knows one user's key, with the credentials of this user.
 async fn namenode() -> (Namenode, Credentials) {
-    let (cluster, alice) = (KeyPair::generate(), KeyPair::generate());
+    let cluster = KeyPair::generate();
+    let alice = KeyPair::generate();
     let known = alice.public();
     let admit = move |key| if key == known { Ok(()) } else { Err(Refusal::Revoked) };
     let script = |_: &_| Act::Answer(Answer::Attributes(file(5)));

@@ -73,7 +73,8 @@ fn replica(directory: &TempDir, content: &Bytes, flaw: Flaw) -> (File, OpenedLoc
     for part in [&[0xff; 100][..], &words, &[0xff; 10], &data] {
         file.write_all(part).expect("writes");
     }
-    let (words_at, data_at) = (100, 110 + words.len() as u64);
+    let words_at = 100;
+    let data_at = 110 + words.len() as u64;
     let opened = OpenedLocal { length: ByteSize::new(LENGTH as u64), data: data_at, words: words_at };
     (File::open(path).expect("opens"), opened)
 }
@@ -119,7 +120,8 @@ async fn serve(mut peer: Peer, content: Bytes, asked: Arc<AtomicUsize>) {
         asked.fetch_add(1, Ordering::Relaxed);
         let first = read.offset.get() as usize / CHUNK * CHUNK;
         let end = ((read.offset.get() + read.length.get()) as usize).next_multiple_of(CHUNK).min(content.len());
-        let (offset, length) = (BlockOffset::new(first as u64), ByteSize::new((end - first) as u64));
+        let offset = BlockOffset::new(first as u64);
+        let length = ByteSize::new((end - first) as u64);
         let total = ByteSize::new(content.len() as u64);
         peer.say(Control::ReadReply(ReadReply { offset, length, total, complete: true })).await;
         for at in (first..end).step_by(PIECE) {
@@ -148,7 +150,8 @@ impl Cluster {
         // Longer than the name of a socket may be.
         let below = directory.path().join("d".repeat(120));
         std::fs::create_dir(&below).expect("a directory");
-        let (handed_out, asked) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let handed_out = Arc::new(AtomicUsize::new(0));
+        let asked = Arc::new(AtomicUsize::new(0));
         let (file_of, opened) = replica(&directory, content, flaw);
         let socket: PathBuf = below.join("local.sock");
         if flaw != Flaw::NoSocket {
@@ -156,7 +159,8 @@ impl Cluster {
             let near = directory.path().join("s");
             let listener = UnixListener::bind(&near).expect("binds");
             std::fs::rename(&near, &socket).expect("renames");
-            let (file_of, count) = (Arc::new(file_of), Arc::clone(&handed_out));
+            let file_of = Arc::new(file_of);
+            let count = Arc::clone(&handed_out);
             tokio::spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
                     count.fetch_add(1, Ordering::Relaxed);
@@ -164,7 +168,8 @@ impl Cluster {
                 }
             });
         }
-        let (counted, whole) = (Arc::clone(&asked), content.clone());
+        let counted = Arc::clone(&asked);
+        let whole = content.clone();
         let datanode = Datanode::start(move |peer| serve(peer, whole.clone(), Arc::clone(&counted))).await;
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("this is Linux");
         let mut boot = hex(boot.trim());

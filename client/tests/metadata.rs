@@ -37,7 +37,8 @@ async fn queries_go_to_any_member_and_locks_to_the_leader() {
     client.trash_page(None, None).await.expect_err("refused");
     client.objects().uploads("bucket", ListUploads::default()).await.expect_err("refused");
     client.test_lock(InodeId::new(9), whole).await.expect_err("refused");
-    let (leader, queries) = (0, 1);
+    let leader = 0;
+    let queries = 1;
     let streams: Vec<_> = namenode.arrived().iter().map(|op| op.stream).collect();
     assert_eq!(streams, [queries, queries, queries, queries, leader]);
 }
@@ -87,7 +88,8 @@ async fn a_silent_leader_is_left_for_one_that_answers() {
     let healthy = Namenode::lead(|_| done()).await;
     let client = Client::connect(config(&[&silent.address, &healthy.address])).await.expect("connected");
     client.delete(&path("/a"), false).await.expect("applied by the other");
-    let (asked, answered) = (silent.arrived(), healthy.arrived());
+    let asked = silent.arrived();
+    let answered = healthy.arrived();
     assert_eq!((asked.len(), answered.len()), (1, 1));
     assert_eq!((&asked[0].op, asked[0].sequence), (&answered[0].op, answered[0].sequence));
 }

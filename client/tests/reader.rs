@@ -101,7 +101,8 @@ async fn serve(mut peer: Peer, content: Bytes, flaw: Flaw, seen: Arc<Seen>, plac
         }
         let first = read.offset.get() as usize / CHUNK * CHUNK;
         let end = ((read.offset.get() + read.length.get()) as usize).next_multiple_of(CHUNK).min(total);
-        let (offset, length) = (BlockOffset::new(first as u64), ByteSize::new(end.saturating_sub(first) as u64));
+        let offset = BlockOffset::new(first as u64);
+        let length = ByteSize::new(end.saturating_sub(first) as u64);
         peer.say(Control::ReadReply(ReadReply { offset, length, total: ByteSize::new(total as u64), complete: true }))
             .await;
         for at in (first..end).step_by(PIECE) {
@@ -139,7 +140,9 @@ impl Cluster {
 
     /// The file has what `map` makes of one block after the other.
     async fn with(content: &Bytes, flaws: &[Flaw], map: Map, configure: fn(Config) -> Config) -> Self {
-        let (mut datanodes, mut replicas, mut seen) = (Vec::new(), Vec::new(), Vec::new());
+        let mut datanodes = Vec::new();
+        let mut replicas = Vec::new();
+        let mut seen = Vec::new();
         let places = Arc::new(Places::new(BTreeSet::new()));
         for (number, flaw) in (1..).zip(flaws) {
             let sees = Seen::new();

@@ -154,7 +154,8 @@ impl Cluster {
     /// Operations are given up after `op_timeout`.
     async fn with_patience(fate: Fate, op_timeout: Duration) -> Self {
         let stored = Arc::new(Mutex::new(HopState::default()));
-        let (mut datanodes, mut targets) = (Vec::new(), Vec::new());
+        let mut datanodes = Vec::new();
+        let mut targets = Vec::new();
         for number in 1..=3 {
             let log = Arc::clone(&stored);
             let key_pair = matches!(fate, Fate::Encrypted | Fate::Damaged | Fate::LoseThird(_)).then(KeyPair::generate);
@@ -559,7 +560,8 @@ async fn what_a_directory_says_of_copies_is_learned_from_the_first_file_in_it() 
         };
         ops.iter().filter_map(of).collect()
     };
-    let (default, said) = ((3, v1::Spread::Unspecified.into()), (2, v1::Spread::Wide.into()));
+    let default = (3, v1::Spread::Unspecified.into());
+    let said = (2, v1::Spread::Wide.into());
     let all = asked(cluster.ops());
     assert_eq!((all[0], &all[1..]), (default, &[said][..]), "two blocks of the second request serve both");
     // Elsewhere the default is expected, and who asks for a number gets it.

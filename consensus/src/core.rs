@@ -339,7 +339,8 @@ impl<P, R> Core<P, R> {
                 debug!(from = message.from, "vote request ignored: too soon after startup");
             }
             MessageType::MsgHeartbeat if self.is_behind(&message) => {
-                let (last, acknowledged) = (self.node.raft.raft_log.last_index(), message.commit);
+                let last = self.node.raft.raft_log.last_index();
+                let acknowledged = message.commit;
                 self.outputs.push(Output::Lost { last, acknowledged });
             }
             MessageType::MsgTimeoutNow if self.stalled => {
@@ -459,7 +460,8 @@ impl<P, R> Core<P, R> {
         // The library asks for this before it is told of an advance.
         self.node.mut_store().show(&entries);
         let number = ready.number();
-        let (mut hard_state, sync) = (ready.hs().cloned(), ready.must_sync());
+        let mut hard_state = ready.hs().cloned();
+        let sync = ready.must_sync();
         if entries.iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal) {
             // Invariant 9. The change before it is committed by now, here too; the library has that synced with nothing.
             hard_state = Some(self.node.raft.hard_state());

@@ -186,7 +186,8 @@ mod tests {
         assert!(!changed(Format { cluster: ClusterId::from_bytes([1; 16]), owner: None }.into()));
         assert!(changed(RegisterDatanode { node: datanode(1), key: None }.into()));
         assert!(changed(RegisterDatanode { node: datanode(2), key: None }.into()));
-        let (node, by) = (NodeId::new(100), Some("root".to_owned()));
+        let node = NodeId::new(100);
+        let by = Some("root".to_owned());
         let mut serve = |service| changed(SetService { node, service, only_if: None, by: by.clone() }.into());
         assert!(serve(Service::Decommissioning));
         assert!(!serve(Service::Decommissioning), "it was to leave already");
@@ -235,7 +236,8 @@ mod tests {
             let entries = vec![Committed::<()> { entry, waiters: vec![], group }];
             execute(&mut Overlay::new(&view), &mut state, entries).map(|executed| (executed.regrouped, state.group))
         };
-        let (old, new) = (Group::of(&[1]), Group::of(&[1, 2]));
+        let old = Group::of(&[1]);
+        let new = Group::of(&[1, 2]);
         assert_eq!(run(5, EntryType::EntryNormal, None), Ok((false, old)));
         assert_eq!(run(5, EntryType::EntryConfChangeV2, Some(new.clone())), Ok((true, new.clone())));
         assert_eq!(run(7, EntryType::EntryNormal, None), Err(ExecuteError::Gap { last: 4, found: 7 }));

@@ -233,7 +233,8 @@ mod tests {
     #[test]
     fn a_state_of_a_later_level_is_written_so_that_older_programs_refuse_it() {
         let at = |level| AppliedState { index: 5, term: 2, level, ..AppliedState::new(Group::of(&[1, 2])) };
-        let (second, beyond) = (ClusterLevel::new(2), ClusterLevel::new(ClusterLevel::HIGHEST.get() + 1));
+        let second = ClusterLevel::new(2);
+        let beyond = ClusterLevel::new(ClusterLevel::HIGHEST.get() + 1);
         assert_eq!(
             at(second).encode(),
             b"\x03\x84\x05\x02\x88\x82\x01\x02\x80\x80\x80\xf4\x82\x82\x01\x60\x82\x02\x60\x80\x00\x02"

@@ -48,7 +48,9 @@ impl<R> Reads<R> {
         let mut prefix = [0; 16];
         prefix[..8].copy_from_slice(&node.to_be_bytes());
         prefix[8..].copy_from_slice(&seed.to_be_bytes());
-        let (waiting, askers, proven) = (Vec::new(), Askers::new(), VecDeque::new());
+        let waiting = Vec::new();
+        let askers = Askers::new();
+        let proven = VecDeque::new();
         Self { waiting, askers, round: None, prefix, rounds: 0, proven }
     }
 
@@ -80,7 +82,8 @@ impl<R> Reads<R> {
         }
         self.rounds += 1;
         let context = [&self.prefix[..], &self.rounds.to_be_bytes()].concat();
-        let (reads, askers) = (std::mem::take(&mut self.waiting), std::mem::take(&mut self.askers));
+        let reads = std::mem::take(&mut self.waiting);
+        let askers = std::mem::take(&mut self.askers);
         self.round = Some(Round { context: context.clone(), reads, askers });
         Some(context)
     }

@@ -55,7 +55,8 @@ impl Storage {
         last: u64,
         snapshots: Arc<dyn Snapshots>,
     ) -> Self {
-        let (cache, length) = (VecDeque::new(), Length::default());
+        let cache = VecDeque::new();
+        let length = Length::default();
         Self { log, hard_state, group, truncated, last, cache, cached_bytes: 0, length, snapshots }
     }
 

@@ -428,7 +428,8 @@ mod tests {
         let [mut sender, mut receiver] =
             [connected, accepted].map(|stream| Connection::new(Either::Right(stream), &buffers).expect("a socket"));
         for length in [direct::MIN_LENGTH, frame::MAX_DATA] {
-            let (words, data) = (vec![1; length / 1024].into(), vec![2; length].into());
+            let words = vec![1; length / 1024].into();
+            let data = vec![2; length].into();
             let packet = Packet { sequence: 0, offset: BlockOffset::new(0), flags: transfer::Flags::NONE, words, data };
             let (sent, received) = tokio::join!(sender.writer.send_packet(&packet), receiver.reader.next());
             sent.expect("sent");

@@ -73,8 +73,10 @@ impl Disk {
             std::thread::Builder::new().name(format!("disk-{name}")).spawn(move || queue.work())
         };
         let threads = (0..threads.max(1)).map(start).collect::<Result<_, _>>()?;
-        let (room, idle_room) = (Arc::new(Semaphore::new(room)), Arc::new(Semaphore::new(1)));
-        let (waiting, longest_wait) = (Arc::default(), Arc::default());
+        let room = Arc::new(Semaphore::new(room));
+        let idle_room = Arc::new(Semaphore::new(1));
+        let waiting = Arc::default();
+        let longest_wait = Arc::default();
         Ok(Self { queue, room, idle_room, waiting, longest_wait, threads: Mutex::new(threads) })
     }
 
@@ -85,7 +87,8 @@ impl Disk {
 
     /// Runs a job on one of the threads. A caller that gives up does not stop a job that has begun.
     pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Result<T, DiskGone> {
-        let (longest_wait, asked) = (Arc::clone(&self.longest_wait), Instant::now());
+        let longest_wait = Arc::clone(&self.longest_wait);
+        let asked = Instant::now();
         let job = move || {
             longest_wait.note(asked.elapsed());
             job()
@@ -216,8 +219,9 @@ mod tests {
             begun.send(()).expect("the test listens");
             wait.recv().expect("the test says");
         });
-        let (idle, first, second) =
-            (disk.run_idle(patience, note("idle ")), disk.run(note("a ")), disk.run(note("b ")));
+        let idle = disk.run_idle(patience, note("idle "));
+        let first = disk.run(note("a "));
+        let second = disk.run(note("b "));
         let release = async {
             wait_begun.await.expect("it begins");
             // The others are queued by now: they were polled before this.

@@ -408,7 +408,8 @@ mod tests {
 
     #[test]
     fn all_beats_of_a_process_fall_on_the_same_moments() {
-        let (begun, every) = (Instant::now(), Duration::from_secs(1));
+        let begun = Instant::now();
+        let every = Duration::from_secs(1);
         let next = next_beat(begun, every);
         assert!(next > begun && next <= begun + every);
         for millis in [1, 400, 999] {

@@ -206,7 +206,8 @@ pub(crate) fn restrict(volume: &Path) {
 fn restrict_directory(path: &Path, mode: u32) -> io::Result<()> {
     let directory = File::open(path)?;
     let found = directory.metadata()?;
-    let (old, new) = (found.mode() & 0o7777, found.mode() & (0o7000 | mode));
+    let old = found.mode() & 0o7777;
+    let new = found.mode() & (0o7000 | mode);
     if old & !mode & 0o007 != 0 && found.uid() == rustix::process::geteuid().as_raw() {
         directory.set_permissions(Permissions::from_mode(new))?;
         info!(path = %path.display(), old = format!("{old:04o}"), new = format!("{new:04o}"), "restricted the permissions of a directory");

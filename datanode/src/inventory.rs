@@ -30,7 +30,8 @@ pub(crate) async fn walk(node: Arc<Node>, volume: Arc<Volume>, stop: Cancellatio
     let mut first = true;
     let mut pace = interval(node.settings.inventory_interval.div_f64(BUCKETS as f64).max(Duration::from_micros(1)));
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut remembered, begun) = (Instant::now(), Instant::now());
+    let mut remembered = Instant::now();
+    let begun = Instant::now();
     loop {
         let mut unsettled = 0;
         for bucket in Bucket::all().filter(|bucket| !(first && volume.is_counted(*bucket))) {

@@ -61,7 +61,9 @@ impl Making {
         if is_there {
             return Ok(Begun::AlreadyThere);
         }
-        let (volume, rest, checksum) = (Arc::clone(volume), BytesMut::new(), crc32fast::Hasher::new());
+        let volume = Arc::clone(volume);
+        let rest = BytesMut::new();
+        let checksum = crc32fast::Hasher::new();
         Ok(Begun::Making(Self { volume, block, generation, length, written: 0, rest, checksum }))
     }
 
@@ -122,7 +124,9 @@ impl Making {
     }
 
     async fn store(&mut self, packet: Packet) -> Result<(), (Code, String)> {
-        let (block, generation, length) = (self.block, self.generation, packet.data.len() as u64);
+        let block = self.block;
+        let generation = self.generation;
+        let length = packet.data.len() as u64;
         self.checksum.update(&packet.words);
         self.written += length;
         on_disk(&self.volume, move |volume| volume.append(block, generation, &[packet])).await

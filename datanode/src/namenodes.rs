@@ -98,7 +98,8 @@ pub(crate) fn recorded<'a>(volumes: impl Iterator<Item = &'a Arc<Volume>>) -> BT
 /// Records the members on every volume.
 pub(crate) async fn record(volumes: impl Iterator<Item = &Arc<Volume>>, members: &BTreeSet<NodeAddress>) {
     for volume in volumes.filter(|volume| !volume.has_failed()) {
-        let (on, members) = (Arc::clone(volume), members.clone());
+        let on = Arc::clone(volume);
+        let members = members.clone();
         let written = volume.disk.run(move || identity::record_namenodes(&on.root, members)).await;
         if let Ok(Err(error)) = written {
             // A full disk still serves its replicas; one that is broken is found by the next look at it.

@@ -59,7 +59,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn small_transfers_reach_the_rate_and_do_not_exceed_it() {
-        let (pace, start) = (Pace::new(), Instant::now());
+        let pace = Pace::new();
+        let start = Instant::now();
         for _ in 0..8192 {
             pace.wait(4096, 32 << 20).await;
         }

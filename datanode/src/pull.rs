@@ -170,7 +170,8 @@ fn local_volume<'a>(node: &'a Node, part: &Part, source: &Source) -> Option<&'a 
 
 /// Returns the frames that this node would send for a request.
 async fn read_local(volume: &Arc<Volume>, request: Read) -> Result<[Frame; 2], PullError> {
-    let (on_disk, storage) = (Arc::clone(volume), request.storage);
+    let on_disk = Arc::clone(volume);
+    let storage = request.storage;
     let read = volume.disk.run(move || {
         let replica = on_disk.open_replica(request.block, request.generation)?;
         let reply = reply_to(&request, replica.extent.length, replica.complete);

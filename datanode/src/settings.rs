@@ -195,7 +195,8 @@ mod tests {
         assert!(refused.contains("without keys is limited to one machine"), "{refused}");
         assert!(config("volumes = [\"/d\"]\nadvertise = \"10.0.0.1:9\"").check().is_err());
 
-        let (cluster_key, key_pair) = (tls::KeyPair::generate().public(), tls::KeyPair::generate());
+        let cluster_key = tls::KeyPair::generate().public();
+        let key_pair = tls::KeyPair::generate();
         let credentials = Some(Credentials { cluster_key, key_pair });
         let with_keys = |text| Config { credentials: credentials.clone(), ..config(text) }.check();
         assert_eq!(with_keys("volumes = [\"/d\"]\nlisten = \"10.0.0.1:9866\""), Ok(()));

@@ -172,7 +172,8 @@ pub(crate) async fn run(node: Arc<Node>, work: Work, stop: CancellationToken) {
                 let permit = Arc::clone(&room).acquire_owned().await.expect("never closed");
                 Some((copies.recv().await?, permit))
             } => {
-                let (node, known) = (Arc::clone(&node), Arc::clone(&known));
+                let node = Arc::clone(&node);
+                let known = Arc::clone(&known);
                 copying.spawn(async move {
                     match &queued.task.kind {
                         Some(v1::task::Kind::Check(check)) => check_task(&node, &queued, check).await,
@@ -202,7 +203,8 @@ pub(crate) async fn run(node: Arc<Node>, work: Work, stop: CancellationToken) {
                 let permit = Arc::clone(&short_room).acquire_owned().await.expect("never closed");
                 Some((short_tasks.recv().await?, permit))
             } => {
-                let (node, known) = (Arc::clone(&node), Arc::clone(&known));
+                let node = Arc::clone(&node);
+                let known = Arc::clone(&known);
                 copying.spawn(async move {
                     short_task(&node, queued, &known).await;
                     drop(permit);
@@ -303,7 +305,8 @@ async fn gather_task(node: &Node, queued: &Queued, task: &v1::GatherReplica) {
     let (error, gathered) = match Gather::read(task) {
         Ok(gather) => {
             let Gathered { result, bad } = gather::run(node, &gather).await;
-            let (block, storage) = (gather.block, gather.storage);
+            let block = gather.block;
+            let storage = gather.storage;
             match &result {
                 Ok(_) => info!(%block, %storage, parts = task.pieces.len(), "replica compacted"),
                 Err((code, reason)) => warn!(%block, %storage, %code, reason, "replica compaction failed"),

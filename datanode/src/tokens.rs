@@ -113,7 +113,8 @@ mod tests {
     }
 
     fn hear(tokens: &Tokens, keys: &[v1::TokenKey], own_keys: &[v1::TokenKey]) {
-        let (keys, own_keys) = (keys.to_vec(), own_keys.to_vec());
+        let keys = keys.to_vec();
+        let own_keys = own_keys.to_vec();
         tokens.hear(NODE, &v1::HeartbeatReply { now: THEN.nanos(), keys, own_keys, ..Default::default() });
     }
 
@@ -158,7 +159,8 @@ mod tests {
         let address = "10.0.0.7:9866".parse().expect("an address");
         let peer = Peer { cluster: CLUSTER, address, key: [7; 32] };
         let peer_token = signer(1).sign(&peer, Right::Write, later());
-        let (node, storage) = (NodeId::new(1), types::StorageId::from_bytes([1; 16]));
+        let node = NodeId::new(1);
+        let storage = types::StorageId::from_bytes([1; 16]);
         let hop = Hop { node, storage, address, key: Some([7; 32].into()), peer_token: Some(peer_token) };
         assert_eq!(tokens.check_peer(&hop), Ok(()));
         let elsewhere = "10.0.0.7:22".parse().expect("an address");

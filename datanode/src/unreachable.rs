@@ -37,7 +37,8 @@ impl Unreachable {
         if tried.contains_key(&address) || tried.len() >= MOST {
             return;
         }
-        let (began, all) = (Instant::now(), Arc::downgrade(&self.tried));
+        let began = Instant::now();
+        let all = Arc::downgrade(&self.tried);
         let retries = async move {
             while began.elapsed() < FORGOTTEN_AFTER
                 && let Err(error) = reachability::check(address).await

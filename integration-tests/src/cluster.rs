@@ -129,7 +129,9 @@ impl Cluster {
     pub fn prepared(options: Options, prepare: impl FnOnce(&Path) -> Result<()>) -> Result<Self> {
         let keep = std::env::var_os("ASHLAR_KEEP_CLUSTERS").is_some();
         let directory = tempfile::Builder::new().prefix("ashlar-test-").disable_cleanup(keep).tempdir()?;
-        let (processes, programs, disks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let processes = BTreeMap::new();
+        let programs = BTreeMap::new();
+        let disks = BTreeMap::new();
         let cluster = Self { directory, options, processes, programs, disks, ports: Vec::new() };
         prepare(&cluster.root())?;
         Ok(cluster)
@@ -138,7 +140,8 @@ impl Cluster {
     /// Formats, starts everything, and waits until it is healthy.
     pub async fn start(options: Options) -> Result<Self> {
         let mut cluster = Self::prepared(options, |_| Ok(()))?;
-        let (namenodes, datanodes) = (cluster.options.namenodes, cluster.options.datanodes);
+        let namenodes = cluster.options.namenodes;
+        let datanodes = cluster.options.datanodes;
         let mut init = vec!["init".to_owned(), path_text(&cluster.root()).to_owned()];
         init.extend(cluster.options.init.iter().map(|argument| (*argument).to_owned()));
         if cluster.options.hosts {

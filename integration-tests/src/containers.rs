@@ -35,7 +35,8 @@ pub fn records(container: &Path) -> io::Result<Vec<PathBuf>> {
 /// Returns the file of a replica, and for a record its offset there.
 pub fn locate(replica: &Path) -> (&Path, Option<u64>) {
     let in_container = || {
-        let (offset, container) = (replica.parent()?.file_name()?, replica.parent()?.parent()?);
+        let offset = replica.parent()?.file_name()?;
+        let container = replica.parent()?.parent()?;
         container.parent()?.ends_with("containers").then_some((container, offset.to_str()?.parse().ok()))
     };
     in_container().unwrap_or((replica, None))

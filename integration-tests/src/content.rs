@@ -14,7 +14,8 @@ impl Pattern {
         assert!(offset.is_multiple_of(8), "the pattern is made of words");
         let mut out = vec![0; length.next_multiple_of(8)];
         // No iterators: they are slow without optimization, and tests make gigabytes.
-        let (words, mut at) = (out.as_chunks_mut::<8>().0, 0);
+        let words = out.as_chunks_mut::<8>().0;
+        let mut at = 0;
         while at < words.len() {
             words[at] = self.word(offset / 8 + at as u64).to_le_bytes();
             at += 1;

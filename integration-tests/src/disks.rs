@@ -22,7 +22,8 @@ impl SmallDisks {
         for name in names {
             let disk = disks.mount(name, size)?;
             cluster.stop(name).await?;
-            let (volume, target) = (cluster.root().join(name), format!("{disk}/volume"));
+            let volume = cluster.root().join(name);
+            let target = format!("{disk}/volume");
             let copied = Command::new("cp").arg("-a").arg(&volume).arg(&target).status()?;
             ensure!(copied.success(), "cp failed");
             std::fs::remove_dir_all(&volume)?;

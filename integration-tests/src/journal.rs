@@ -74,7 +74,8 @@ impl SyncedFile {
 
     /// Fails unless `found` is the content.
     pub fn check(&self, found: &[u8]) -> Result<()> {
-        let (expected, differs) = (self.content.len(), found.iter().zip(&self.content).position(|(a, b)| a != b));
+        let expected = self.content.len();
+        let differs = found.iter().zip(&self.content).position(|(a, b)| a != b);
         ensure!(found == self.content, "{} of {expected} synced bytes, first difference at {differs:?}", found.len());
         Ok(())
     }

@@ -35,7 +35,8 @@ pub struct LoopDisk {
 impl LoopDisk {
     /// Makes a disk, and mounts it on a directory whose content moves onto it. It may be full of it.
     pub(crate) fn under(point: &Path, mib: u64) -> Result<Self> {
-        let (image, aside) = (point.with_extension("disk"), point.with_extension("aside"));
+        let image = point.with_extension("disk");
+        let aside = point.with_extension("aside");
         File::create(&image)?.set_len(mib << 20)?;
         // No space that only root may use, and everything in place from the start.
         run(Command::new("mkfs.ext4")

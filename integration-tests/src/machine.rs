@@ -93,7 +93,8 @@ impl Machine {
         command.env("PATH", format!("/usr/sbin:{}", std::env::var("PATH")?));
         command.env_remove("ASHLAR_CONFIG").env_remove("ASHLAR_CLUSTER");
         let mut shell = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let (input, output) = (shell.stdin.take(), shell.stdout.take().expect("it is piped"));
+        let input = shell.stdin.take();
+        let output = shell.stdout.take().expect("it is piped");
         let (sender, lines) = channel();
         std::thread::spawn(move || {
             let lines = BufReader::new(output).lines().map_while(Result::ok);

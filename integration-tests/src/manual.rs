@@ -29,7 +29,9 @@ pub struct Exchange {
 pub fn blocks(page: &str) -> Result<Vec<Block>> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-    let (mut heading, mut open, mut found) = (String::new(), None, Vec::new());
+    let mut heading = String::new();
+    let mut open = None;
+    let mut found = Vec::new();
     for line in text.lines() {
         match (&mut open, line.strip_prefix("```")) {
             (Some(_), Some(_)) => found.extend(open.take()),

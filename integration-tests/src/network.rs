@@ -53,7 +53,8 @@ impl Network {
         ip(&["netns", "add", &switch])?;
         ip(&["-n", &switch, "link", "add", "bridge", "up", "type", "bridge"])?;
         for host in &network.hosts {
-            let (namespace, port) = (network.namespace(host), port(host));
+            let namespace = network.namespace(host);
+            let port = port(host);
             ip(&["netns", "add", &namespace])?;
             ip(&["-n", &switch, "link", "add", &port, "type", "veth", "peer", "name", "eth0", "netns", &namespace])?;
             ip(&["-n", &switch, "link", "set", &port, "up", "master", "bridge"])?;
@@ -134,7 +135,8 @@ impl Network {
         let ended = Arc::new(AtomicBool::new(false));
         let is_over = Arc::clone(&ended);
         let reader = std::thread::spawn(move || -> Result<Vec<u8>> {
-            let (mut frames, mut frame) = (Vec::new(), vec![0; 1 << 17]);
+            let mut frames = Vec::new();
+            let mut frame = vec![0; 1 << 17];
             // Nodes talk all the time: there may never be a pause.
             let mut until = None;
             loop {

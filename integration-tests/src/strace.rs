@@ -24,7 +24,8 @@ impl Tampering {
     /// `calls`: names, with commas. `how`, as in strace(1): `error=EIO`, `delay_enter=100ms`, `signal=KILL`, and `when=3+`. Only
     /// for calls that name `path`, or a file descriptor of it, if one is given.
     pub async fn with(pid: u32, calls: &str, how: &str, path: Option<PathBuf>) -> Result<Self> {
-        let (trace, inject) = (format!("trace={calls}"), format!("inject={calls}:{how}"));
+        let trace = format!("trace={calls}");
+        let inject = format!("inject={calls}:{how}");
         let mut command = Command::new("strace");
         command.args(["-f", "-q", "-o", "/dev/null", "-e", &trace, "-e", &inject, "-p", &pid.to_string()]);
         if let Some(path) = path {

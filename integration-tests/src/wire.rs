@@ -95,7 +95,8 @@ impl Damage {
 async fn pass(near: TcpStream, far: TcpStream, damage: &Damage) {
     near.set_nodelay(true).ok();
     far.set_nodelay(true).ok();
-    let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
+    let (near_in, near_out) = near.into_split();
+    let (far_in, far_out) = far.into_split();
     let on = |way| Some(damage).filter(|damage| damage.way == way);
     tokio::join!(copy(near_in, far_out, on(Direction::Up)), copy(far_in, near_out, on(Direction::Down)));
 }

@@ -140,9 +140,12 @@ struct Writer {
 
 impl Writer {
     fn run(mut self) {
-        let (mut text, mut messages, mut running) = (Vec::new(), Vec::new(), true);
+        let mut text = Vec::new();
+        let mut messages = Vec::new();
+        let mut running = true;
         while running && self.received.blocking_recv_many(&mut messages, WAITING) > 0 {
-            let (mut written, mut paths) = (0, line::Paths::default());
+            let mut written = 0;
+            let mut paths = line::Paths::default();
             for message in messages.drain(..) {
                 let Message::Entries(entries) = message else {
                     running = false;

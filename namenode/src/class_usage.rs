@@ -44,7 +44,8 @@ fn holds_data(block: BlockId, row: &BlockRow) -> bool {
 
 fn add(usage: &mut v1::StageUsage, length: ByteSize, row: &BlockRow, facts: &Facts) {
     let bytes_if = |counts: bool| if counts { length.get() } else { 0 };
-    let (is_coded, wants_code) = (row.stripe.is_some(), facts.goal(row).stage.code.is_some());
+    let is_coded = row.stripe.is_some();
+    let wants_code = facts.goal(row).stage.code.is_some();
     let is_misplaced = repair::is_misplaced(row, facts);
     usage.blocks += 1;
     usage.bytes += length.get();

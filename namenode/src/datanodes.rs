@@ -263,7 +263,8 @@ impl Datanodes {
 
     /// Takes the rows of the state.
     pub(crate) fn load(&self, rows: Vec<NodeRow>) {
-        let (mut known, now) = (self.known(), self.clock.now());
+        let mut known = self.known();
+        let now = self.clock.now();
         known.listed = rows.iter().map(|row| (row.id, known.listed.get(&row.id).copied().unwrap_or(now))).collect();
         let is_large = known.owners.len() > SMALL_CLUSTER;
         if known.replace_rows(rows.into_iter().map(|row| (row.id, row)).collect()) && is_large {
@@ -470,7 +471,8 @@ impl Datanodes {
 
     /// The nodes that are to leave, and those whose maintenance has ended, with what they were set to.
     pub(crate) fn services(&self) -> (BTreeSet<NodeId>, Vec<(NodeId, Service)>) {
-        let (known, now) = (self.known(), wall_clock());
+        let known = self.known();
+        let now = wall_clock();
         let services = || known.rows.values().map(|row| (row.id, row.service()));
         let leaving = services().filter(|(_, service)| *service == Service::Decommissioning).map(|(node, _)| node);
         let is_over = |service: &Service| matches!(service, Service::Maintenance { until } if *until <= now);

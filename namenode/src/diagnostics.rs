@@ -99,7 +99,8 @@ impl HeartbeatDiagnostics {
         let unreachable: Vec<_> = told.unreachable.iter().take(MOST_UNREACHABLE).filter_map(peer).collect();
         let mut known = self.known();
         let Some(before) = known.get_mut(&node) else {
-            let (pauses, returns) = (VecDeque::new(), VecDeque::new());
+            let pauses = VecDeque::new();
+            let returns = VecDeque::new();
             let HeartbeatReport { instance, level, stopping: stopped, .. } = told;
             let new =
                 DatanodeHistory { heard: now, instance, stopped, skew, version, level, pauses, returns, unreachable };

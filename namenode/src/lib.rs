@@ -128,10 +128,12 @@ impl Namenode {
         let metrics = Metrics::new(registry);
         let failures = Failures::new();
         let lifetime = Lifetime::new(failures.clone());
-        let (stop, tasks) = (lifetime.stop.clone(), lifetime.tasks.clone());
+        let stop = lifetime.stop.clone();
+        let tasks = lifetime.tasks.clone();
         let opening = {
             let failures = failures.clone();
-            let (runtime, (opened, opening)) = (Runtime::current(), oneshot::channel());
+            let runtime = Runtime::current();
+            let (opened, opening) = oneshot::channel();
             // Opening the stores may replay and recover, which takes its time. The thread is a new one: the log library
             // keeps a block that it read for each thread, and takes it for one of another member's log if that has been
             // opened there before.
@@ -148,8 +150,10 @@ impl Namenode {
             service.member.config.settings.datanodes.rack_interval,
             stop.clone(),
         ));
-        let (node, cluster) = (service.member.config.settings.member.node, service.member.config.cluster);
-        let (reporter, probe) = (failures.clone(), Probe::of(&service));
+        let node = service.member.config.settings.member.node;
+        let cluster = service.member.config.cluster;
+        let reporter = failures.clone();
+        let probe = Probe::of(&service);
         let server = tokio::spawn(async move {
             if let Err(error) = rpc::serve(service, listener).await {
                 reporter.report("rpc server", error);

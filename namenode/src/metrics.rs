@@ -96,7 +96,8 @@ struct RequestMetrics {
 
 impl Default for RequestMetrics {
     fn default() -> Self {
-        let (updates, queries) = (telemetry::latencies(), telemetry::latencies());
+        let updates = telemetry::latencies();
+        let queries = telemetry::latencies();
         Self { answered: Family::default(), refused: Family::default(), updates, queries }
     }
 }
@@ -269,7 +270,8 @@ mod tests {
     fn what_was_counted_is_told_under_its_name() {
         let mut registry = Registry::default();
         let metrics = Metrics::new(&mut registry);
-        let (mkdir, stat) = (AuditedOperation::change("Mkdir"), AuditedOperation::read("Stat"));
+        let mkdir = AuditedOperation::change("Mkdir");
+        let stat = AuditedOperation::read("Stat");
         metrics.answered(&mkdir, None, Duration::from_millis(2));
         metrics.answered(&mkdir, Some(Code::Exists), Duration::from_millis(2));
         metrics.answered(&stat, Some(Code::Denied), Duration::from_millis(2));

@@ -22,7 +22,8 @@ impl Probe {
         service.metrics.observed.clients_with_kept_writes.set(i64::try_from(kept_writes).unwrap_or(i64::MAX));
         let reader = Arc::clone(&service);
         let observe = move || {
-            let (observed, state) = (&reader.metrics.observed, reader.state.store.state());
+            let observed = &reader.metrics.observed;
+            let state = reader.state.store.state();
             reader.metrics.leader.index_complete.set(namespace::replica_index::is_complete(&state.snapshot())?.into());
             observed.journals.observe(&state.snapshot())?;
             observed.snapshots.observe(&state.snapshot(), wall_clock())

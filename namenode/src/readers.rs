@@ -70,8 +70,10 @@ impl Readers {
     ) -> std::io::Result<(Self, Sender<Job>)> {
         let (sender, jobs) = queue::unbounded(waiting);
         let start = || {
-            let (store, progress) = (store.clone(), progress.clone());
-            let (datanodes, watches) = (datanodes.clone(), watches.clone());
+            let store = store.clone();
+            let progress = progress.clone();
+            let datanodes = datanodes.clone();
+            let watches = watches.clone();
             let reader = Reader { jobs: jobs.clone(), store, progress, datanodes, watches };
             failures.thread("reader", move || reader.run())
         };
@@ -101,11 +103,13 @@ impl Reader {
             let frozen = state.snapshot();
             let snapshot = Recent::new(&frozen);
             let classes = &*self.datanodes.classes();
-            let (mut results, ancestry) = (QueryResults::default(), AncestryCache::default());
+            let mut results = QueryResults::default();
+            let ancestry = AncestryCache::default();
             for (tag, query, principal) in queries {
                 let principal = principal.as_deref();
                 let caller = Caller::of_query(&snapshot, principal).map_err(|error| error.to_string())?;
-                let (datanodes, watches) = (&*self.datanodes, &*self.watches);
+                let datanodes = &*self.datanodes;
+                let watches = &*self.watches;
                 let guard = DelegationGuard::new(&snapshot).map_err(|error| error.to_string())?;
                 let state = &CachingView { view: &guard, ancestry: &ancestry };
                 let ctx = Context { state, committed: &snapshot, caller, stream, session, datanodes, classes, watches };

@@ -384,7 +384,8 @@ impl Config {
 
     /// Where others reach this member.
     pub(crate) fn advertised(&self) -> &NodeAddress {
-        let (address, at) = (self.address(), self.settings.member.node as usize - 1);
+        let address = self.address();
+        let at = self.settings.member.node as usize - 1;
         let listed = || self.namenodes.get(at).filter(|_| address.is_unspecified());
         self.settings.member.advertise.as_ref().or_else(listed).unwrap_or(address)
     }

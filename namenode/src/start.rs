@@ -129,7 +129,8 @@ pub(crate) fn open(
 
     locks.connect(raft.handle());
     let lock_thread = {
-        let (locks, store) = (locks.clone(), store.clone());
+        let locks = locks.clone();
+        let store = store.clone();
         failures.thread("locks", move || lock_thread.run(&locks, &store))?
     };
     let (audit, audit_thread) =
@@ -217,7 +218,8 @@ fn open_member(
 }
 
 fn membership(member: &Member, identity: &Identity) -> Membership {
-    let (config, settings) = (&member.config, &member.config.settings);
+    let config = &member.config;
+    let settings = &member.config.settings;
     Membership {
         cluster: config.cluster,
         node: settings.member.node,

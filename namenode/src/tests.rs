@@ -142,7 +142,8 @@ async fn a_new_leader_has_targets_at_once() {
     let stranger = NodeClient { node: 77, ..nodes[0].clone() };
     let leader = cluster.leader().await;
     assert!(stranger.heartbeat_to(&cluster, leader, vec![]).await.expect("an answer").unknown);
-    let (again, all) = (&cluster, &nodes);
+    let again = &cluster;
+    let all = &nodes;
     eventually("every member hears every datanode", || async move {
         for node in all {
             node.heartbeat(again, vec![]).await;

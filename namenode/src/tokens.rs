@@ -63,7 +63,8 @@ pub(crate) struct Due {
 
 impl Tokens {
     pub(crate) fn new(cluster: ClusterId, settings: &Settings) -> Self {
-        let (lifetime, interval) = (settings.files.token_lifetime, settings.files.token_key_interval);
+        let lifetime = settings.files.token_lifetime;
+        let interval = settings.files.token_key_interval;
         Self { cluster, lifetime, interval, known: Mutex::default() }
     }
 

@@ -284,7 +284,8 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
                 let message = format!("an attribute of {} bytes is too large; store it as a file", set.value.len());
                 return Err(Refused { class: Code::TooLarge.into(), message });
             }
-            let (place, name) = (place(set.place, "SetXattr.place")?, xattr_name(set.name)?);
+            let place = place(set.place, "SetXattr.place")?;
+            let name = xattr_name(set.name)?;
             Command::SetXattr(SetXattr { place, name, value: set.value, mode })
         }
         Kind::RemoveXattr(remove) => Command::RemoveXattr(RemoveXattr {
@@ -299,7 +300,8 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
             if link.target.len() > 2 * MAX_PATH {
                 return Err(wrong("MakeSymlink.target", "is too long").into());
             }
-            let (place, ownership) = (place(link.place, "MakeSymlink.place")?, ownership(link.ownership)?);
+            let place = place(link.place, "MakeSymlink.place")?;
+            let ownership = ownership(link.ownership)?;
             Command::Symlink(Symlink { place, target: link.target, ownership })
         }
         Kind::Mknod(node) => Command::Mknod(Mknod {

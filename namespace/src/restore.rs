@@ -54,7 +54,8 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     let first = system.first_generation.unwrap_or(GenStamp::FIRST);
     system.first_generation = Some(GenStamp::new(skip(first.get(), now)));
 
-    let (first, last) = (system.time, now.max(system.time));
+    let first = system.time;
+    let last = now.max(system.time);
     let mut incidents = IncidentsRow::load(view)?;
     incidents.incidents.retain(|incident| incident.kind != IncidentKind::Restore);
     let (subject, detail) = Default::default();
@@ -62,7 +63,9 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
 
     let mut policies: PolicyRow = view.row(key::POLICY)?.unwrap_or_default();
     policies.values.retain(|value| value.policy != Policy::SafeMode);
-    let (policy, since, by) = (Policy::SafeMode, Some(last), Some(BY.to_owned()));
+    let policy = Policy::SafeMode;
+    let since = Some(last);
+    let by = Some(BY.to_owned());
     policies.values.push(PolicyValue { policy, value: 1, since, by });
     policies.values.sort_by_key(|value| value.policy);
     let write = |key: &[u8], value: Vec<u8>| Write { key: key.to_vec(), value: Some(value) };
@@ -107,7 +110,8 @@ pub fn skip(counter: u64, now: Timestamp) -> u64 {
 /// Cancels the removals of replicas whose blocks exist. After the backup, the same volume may have received the block again, and may now
 /// hold its only replica.
 fn cancel_removals(view: &impl View) -> Result<Vec<Write>, ViewError> {
-    let (mut writes, mut range) = (Vec::new(), key::all_removals());
+    let mut writes = Vec::new();
+    let mut range = key::all_removals();
     loop {
         let page = view.page(&range, PAGE)?;
         let Some((last, _)) = page.last() else { return Ok(writes) };

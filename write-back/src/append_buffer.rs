@@ -116,7 +116,8 @@ impl AppendBuffer {
         self.is_awaited = false;
         let data = self.pending.split().freeze();
         self.in_flight = data.clone();
-        let (writes, origin) = (std::mem::take(&mut self.pending_writes), std::mem::take(&mut self.origin));
+        let writes = std::mem::take(&mut self.pending_writes);
+        let origin = std::mem::take(&mut self.origin);
         Some(AppendBatch { data, writes, origin })
     }
 

@@ -76,7 +76,8 @@ pub(crate) enum Piece {
 pub(crate) fn slices(runs: &[(u64, Bytes)], range: Range<u64>) -> impl Iterator<Item = (u64, Bytes)> {
     let first = runs.partition_point(|(start, run)| end_of(*start, run) <= range.start);
     runs[first..].iter().take_while(move |(start, _)| *start < range.end).map(move |(start, run)| {
-        let (from, to) = (range.start.max(*start), range.end.min(end_of(*start, run)));
+        let from = range.start.max(*start);
+        let to = range.end.min(end_of(*start, run));
         (from, run.slice(index(from - start)..index(to - start)))
     })
 }
@@ -140,7 +141,8 @@ impl Dirty {
 
     /// Takes in written bytes without copying them.
     pub(crate) fn adopt(&mut self, offset: u64, data: Bytes) {
-        let (mut start, end) = (offset, end_of(offset, &data));
+        let mut start = offset;
+        let end = end_of(offset, &data);
         self.cut(offset, end);
         for (at, run) in self.runs.range(..offset).rev() {
             match run {
@@ -205,7 +207,8 @@ impl Dirty {
     pub(crate) fn pieces(&self, offset: u64, length: u64) -> Vec<(u64, Piece)> {
         let end = offset.saturating_add(length);
         let part = |start: u64, run: &[u8]| {
-            let (from, to) = (start.max(offset), end_of(start, run).min(end));
+            let from = start.max(offset);
+            let to = end_of(start, run).min(end);
             (from < to).then(|| (from, index(from - start)..index(to - start)))
         };
         let mut pieces = Vec::new();
@@ -242,7 +245,8 @@ impl Dirty {
 
     /// Whether every byte of the range is held, so that the cluster need not be asked.
     pub(crate) fn covers(&self, offset: u64, length: u64) -> bool {
-        let (mut at, end) = (offset, offset + length);
+        let mut at = offset;
+        let end = offset + length;
         while at < end {
             let run =
                 self.runs.range(..=at).next_back().map(|(start, run)| end_of(*start, run)).filter(|end| *end > at);

@@ -102,7 +102,8 @@ mod tests {
 
     #[test]
     fn a_loss_fails_one_barrier_unless_its_writer_got_the_error() {
-        let (losses, inode) = (Losses::default(), InodeId::new(7));
+        let losses = Losses::default();
+        let inode = InodeId::new(7);
         let cause = Cause::Refused(Code::QuotaExceeded.into());
         losses.add(inode, &cause.into());
         assert_eq!(losses.barrier().map_err(|error| error.cause()), Err(cause));

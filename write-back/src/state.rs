@@ -134,7 +134,8 @@ impl FileState {
     ) -> (u64, [Option<FrozenBatch>; 2]) {
         let of_other_session = if self.session == origin.session { None } else { self.freeze(0) };
         self.session = origin.session;
-        let (before, start) = (self.dirty.bytes(), offset.unwrap_or_else(|| self.end_of_runs()));
+        let before = self.dirty.bytes();
+        let start = offset.unwrap_or_else(|| self.end_of_runs());
         match is_sent_as_is(data) {
             true => self.dirty.adopt(start, data.clone()),
             false => self.dirty.write(start, data, MAX_RUN),

@@ -27,7 +27,8 @@ pub(crate) struct CommitTarget {
 impl CommitTarget {
     pub(crate) fn of(attributes: &Attributes) -> Self {
         let block_size = usize::try_from(attributes.block_size.get()).unwrap_or(usize::MAX);
-        let (inode, length) = (attributes.inode, attributes.length.get());
+        let inode = attributes.inode;
+        let length = attributes.length.get();
         Self { inode, length, copies: attributes.copies(), block_size }
     }
 
@@ -67,8 +68,11 @@ struct Packed {
 
 /// Puts runs together into blocks of up to `longest` bytes, and copies only short ones. What is longer becomes several.
 fn pack(runs: &[(u64, Bytes)], longest: usize) -> Packed {
-    let (longest, mut packed) = (longest.max(1), Packed::default());
-    let (mut pieces, mut copied, mut filled) = (Vec::new(), BytesMut::new(), 0);
+    let longest = longest.max(1);
+    let mut packed = Packed::default();
+    let mut pieces = Vec::new();
+    let mut copied = BytesMut::new();
+    let mut filled = 0;
     let end_copy = |pieces: &mut Vec<Bytes>, copied: &mut BytesMut| {
         pieces.extend(Some(copied.split().freeze()).filter(|piece| !piece.is_empty()));
     };

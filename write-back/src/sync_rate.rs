@@ -45,7 +45,8 @@ mod tests {
 
     #[test]
     fn third_small_sync_within_a_second_opens_a_journal() {
-        let (mut rate, start) = (SyncRate::default(), Instant::now());
+        let mut rate = SyncRate::default();
+        let start = Instant::now();
         let mut sync = |pause: Option<u64>, bytes, millis| {
             pause.into_iter().for_each(|until| rate.pause(start + Duration::from_millis(until)));
             rate.record_write(bytes);

@@ -123,7 +123,8 @@ impl Uploader {
 
     /// Waits for a future as long as any file makes progress. Fails after [`Self::timeout`] without progress.
     pub(crate) async fn while_progressing<F: Future>(&self, future: F) -> Result<F::Output, Cause> {
-        let (mut future, start) = (pin!(future), Instant::now());
+        let mut future = pin!(future);
+        let start = Instant::now();
         loop {
             let deadline = (*self.last_progress()).max(start) + self.timeout;
             if deadline <= Instant::now() {

@@ -215,7 +215,8 @@ impl ObjectStore for AshlarStore {
             CopyMode::Overwrite => None,
             CopyMode::Create => Some(Condition::Absent),
         };
-        let (source, target) = (from.as_ref().as_bytes(), to.as_ref().as_bytes());
+        let source = from.as_ref().as_bytes();
+        let target = to.as_ref().as_bytes();
         let copied = self.objects.duplicate((&self.bucket, source), (&self.bucket, target), condition).await.map(drop);
         copied.map_err(|error| match error.code() {
             Code::PreconditionFailed => error::exists(to, error),
@@ -230,7 +231,8 @@ impl ObjectStore for AshlarStore {
             RenameTargetMode::Create => Some(Condition::Absent),
         };
         let conditions = RenameConditions { from: None, to: to_condition };
-        let (source, target) = (from.as_ref().as_bytes(), to.as_ref().as_bytes());
+        let source = from.as_ref().as_bytes();
+        let target = to.as_ref().as_bytes();
         let renamed = self.objects.rename(&self.bucket, source, target, conditions).await;
         renamed.map_err(|error| match error.code() {
             Code::PreconditionFailed => error::exists(to, error),

@@ -67,7 +67,8 @@ pub(crate) fn objects(
 /// What is directly below a prefix.
 pub(crate) async fn directory(store: &AshlarStore, prefix: Option<&Path>) -> Result<ListResult> {
     let mut result = ListResult { common_prefixes: Vec::new(), objects: Vec::new() };
-    let (prefix, delimiter) = (below(prefix), DELIMITER.into());
+    let prefix = below(prefix);
+    let delimiter = DELIMITER.into();
     let mut next = Some(ListKeys { prefix, delimiter, max: MAX_KEYS, ..ListKeys::default() });
     while let Some(list) = next {
         let (page, following) = page(store, list).await?;
@@ -96,8 +97,8 @@ impl PaginatedListStore for AshlarStore {
             None => offset.unwrap_or_default().into_bytes(),
         };
         let max = max_keys.and_then(|max| u32::try_from(max).ok()).unwrap_or(MAX_KEYS).clamp(1, MAX_KEYS);
-        let (prefix, delimiter) =
-            (prefix.unwrap_or_default().into(), delimiter.unwrap_or_default().as_bytes().to_vec());
+        let prefix = prefix.unwrap_or_default().into();
+        let delimiter = delimiter.unwrap_or_default().as_bytes().to_vec();
         let (page, next) = page(self, ListKeys { prefix, delimiter, after, max }).await?;
         let mut result = ListResult { common_prefixes: Vec::new(), objects: Vec::new() };
         add(&mut result, page);

@@ -40,7 +40,8 @@ impl Upload {
         let key = location.as_ref().as_bytes();
         let name = store.objects.create_upload(&store.bucket, key, Vec::new()).await;
         let name = name.map_err(|error| told(location, error))?;
-        let (store, location) = (store.clone(), location.clone());
+        let store = store.clone();
+        let location = location.clone();
         Ok(Self { store, location, name, properties, attributes, begun: 0, there: Arc::default() })
     }
 }
@@ -92,8 +93,11 @@ async fn complete(
 impl MultipartUpload for Upload {
     fn put_part(&mut self, payload: PutPayload) -> UploadPart {
         self.begun = self.begun.saturating_add(1);
-        let (store, location, name) = (self.store.clone(), self.location.clone(), self.name.clone());
-        let (number, there) = (self.begun, Arc::clone(&self.there));
+        let store = self.store.clone();
+        let location = self.location.clone();
+        let name = self.name.clone();
+        let number = self.begun;
+        let there = Arc::clone(&self.there);
         async move {
             let inode = put(&store, &name, number, payload).await.map_err(|error| told(&location, error))?;
             there.lock().push((number, inode));
@@ -128,7 +132,8 @@ impl MultipartStore for AshlarStore {
     }
 
     async fn put_part(&self, path: &Path, id: &MultipartId, part: usize, data: PutPayload) -> Result<PartId> {
-        let (name, number) = (self.upload(path, id)?, number(part)?);
+        let name = self.upload(path, id)?;
+        let number = number(part)?;
         let inode = put(self, &name, number, data).await.map_err(|error| told(path, error))?;
         Ok(PartId { content_id: inode.get().to_string() })
     }

@@ -67,7 +67,8 @@ impl CompletionQueue {
     }
 
     fn start(&self, py: Python<'_>, key: u64, operation: &Operation) -> PyResult<()> {
-        let (state, future) = (self.state.get()?, operation.take()?);
+        let state = self.state.get()?;
+        let future = operation.take()?;
         let sender = state.sender.clone();
         let task = process::runtime(py)?.spawn(async move {
             let result = AssertUnwindSafe(future).catch_unwind().await;

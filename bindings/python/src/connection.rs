@@ -42,7 +42,8 @@ impl Connection {
         F: Future<Output = Result<T, OperationError>> + Send,
         T: for<'py> IntoPyObject<'py> + Send + 'static,
     {
-        let (cell, settings) = (self.client_of_process(py)?, self.settings.clone());
+        let cell = self.client_of_process(py)?;
+        let settings = self.settings.clone();
         Ok(Operation::new(async move { call(cell.get_or_try_init(|| connect(&settings)).await?.clone()).await }))
     }
 

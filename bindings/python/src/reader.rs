@@ -29,7 +29,8 @@ pub(crate) async fn read_ranges(file: &FileReader, ranges: Vec<SliceBounds>) -> 
     let position =
         |bound: i64| if bound < 0 { size.saturating_add_signed(bound) } else { size.min(bound.unsigned_abs()) };
     let read = |(start, end): SliceBounds| async move {
-        let (start, end) = (start.map_or(0, position), end.map_or(size, position));
+        let start = start.map_or(0, position);
+        let end = end.map_or(size, position);
         let mut data = allocate(end.saturating_sub(start))?;
         file.read_at(start, &mut data).await?;
         Ok(data)

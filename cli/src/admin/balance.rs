@@ -116,7 +116,8 @@ fn percent(part: u64, whole: u64) -> String {
 
 async fn show(outline: &BalanceOutline, admin: &Admin, out: &mut Output) -> Result<(), Failure> {
     use Align::{Left, Right};
-    let (datanodes, details) = (admin.report().await?, admin.volumes().await?);
+    let datanodes = admin.report().await?;
+    let details = admin.volumes().await?;
     let mut table = Table::new(&[Right, Left, Right, Right, Right, Left]);
     table.row(["NODE", "VOLUME", "CAPACITY", "NOW", "THEN", ""]);
     let mut volumes: Vec<_> = outline.volumes.iter().collect();

@@ -20,7 +20,8 @@ pub(crate) struct DoctorArgs {
 }
 
 pub(crate) async fn run(config: Config, args: DoctorArgs) -> Result<(), Failure> {
-    let (mut cluster, source) = (Assessment::ask(&config).await, Source::of_process());
+    let mut cluster = Assessment::ask(&config).await;
+    let source = Source::of_process();
     cluster.origin = source.origin();
     cluster.probe(&config).await;
     let mut found = cluster.findings();

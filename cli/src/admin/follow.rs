@@ -30,7 +30,9 @@ pub(super) async fn follow(
     id: JobId,
     FollowOptions { no_wait, json }: FollowOptions,
 ) -> Result<(), Failure> {
-    let (mut job, mut out, mut printed) = (admin.job(id).await?, Output::stdout(), Instant::now());
+    let mut job = admin.job(id).await?;
+    let mut out = Output::stdout();
+    let mut printed = Instant::now();
     while !no_wait && !job.state.has_ended() {
         tokio::time::sleep(POLL_INTERVAL).await;
         // The next leader continues the job.

@@ -102,7 +102,8 @@ impl Tally {
 pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), Failure> {
     let mut out = Output::stdout();
     let sizes = Sizes::exact(args.bytes);
-    let (mut tally, mut looked) = (Tally::default(), Looked::default());
+    let mut tally = Tally::default();
+    let mut looked = Looked::default();
     let mut array = args.json.then(JsonArray::default);
     let bar = spinner();
     let mut fsck = Admin::unconnected(&config).fsck(&args.path.path, args.blocks, args.verify).await?;
@@ -274,8 +275,8 @@ struct Summary {
 
 impl Json {
     fn of(finding: &Finding, protection: Protection) -> Self {
-        let (path, inode) =
-            (String::from_utf8_lossy(&finding.path).into_owned(), finding.inode.map(types::InodeId::get));
+        let path = String::from_utf8_lossy(&finding.path).into_owned();
+        let inode = finding.inode.map(types::InodeId::get);
         let nodes = |places: &[ReplicaPlace]| places.iter().map(|place| place.node.get()).collect();
         match &finding.what {
             Found::Broken(what) => Self { path, inode, broken: Some(what.clone()), block: None },

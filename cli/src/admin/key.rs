@@ -131,7 +131,8 @@ async fn order(client: &Client, file: Option<PathBuf>, command: Command) -> Resu
             let keys = client.objects().access_keys().await?;
             let lines = keys.into_iter().map(|key| {
                 let User { uid, gid, groups } = key.user;
-                let (user, disabled) = (key.name, key.disabled);
+                let user = key.name;
+                let disabled = key.disabled;
                 Line { access_key: key.id, uid, gid, groups, user, disabled, created: key.created }
             });
             let lines: Vec<Line> = lines.collect();
@@ -196,7 +197,8 @@ async fn create(client: &Client, file: Option<&Path>, args: CreateArgs) -> Resul
     let secret_key = shown.then_some(secret.as_str());
     let mut out = Output::stdout();
     if json {
-        let (user, client_file) = (name.as_deref(), client_file.as_deref());
+        let user = name.as_deref();
+        let client_file = client_file.as_deref();
         out.json(&Created { access_key: &id, secret_key, uid: owner.uid, user, client_file })?;
         return out.flush();
     }

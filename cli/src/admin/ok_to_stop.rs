@@ -33,7 +33,8 @@ pub(crate) async fn run(config: Config, args: OkToStopArgs) -> Result<(), Failur
     let cluster = Assessment::ask(&config).await;
     let nodes = Nodes::find(&cluster, &args.nodes)?;
     let obstacles = cluster.obstacles_to_stopping(&config, &nodes.namenodes, &nodes.datanodes).await?;
-    let (mut out, ok) = (Output::stdout(), obstacles.is_empty());
+    let mut out = Output::stdout();
+    let ok = obstacles.is_empty();
     if args.json {
         out.json(&StopVerdict { ok, obstacles: &obstacles })?;
     } else {

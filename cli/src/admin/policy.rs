@@ -279,7 +279,8 @@ fn shortfall(replication: u8, spread: Option<Spread>, datanodes: &[DatanodeRepor
     let different = |value: fn(&DatanodeReport) -> &str| {
         datanodes.iter().filter(takes_part).map(value).collect::<BTreeSet<&str>>().len()
     };
-    let (hosts, racks) = (different(|datanode| &datanode.host), different(|datanode| &datanode.rack));
+    let hosts = different(|datanode| &datanode.host);
+    let racks = different(|datanode| &datanode.rack);
     let replicas = usize::from(replication);
     let wanted_racks = match spread {
         Some(Spread::Wide) => replicas,
@@ -304,7 +305,8 @@ async fn of_cluster(config: Config, command: Command) -> Result<(), Failure> {
     let mut out = Output::stdout();
     match command {
         Command::Ls { json, .. } => {
-            let (policies, class) = (admin.policies().await?, admin.storage_classes().await?.default);
+            let policies = admin.policies().await?;
+            let class = admin.storage_classes().await?.default;
             if json {
                 // Its value is not a number, so scripts see it only in a cluster that uses it.
                 let class = (class != STANDARD)

@@ -57,7 +57,8 @@ pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), Failure> 
         |id: &NodeId| !report.iter().any(|found| found.node == *id && found.service == Service::Decommissioned);
     nodes.retain(|id| node.is_some() || in_service(id));
     let mut state = Scrub::of(&report, &nodes, pass);
-    let (mut told, mut said) = (Instant::now(), Instant::now());
+    let mut told = Instant::now();
+    let mut said = Instant::now();
     while !args.no_wait && !state.ended() {
         tokio::time::sleep(LOOK).await;
         if state.waits_for_begin() && told.elapsed() >= AGAIN {

@@ -64,7 +64,8 @@ impl<'a> From<&'a ClientSession> for SessionJson<'a> {
 }
 
 pub(crate) async fn run(config: Config, args: SessionArgs) -> Result<(), Failure> {
-    let (admin, mut out) = (admin(&config), Output::stdout());
+    let admin = admin(&config);
+    let mut out = Output::stdout();
     let sessions = admin.sessions().await?;
     match args.command {
         Command::Ls { json: true } => out.json(&sessions.iter().map(SessionJson::from).collect::<Vec<_>>())?,
@@ -75,7 +76,8 @@ pub(crate) async fn run(config: Config, args: SessionArgs) -> Result<(), Failure
                 Failure::Failed(format!("there is no session {session}; see ashlar admin session ls"))
             })?;
             if !yes && found.silent < LIKELY_GONE {
-                let (client, silent) = (&found.client, found.silent.as_secs());
+                let client = &found.client;
+                let silent = found.silent.as_secs();
                 confirm(
                     &format!(
                         "{client} was active {silent} s ago, and loses its locks and uncommitted changes if it still runs"

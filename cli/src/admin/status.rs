@@ -72,7 +72,9 @@ fn lines(
     row(
         "space",
         overview.space.as_ref().map_or_else(none, |Space { capacity, used, free }| {
-            let (capacity, used, free) = (sizes.show(*capacity), sizes.show(*used), sizes.show(*free));
+            let capacity = sizes.show(*capacity);
+            let used = sizes.show(*used);
+            let free = sizes.show(*free);
             format!("{used} used by replicas, {free} free of {capacity}")
         }),
     );

@@ -34,7 +34,8 @@ pub(crate) async fn run(config: Config, args: TopArgs) -> Result<(), Failure> {
     while args.count.is_none_or(|count| looks <= count) {
         let begun = Instant::now();
         let cluster = Assessment::ask(&config).await;
-        let (health, facts) = (cluster.health().0, cluster.facts);
+        let health = cluster.health().0;
+        let facts = cluster.facts;
         let admin = Admin::unconnected(&leader_first(&config, facts.leader_address()));
         let jobs = admin.jobs().await.unwrap_or_default();
         let now = Sample::of(&facts, begun);
@@ -125,13 +126,16 @@ impl Screen {
         let same = before.filter(|before| before.leader == now.leader && now.leader.is_some());
         let of = |count: fn(&Sample) -> u64| same.and_then(|then| rate(count(then), count(now), now.at - then.at));
         let datanodes = facts.datanodes.iter().flatten().map(|datanode| {
-            let (node, used) = (datanode.node.get(), used(datanode));
+            let node = datanode.node.get();
+            let used = used(datanode);
             let then = before.and_then(|before| before.used.iter().find(|(known, _)| *known == node));
             let growth = before.zip(then).map(|(before, (_, then))| {
                 let seconds = (now.at - before.at).as_secs_f64().max(f64::EPSILON);
                 (used as f64 - *then as f64) / seconds
             });
-            let (host, state, writers) = (datanode.host.clone(), datanode.liveness, datanode.writers);
+            let host = datanode.host.clone();
+            let state = datanode.liveness;
+            let writers = datanode.writers;
             Row { node, host, state, writers, used, growth }
         });
         let running = jobs.iter().filter(|job| !job.state.has_ended());
@@ -155,7 +159,8 @@ impl Screen {
             out.raw(CLEAR)?;
         }
         let leader = self.leader.map_or_else(|| "no leader".to_owned(), |leader| format!("namenode {leader} leads"));
-        let (sessions, files) = (thousands(self.sessions), thousands(self.files));
+        let sessions = thousands(self.sessions);
+        let files = thousands(self.files);
         out.line(format!("{}; {leader}; {sessions} sessions, {files} files", self.health))?;
         let show = |rate: Option<f64>| rate.map_or_else(|| "-".to_owned(), |rate| thousands(rate.round() as u64));
         let bytes = self.log_bytes.map_or_else(|| "-".to_owned(), |rate| Sizes::Human.show(rate.round() as u64));

@@ -98,7 +98,8 @@ struct Line {
 impl Line {
     fn of(found: &NamedUser) -> Self {
         let NamedUser { name, user: User { uid, gid, groups }, disabled, created } = found;
-        let (name, created) = (name.clone(), rfc3339(*created));
+        let name = name.clone();
+        let created = rfc3339(*created);
         Self { name, uid: *uid, gid: *gid, groups: groups.clone(), disabled: *disabled, created, access_keys: None }
     }
 }
@@ -156,7 +157,9 @@ fn list(users: &[NamedUser], json: bool) -> Result<(), Failure> {
         let mut table = Table::new(&[Align::Left, Align::Right, Align::Right, Align::Left, Align::Left, Align::Left]);
         table.row(["USER", "UID", "GID", "GROUPS", "STATE", "CREATED"]);
         for NamedUser { name, user: User { uid, gid, groups }, disabled, created } in users {
-            let (uid, gid, created) = (uid.to_string(), gid.to_string(), local_minutes(*created));
+            let uid = uid.to_string();
+            let gid = gid.to_string();
+            let created = local_minutes(*created);
             table.row([name.clone(), uid, gid, joined(groups), state(*disabled).to_owned(), created]);
         }
         table.print(&mut out)?;

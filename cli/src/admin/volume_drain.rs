@@ -37,7 +37,8 @@ pub(super) async fn drain(
         confirm_absence(config, datanode, "; it has no other volume in service").await?;
     }
     admin(config).drain_volume(storage, true).await?;
-    let (mut out, mut previous) = (Output::stdout(), String::new());
+    let mut out = Output::stdout();
+    let mut previous = String::new();
     if !options.wait {
         out.line(format!("{subject} is being drained; see ashlar admin status"))?;
         return out.flush();

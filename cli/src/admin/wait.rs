@@ -23,7 +23,8 @@ pub(crate) struct WaitArgs {
 }
 
 pub(crate) async fn run(config: Config, args: WaitArgs) -> Result<(), Failure> {
-    let (started, mut out) = (Instant::now(), Output::stdout());
+    let started = Instant::now();
+    let mut out = Output::stdout();
     loop {
         let waited = started.elapsed();
         let cluster = Assessment::ask(&config).await;

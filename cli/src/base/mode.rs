@@ -127,7 +127,8 @@ fn parse_step(classes: Option<u32>, operator: Operator, text: &str) -> Option<St
     if let Some(class) = copied {
         return Some(Step { classes, operator, bits: Bits::Of(class), written: 0 });
     }
-    let (mut bits, mut execute) = (0, false);
+    let mut bits = 0;
+    let mut execute = false;
     for letter in text.chars() {
         match letter {
             'r' => bits |= 0o444,

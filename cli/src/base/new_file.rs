@@ -115,7 +115,8 @@ mod tests {
             new.file().write_all(text).expect("writes");
             new
         };
-        let (first, second) = (new(b"1"), new(b"2"));
+        let first = new(b"1");
+        let second = new(b"2");
         drop(new(b"0"));
         assert!(names(dir.path()).iter().all(|name| name.as_bytes().starts_with(b".")));
         first.publish(false).expect("nothing is there");

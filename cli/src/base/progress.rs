@@ -149,12 +149,14 @@ fn sentence(verb: &str, files: u64, bytes: u64, elapsed: Duration) -> String {
 fn line(verb: &str, done: (u64, u64), total: Option<(u64, u64)>, elapsed: Duration) -> String {
     let seconds = elapsed.as_secs_f64();
     let rate = done.1 as f64 / seconds.max(0.001);
-    let (bytes, speed) = (ByteSize::new(done.1).human(), ByteSize::new(rate as u64).human());
+    let bytes = ByteSize::new(done.1).human();
+    let speed = ByteSize::new(rate as u64).human();
     match total {
         None => format!("so far {verb} {}, {bytes} in {seconds:.1} s ({speed}/s)", count(done.0, "file", "files")),
         Some((files, all)) => {
             let left = all.saturating_sub(done.1) as f64 / rate.max(1.0);
-            let (files, all) = (count(files, "file", "files"), ByteSize::new(all).human());
+            let files = count(files, "file", "files");
+            let all = ByteSize::new(all).human();
             format!(
                 "so far {verb} {} of {files}, {bytes} of {all} in {seconds:.1} s ({speed}/s, {left:.0} s left)",
                 done.0

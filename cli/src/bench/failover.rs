@@ -114,7 +114,8 @@ pub(super) async fn measure(cluster: &mut Processes, kills: u32, reporter: &mut 
         load.restart();
         let new = fail_over(cluster, &admin).await?;
         load.answered().await?;
-        let (changes, reads) = (load.changes.longest(), load.reads.longest());
+        let changes = load.changes.longest();
+        let reads = load.reads.longest();
         info!(%new, ?changes, ?reads, "another leads");
         killed.push(changes.max(reads));
     }
@@ -159,7 +160,8 @@ async fn load(config: &client::Config, base: &Path) -> anyhow::Result<(Arc<Load>
     });
     let mut sessions = Sessions::new();
     for session in 0..SESSIONS {
-        let (writer, reader) = (Client::connect(config.clone()).await?, Client::connect(config.clone()).await?);
+        let writer = Client::connect(config.clone()).await?;
+        let reader = Client::connect(config.clone()).await?;
         sessions.spawn(create(writer, base.clone(), session, load.clone()));
         sessions.spawn(read(reader, base.clone(), load.clone()));
     }

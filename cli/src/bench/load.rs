@@ -20,7 +20,9 @@ where
     let next = Arc::new(AtomicU64::new(0));
     let mut slots = JoinSet::new();
     for client in clients.iter().cycle().take(outstanding as usize) {
-        let (client, next, op) = (client.clone(), Arc::clone(&next), op.clone());
+        let client = client.clone();
+        let next = Arc::clone(&next);
+        let op = op.clone();
         slots.spawn(async move {
             let mut histogram = latencies();
             loop {

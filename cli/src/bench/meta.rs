@@ -231,9 +231,11 @@ impl MetaArgs {
         let before = log_of_leader(&clients[0]).await;
         let meter = testbed.meter();
         let histogram = drive(clients, self.outstanding, count, {
-            let (base, listed) = (testbed.base().clone(), Arc::clone(&listed));
+            let base = testbed.base().clone();
+            let listed = Arc::clone(&listed);
             move |client, number| {
-                let (base, listed) = (base.clone(), Arc::clone(&listed));
+                let base = base.clone();
+                let listed = Arc::clone(&listed);
                 async move { operate(&client, &base, phase, number, files, &listed).await }
             }
         })

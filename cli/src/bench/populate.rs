@@ -64,10 +64,14 @@ impl Populate {
             let count = missing.len() as u64;
             let missing: Arc<[u64]> = missing.into();
             let op = {
-                let (base, missing, progress) = (base.clone(), Arc::clone(&missing), Arc::clone(progress));
+                let base = base.clone();
+                let missing = Arc::clone(&missing);
+                let progress = Arc::clone(progress);
                 let content = content.clone();
                 move |client: Client, at: u64| {
-                    let (base, missing, progress) = (base.clone(), Arc::clone(&missing), Arc::clone(&progress));
+                    let base = base.clone();
+                    let missing = Arc::clone(&missing);
+                    let progress = Arc::clone(&progress);
                     let content = content.clone();
                     async move {
                         let number = missing[usize::try_from(at)?];
@@ -184,7 +188,8 @@ impl Count {
     }
 
     fn line(&self) -> String {
-        let (there, made) = (self.there.load(Ordering::Relaxed), self.made.load(Ordering::Relaxed));
+        let there = self.there.load(Ordering::Relaxed);
+        let made = self.made.load(Ordering::Relaxed);
         line((there, made), self.total, self.started.elapsed())
     }
 }

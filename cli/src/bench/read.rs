@@ -39,7 +39,8 @@ impl ReadArgs {
     pub(super) const SHAPE: Shape = Shape { namenodes: 1, datanodes: 3 };
 
     pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut Reporter) -> anyhow::Result<()> {
-        let (far, near) = (testbed.connect_to_read(false).await?, testbed.connect_to_read(true).await?);
+        let far = testbed.connect_to_read(false).await?;
+        let near = testbed.connect_to_read(true).await?;
         let path = self.prepare(testbed, &far).await?;
         let size = far.stat(&path).await?.length;
         anyhow::ensure!(
@@ -90,7 +91,8 @@ impl ReadArgs {
         client: &Client,
         (path, size): (&Path, ByteSize),
     ) -> anyhow::Result<Sample> {
-        let (reading, path) = (client.clone(), path.clone());
+        let reading = client.clone();
+        let path = path.clone();
         let meter = testbed.meter();
         let read = tokio::spawn(async move {
             let mut reader = reading.open(&path).await?;

@@ -113,7 +113,8 @@ impl<'a> Bench<'a> {
     async fn measure(&self, reporter: &mut Reporter) -> anyhow::Result<()> {
         let bare = BareServer::start(self.args.size).await?;
         self.fill().await?;
-        let (mut limits, mut samples) = (vec![Vec::new(); 2], vec![Vec::new(); 5]);
+        let mut limits = vec![Vec::new(); 2];
+        let mut samples = vec![Vec::new(); 5];
         // Not counted: it makes the machine touch the memory that the objects will take.
         self.large(&Method::PUT, None).await?;
         let mut first_gets = Vec::new();
@@ -153,11 +154,14 @@ impl<'a> Bench<'a> {
         let targets: Vec<String> = (0..self.args.objects)
             .map(|at| self.target(method, &format!("large/{at}"), &[]))
             .collect::<anyhow::Result<_>>()?;
-        let (method, targets) = (method.clone(), Arc::new(targets));
+        let method = method.clone();
+        let targets = Arc::new(targets);
         let piece = Bytes::from(vec![7; PIECE]);
         let meter = self.testbed.meter();
         let moved = drive(&connections, self.args.streams, self.args.objects, move |connection, number| {
-            let (method, targets, piece) = (method.clone(), Arc::clone(&targets), piece.clone());
+            let method = method.clone();
+            let targets = Arc::clone(&targets);
+            let piece = piece.clone();
             async move {
                 let target = &targets[number as usize];
                 let received = connection.lock().await.ask(&method, target, (&piece, length)).await?;
@@ -172,15 +176,19 @@ impl<'a> Bench<'a> {
 
     async fn small(&self, method: &Method) -> anyhow::Result<Sample> {
         let connections = connect(self.gateway.address(), self.args.connections).await?;
-        let (length, count) = (self.args.small.get(), self.args.count);
+        let length = self.args.small.get();
+        let count = self.args.count;
         let piece = Bytes::from(vec![7; usize::try_from(length)?]);
         let targets: Vec<String> = (0..count)
             .map(|at| self.target(method, &format!("small/{}/{at}", at % 16), &[]))
             .collect::<anyhow::Result<_>>()?;
-        let (method, targets) = (method.clone(), Arc::new(targets));
+        let method = method.clone();
+        let targets = Arc::new(targets);
         let meter = self.testbed.meter();
         let histogram = drive(&connections, self.args.connections, count, move |connection, number| {
-            let (method, targets, piece) = (method.clone(), Arc::clone(&targets), piece.clone());
+            let method = method.clone();
+            let targets = Arc::clone(&targets);
+            let piece = piece.clone();
             async move {
                 let target = &targets[number as usize];
                 let received = connection.lock().await.ask(&method, target, (&piece, length)).await?;
@@ -213,7 +221,8 @@ impl<'a> Bench<'a> {
     async fn list(&self) -> anyhow::Result<Sample> {
         let mut connection = Connection::open(self.gateway.address()).await?;
         let page = PAGE.to_string();
-        let (mut listed, mut token) = (0, None::<String>);
+        let mut listed = 0;
+        let mut token = None::<String>;
         let meter = self.testbed.meter();
         loop {
             let mut query = vec![("list-type", "2"), ("prefix", "keys/"), ("max-keys", page.as_str())];

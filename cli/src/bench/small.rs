@@ -32,15 +32,18 @@ impl SmallArgs {
     pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut Reporter) -> anyhow::Result<()> {
         let client = testbed.connect().await?;
         let content = Bytes::from(vec![7; usize::try_from(self.size.get())?]);
-        let (mut puts, mut gets) = (Vec::new(), Vec::new());
+        let mut puts = Vec::new();
+        let mut gets = Vec::new();
         for run in 0..self.runs {
             let directory = testbed.place(&format!("small-{run}"))?;
-            let (from, to) = (directory.clone(), content.clone());
+            let from = directory.clone();
+            let to = content.clone();
             puts.push(
                 self.timed(testbed, &client, move |client, number| put(client, from.clone(), number, to.clone()))
                     .await?,
             );
-            let (from, expected) = (directory.clone(), content.len());
+            let from = directory.clone();
+            let expected = content.len();
             gets.push(
                 self.timed(testbed, &client, move |client, number| get(client, from.clone(), number, expected)).await?,
             );

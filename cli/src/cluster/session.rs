@@ -108,7 +108,8 @@ async fn obstacle(config: &Config) -> Option<String> {
 /// Ctrl-C, SIGTERM and the end of the terminal drop the work: what was not finished is cleaned up on the way out.
 pub(crate) async fn until_interrupted<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let listen = |kind| signal(kind).map_err(|error| Failure::Failed(exit::reason(&error)));
-    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
     // nohup(1) starts commands that are to outlive their terminal.
     let mut hangup = if ignores_hangup() { None } else { Some(listen(SignalKind::hangup())?) };
     let hung_up = async {

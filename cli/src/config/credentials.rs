@@ -48,7 +48,8 @@ mod tests {
 
     #[test]
     fn a_key_is_in_the_file_or_beside_it() {
-        let (pair, cluster_key) = (KeyPair::generate(), KeyPair::generate().public());
+        let pair = KeyPair::generate();
+        let cluster_key = KeyPair::generate().public();
         let found = Ok(Some(Credentials { cluster_key, key_pair: pair.clone() }));
         let cluster = format!("cluster_key = \"{cluster_key}\"\n");
         let inline = format!("{cluster}[credentials]\nkey = \"{}\"\n", *pair.to_base64());

@@ -40,7 +40,8 @@ impl ConfigEditor {
 
     /// Sets a value, and returns the one before.
     pub(crate) fn set(&mut self, section: &[&str], key: &str, value: impl Into<Value>) -> Option<Value> {
-        let (table, mut value) = (self.table(section), value.into());
+        let table = self.table(section);
+        let mut value = value.into();
         let Some(old) = table.get_mut(key).and_then(Item::as_value_mut) else {
             table.insert(key, Item::Value(value));
             return None;
@@ -62,7 +63,8 @@ impl ConfigEditor {
     pub(crate) fn save(&self) -> Result<(), Failure> {
         let replace = || -> io::Result<()> {
             let path = self.path.canonicalize()?;
-            let (old, new) = (fs::metadata(&path)?, NewFile::create(&path, 0o600)?);
+            let old = fs::metadata(&path)?;
+            let new = NewFile::create(&path, 0o600)?;
             new.file().write_all(self.document.to_string().as_bytes())?;
             fchown(new.file(), Some(old.uid()), Some(old.gid()))?;
             new.file().set_permissions(old.permissions())?;
@@ -99,7 +101,8 @@ mod tests {
     #[test]
     fn comments_mode_and_links_survive_a_change() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (path, link) = (dir.path().join("node.toml"), dir.path().join("link.toml"));
+        let path = dir.path().join("node.toml");
+        let link = dir.path().join("link.toml");
         fs::write(&path, "\u{feff}# ours\r\n[datanode]\r\n# why\r\nrack = \"/a\" # here\r\n").expect("written");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).expect("changed");
         std::os::unix::fs::symlink(&path, &link).expect("linked");

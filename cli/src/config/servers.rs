@@ -53,7 +53,8 @@ impl File {
             }
             if !settings.local_socket.as_os_str().is_empty() {
                 // Releases before 0.2 resolved it from the working directory.
-                let (old, new) = (settings.local_socket.clone(), base.join(&settings.local_socket));
+                let old = settings.local_socket.clone();
+                let new = base.join(&settings.local_socket);
                 let has_directory = |path: &Path| path.parent().is_some_and(Path::is_dir);
                 settings.local_socket = if !has_directory(&new) && has_directory(&old) { old } else { new };
             }

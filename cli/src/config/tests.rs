@@ -80,7 +80,9 @@ fn blank_files_and_paths_are_found() {
 
 #[test]
 fn values_are_checked_without_the_key_file() {
-    let (cluster, key, path) = ("ab".repeat(16), KeyPair::generate().public(), Path::new("d/node.toml"));
+    let cluster = "ab".repeat(16);
+    let key = KeyPair::generate().public();
+    let path = Path::new("d/node.toml");
     for role in
         ["[namenode]\nnode = 1\ndir = 'nn1'", "[datanode]\nhost = 'dn1'\nlisten = '10.0.0.2:9866'\nvolumes = ['dn1']"]
     {
@@ -106,7 +108,8 @@ fn malformed_text_is_named_with_its_place() {
 fn relative_paths_are_seen_from_the_file() {
     let text = "[namenode]\ndir = \"nn1\"\nrack_map = \"racks\"\n[datanode]\nvolumes = [\"a\", \"/b\"]\nlocal_socket = \"s\"\n";
     let file = read_text(text).expect("legal");
-    let (namenode, datanode) = (file.namenode.expect("given"), file.datanode.expect("given"));
+    let namenode = file.namenode.expect("given");
+    let datanode = file.datanode.expect("given");
     assert_eq!((namenode.member.dir, namenode.datanodes.rack_map), (PathBuf::from("d/nn1"), Some("d/racks".into())));
     let volume = std::path::absolute("d/a").expect("there is a working directory");
     assert_eq!(datanode.volumes, [volume, "/b".into()].map(Into::into));
@@ -134,7 +137,8 @@ fn text_from_outside_is_read_as_what_is_wanted() {
         variable("ASHLAR_LOG__FORMAT", "json"),
     ];
     let file = read("[namenode]\n[datanode]\n", Path::new("f"), variables, &[]).expect("legal");
-    let (namenode, datanode) = (file.namenode.expect("given"), file.datanode.expect("given"));
+    let namenode = file.namenode.expect("given");
+    let datanode = file.datanode.expect("given");
     assert_eq!(datanode.volumes, ["/a", "/b"].map(|path| Path::new(path).to_owned().into()));
     assert_eq!(datanode.rack, "12");
     assert_eq!((namenode.files.replication, namenode.files.block_size), (2, types::ByteSize::mib(1)));
@@ -191,7 +195,9 @@ fn every_key_is_documented() {
     let page = include_str!("../../../docs/operations/configuration.md");
     // What is absent by default is not among the keys.
     let listen = || "127.0.0.1:8020".parse().ok();
-    let (rack_map, rack_script, audit_log) = (Some("racks".into()), Some("racks.sh".into()), Some("audit".into()));
+    let rack_map = Some("racks".into());
+    let rack_script = Some("racks.sh".into());
+    let audit_log = Some("audit".into());
     let namenode = namenode::Settings::default().but(|settings| {
         (settings.member.listen, settings.member.advertise) = (listen(), listen());
         settings.datanodes.rack_map = rack_map;

@@ -107,7 +107,8 @@ impl Task {
             return Ok(());
         }
         let extras = Extras::of_remote(client, &from.place(), attributes, args.keep()).await?;
-        let (mut source, mut keep) = (Source::remote(attributes, extras), args.keep());
+        let mut source = Source::remote(attributes, extras);
+        let mut keep = args.keep();
         if attributes.kind != Kind::File {
             let copy = self.node(attributes, to).await?;
             source.preserve(client, copy, keep).await.map_err(|error| error.about(to))?;
@@ -145,7 +146,8 @@ impl Task {
         if self.args.keep() == Keep::Permissions {
             return options;
         }
-        let (replication, block_size) = (Some(attributes.replication), Some(attributes.block_size));
+        let replication = Some(attributes.replication);
+        let block_size = Some(attributes.block_size);
         CreateOptions { replication, block_size, ..options }
     }
 
@@ -159,7 +161,8 @@ impl Task {
 
     /// Copies a symbolic link, a pipe, a socket or a device as such.
     async fn node(&self, attributes: &Attributes, to: &Path) -> Result<Attributes, Failure> {
-        let (client, overwrite) = (&self.client, self.args.overwrite());
+        let client = &self.client;
+        let overwrite = self.args.overwrite();
         if let Some(target) = &attributes.target {
             return node::make(client, to, overwrite, NewNode::Symlink(target.clone())).await;
         }
@@ -169,7 +172,8 @@ impl Task {
     }
 
     async fn finish_directory(&self, Directory { from, to, copy, found }: Directory) -> Result<(), Failure> {
-        let (client, keep) = (&self.client, self.args.keep());
+        let client = &self.client;
+        let keep = self.args.keep();
         if keep == Keep::Permissions {
             return match FILLING & !from.attributes.mode {
                 0 => Ok(()),

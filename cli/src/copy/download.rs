@@ -67,7 +67,8 @@ pub(crate) async fn holes(
 ) -> Result<Vec<(u64, u64)>, Failure> {
     let from = from.into();
     let mut holes = Vec::new();
-    let (mut end, length) = (0, opened.length.get());
+    let mut end = 0;
+    let length = opened.length.get();
     while opened.holes.get() > 0 && end < length {
         let map = client.extents(&from, end).await?;
         if (map.attributes.inode, map.attributes.ctime) != (opened.inode, opened.ctime) {
@@ -119,7 +120,9 @@ impl Replaced {
         let extras = File::open(path).and_then(|there| Extras::of_local(there, Keep::Attributes));
         // The bits of the group may be the mask of a list that cannot be read.
         let known = if extras.is_ok() { 0o777 } else { 0o700 };
-        let (uid, gid, mode) = (metadata.uid(), metadata.gid(), metadata.mode() & known);
+        let uid = metadata.uid();
+        let gid = metadata.gid();
+        let mode = metadata.mode() & known;
         Self { uid, gid, mode, extras: extras.unwrap_or_default() }
     }
 }

@@ -74,7 +74,9 @@ impl Target for ThisMachine {
     }
 
     fn copy(&self, from: Found, to: PathBuf) -> impl Future<Output = Result<(), Failure>> + Send + 'static {
-        let (client, args, progress) = (self.client.clone(), self.args, self.progress.clone());
+        let client = self.client.clone();
+        let args = self.args;
+        let progress = self.progress.clone();
         async move {
             if from.attributes.kind == Kind::File {
                 return download(&client, &from.path, to, args, &progress).await;
@@ -193,7 +195,8 @@ fn get_node(attributes: &Attributes, to: &LocalPath, args: CopyArgs) -> Result<b
 
 fn preserve_node(attributes: &Attributes, to: &LocalPath) -> io::Result<()> {
     if rustix::process::geteuid().is_root() {
-        let (uid, gid) = (Uid::from_raw(attributes.uid), Gid::from_raw(attributes.gid));
+        let uid = Uid::from_raw(attributes.uid);
+        let gid = Gid::from_raw(attributes.gid);
         chownat(CWD, to, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?;
     }
     if attributes.kind != Kind::Symlink {

@@ -66,7 +66,9 @@ pub(crate) struct Putter {
 
 impl Putter {
     pub(crate) fn new(uploader: Uploader, skip_special: bool, just_made: JustMade<Path>) -> Self {
-        let (several_names, links, directories) = (HashMap::new(), Vec::new(), Vec::new());
+        let several_names = HashMap::new();
+        let links = Vec::new();
+        let directories = Vec::new();
         Self { uploader, skip_special, just_made, several_names, links, directories }
     }
 
@@ -155,7 +157,9 @@ impl Putter {
         crew: &mut TaskPool,
     ) -> Result<Directory, Failure> {
         let (tell, directory) = watch::channel(State::Waiting);
-        let (client, path, mode) = (self.uploader.client.clone(), to.clone(), metadata.mode());
+        let client = self.uploader.client.clone();
+        let path = to.clone();
+        let mode = metadata.mode();
         let is_top = parent.is_none();
         crew.start(0, async move {
             if let Some(parent) = parent
@@ -206,7 +210,8 @@ impl Putter {
         if let Err(reason) = self.just_made.note(&to) {
             return crew.failed(Failure::Failed(format!("{}: not copied to {to}: {reason}", from.display())));
         }
-        let (uploader, metadata) = (self.uploader.clone(), metadata.clone());
+        let uploader = self.uploader.clone();
+        let metadata = metadata.clone();
         crew.start(0, async move {
             if let Some(parent) = parent
                 && made(parent).await.is_none()

@@ -40,7 +40,8 @@ pub(crate) async fn make(client: &Client, to: &Path, overwrite: bool, node: NewN
         Err(error) if overwrite && error.code() == Code::Exists => {}
         made => return made.map_err(|error| super::upload::failed(&error, overwrite)),
     }
-    let (client, to) = (client.clone(), to.clone());
+    let client = client.clone();
+    let to = to.clone();
     // An interruption in the middle would leave the temporary name behind.
     session::uninterrupted(async move { replace(&client, &to, &node).await }).await
 }

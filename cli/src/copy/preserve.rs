@@ -91,7 +91,8 @@ impl Source {
     }
 
     async fn give_away(&self, client: &Client, place: &Place, copy: Attributes) -> Result<Attributes, client::Error> {
-        let (uid, gid) = ((copy.uid != self.uid).then_some(self.uid), (copy.gid != self.gid).then_some(self.gid));
+        let uid = (copy.uid != self.uid).then_some(self.uid);
+        let gid = (copy.gid != self.gid).then_some(self.gid);
         for (uid, gid) in [(uid, gid), (None, gid)] {
             if (uid, gid) == (None, None) {
                 break;

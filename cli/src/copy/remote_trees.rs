@@ -63,8 +63,10 @@ pub(crate) async fn copy<T: Target>(
     let has_trees = copies.iter().any(|(from, _)| from.attributes.is_directory());
     let mut crew = TaskPool::new(failures.shown_on(&progress));
     let just_made = JustMade::new(copies.iter().map(|(_, to)| to.clone()).collect(), T::Path::starts_with);
-    let (several_names, links) = (HashMap::new(), Vec::new());
-    let (client, target) = (client.clone(), target(progress.clone()));
+    let several_names = HashMap::new();
+    let links = Vec::new();
+    let client = client.clone();
+    let target = target(progress.clone());
     let copier = Copier { client, args, target, just_made, several_names, links };
     let copied = match copier.run(copies, &mut crew).await {
         Ok(()) => crew.finish().await,

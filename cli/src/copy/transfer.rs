@@ -17,8 +17,11 @@ pub(crate) async fn with_progress<T>(
     work: impl Future<Output = T>,
 ) -> T {
     let progress = Progress::new(verb, None);
-    let (mut entries, mut bytes, mut has_waited) = (0, 0, false);
-    let (mut work, mut ticks) = (Box::pin(work), tokio::time::interval(REFRESH));
+    let mut entries = 0;
+    let mut bytes = 0;
+    let mut has_waited = false;
+    let mut work = Box::pin(work);
+    let mut ticks = tokio::time::interval(REFRESH);
     let result = loop {
         tokio::select! {
             result = &mut work => break result,

@@ -60,7 +60,8 @@ impl Uploader {
         }
         let keep = self.args.keep();
         let opened = tokio::task::spawn_blocking({
-            let (path, follow) = (from.path.clone(), from.follow);
+            let path = from.path.clone();
+            let follow = from.follow;
             move || open(&path, follow, keep)
         });
         let opened = opened.await.expect("opening a file does not panic");
@@ -121,7 +122,8 @@ impl Uploader {
     }
 
     async fn put(&self, to: &Path, content: Bytes, options: CreateOptions) -> Result<Attributes, Failure> {
-        let (length, overwrite) = (content.len(), options.overwrite);
+        let length = content.len();
+        let overwrite = options.overwrite;
         let copy = self.client.put(to, content, options).await.map_err(|error| failed(&error, overwrite))?;
         self.progress.bytes(length);
         Ok(copy)

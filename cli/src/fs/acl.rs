@@ -125,11 +125,13 @@ async fn set_one(
     remove: &Spec,
     visited: &Visited,
 ) -> Result<(), Failure> {
-    let (place, attributes) = (&visited.place, &visited.attributes);
+    let place = &visited.place;
+    let attributes = &visited.attributes;
     let failed = |error: client::Error| error.about(&visited.path);
     let directory = attributes.is_directory();
     let wanted = |default: bool| (modify.of(args.default, default), remove.of(args.default, default));
-    let (access, default) = (wanted(false), wanted(true));
+    let access = wanted(false);
+    let default = wanted(true);
     let changes_default = !(default.0.is_empty() && default.1.is_empty());
     if changes_default && !directory && !args.recursive {
         return Err(Failure::Failed(format!("{}: only a directory has a default list", visited.path)));
@@ -164,6 +166,8 @@ async fn set_one(
 
 /// Owner, group and others alone.
 fn base(acl: &Acl) -> AclEntries {
-    let (owner, group, others) = (Some(acl.owner()), Some(acl.group()), Some(acl.others()));
+    let owner = Some(acl.owner());
+    let group = Some(acl.group());
+    let others = Some(acl.others());
     AclEntries { owner, group, others, ..AclEntries::default() }
 }

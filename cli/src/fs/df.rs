@@ -36,7 +36,8 @@ struct ClusterSpace {
 impl ClusterSpace {
     /// Returns `None` if a figure is unknown, because a zero in its place would mislead.
     fn of(cluster: &Assessment) -> Option<Self> {
-        let (space, removed) = (cluster.overview().space?, cluster.removed.unwrap_or_default());
+        let space = cluster.overview().space?;
+        let removed = cluster.removed.unwrap_or_default();
         let unused = [removed.trash, removed.deleted, removed.in_stripes, removed.overwritten];
         Some(Self {
             capacity: space.capacity,

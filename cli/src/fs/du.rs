@@ -95,7 +95,8 @@ fn table(lines: &[Line], sizes: Sizes, heading: bool) -> Table {
         table.row(["BYTES", "WITH REPLICAS", "FILES", "PATH"]);
     }
     for line in lines {
-        let (bytes, raw) = (sizes.show(line.bytes), sizes.show(line.raw_bytes));
+        let bytes = sizes.show(line.bytes);
+        let raw = sizes.show(line.raw_bytes);
         table.row([bytes, raw, thousands(line.files), line.path.clone()]);
     }
     table

@@ -57,7 +57,8 @@ struct Line {
 
 impl Line {
     fn new(path: &Path, attributes: &Attributes) -> Self {
-        let (usage, quota) = (attributes.usage.unwrap_or_default(), attributes.quota.unwrap_or_default());
+        let usage = attributes.usage.unwrap_or_default();
+        let quota = attributes.quota.unwrap_or_default();
         Self {
             path: path.to_string(),
             raw_bytes: usage.raw_bytes,

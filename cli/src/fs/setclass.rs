@@ -88,7 +88,8 @@ impl ClassChanger<'_> {
     }
 
     async fn flush(&mut self, keeps_files: bool, failures: &mut Failures) -> Result<(), Failure> {
-        let (client, name) = (self.client, self.name);
+        let client = self.client;
+        let name = self.name;
         let change = async |file: Visited| (client.set_storage_class(&file.place, name).await, file);
         let mut results = stream::iter(std::mem::take(&mut self.queued)).map(change).buffered(CONCURRENT_FILES);
         while let Some((result, file)) = results.next().await {

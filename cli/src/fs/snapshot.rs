@@ -180,7 +180,8 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<(), Failure> {
         Some(name) => client.snapshot(directory, &name).await?,
         None => latest(client, directory, &args.latest.unwrap_or_default()).await?,
     };
-    let (name, taken) = (&snapshot.name, local_minutes(snapshot.created));
+    let name = &snapshot.name;
+    let taken = local_minutes(snapshot.created);
     if !args.yes {
         confirm(
             &format!("this changes {directory} back to the snapshot {name}, taken {taken}"),

@@ -132,7 +132,8 @@ fn move_to(editor: &mut ConfigEditor, host: &NodeAddress) -> Result<(), Failure>
     let moved = |address: &NodeAddress| host.with_port(address.port()).to_string();
     let namenodes: Array = addresses(&editor.path, &editor.file.namenodes)?.iter().map(moved).collect();
     editor.set(&[], "namenodes", namenodes);
-    let (namenode, datanode) = (editor.file.namenode.as_ref(), editor.file.datanode.as_ref());
+    let namenode = editor.file.namenode.as_ref();
+    let datanode = editor.file.datanode.as_ref();
     let own = [
         ("namenode", namenode.and_then(|settings| settings.member.listen.as_ref()).map(moved)),
         ("datanode", datanode.map(|settings| moved(&settings.listen))),

@@ -106,7 +106,8 @@ fn read_invitation(path: &Path) -> Result<Invitation, Failure> {
                     the standard input";
         return Err(Failure::Usage(text.to_owned()));
     }
-    let (mut line, is_stdin) = (String::new(), path == Path::new("-"));
+    let mut line = String::new();
+    let is_stdin = path == Path::new("-");
     let read = if is_stdin {
         if std::io::stdin().is_terminal() {
             exit::complain("paste the invitation that ashlar admin invite printed, and press Enter:");
@@ -127,8 +128,10 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
     if let (Some(seed), Some(name)) = (&args.join, &args.datanode) {
         let invitation = args.invitation.as_deref().map(read_invitation).transpose()?;
         let credentials = if invitation.is_none() { args.credentials()? } else { None };
-        let (listen, http_port, rack, volumes) =
-            (args.listen.as_ref(), args.http_port, args.rack.as_deref(), &args.volumes[..]);
+        let listen = args.listen.as_ref();
+        let http_port = args.http_port;
+        let rack = args.rack.as_deref();
+        let volumes = &args.volumes[..];
         let wanted = NewDatanode { seed, name, listen, http_port, rack, volumes, invitation, credentials };
         return join_datanode::run(&args.dir, &wanted).await;
     }
@@ -139,7 +142,8 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
             .and_then(Path::parent)
             .map(s3_files::secrets_file)
             .filter(|path| SealingKey::load(path).is_ok());
-        let (listen, http_port) = (args.listen.as_ref(), args.http_port);
+        let listen = args.listen.as_ref();
+        let http_port = args.http_port;
         let secrets_key = args.secrets_key.as_deref().or(beside.as_deref());
         let credentials = args.credentials()?;
         let wanted = NewNamenode { seed, listen, http_port, secrets_key, credentials: credentials.as_ref() };

@@ -27,7 +27,8 @@ pub(crate) fn node_file(dir: &Path) -> PathBuf {
 
 /// Writes the files of a gateway that are missing. `head` is the beginning that the files of all nodes share.
 pub(crate) fn prepare(dir: &Path, head: &str) -> Result<(), Failure> {
-    let (key, path) = (dir.join("hdfs.key"), node_file(dir));
+    let key = dir.join("hdfs.key");
+    let path = node_file(dir);
     if !key.exists() {
         SigningKey::create(&key).map_err(|error| Failure::Failed(error.to_string()))?;
     }

@@ -98,7 +98,8 @@ impl Plan {
             _ => host.address.clone(),
         };
         let addresses = |hosts: &[Host], port| hosts.iter().map(|host| address(host, port)).collect::<Vec<_>>();
-        let (namenodes_at, datanodes_at) = (addresses(namenodes, NAMENODE), addresses(datanodes, DATANODE));
+        let namenodes_at = addresses(namenodes, NAMENODE);
+        let datanodes_at = addresses(datanodes, DATANODE);
         let all = || namenodes_at.iter().chain(&datanodes_at);
         let remote = all().find(|address| !address.is_loopback());
         if let (Some(here), Some(there)) = (all().find(|address| address.is_loopback()), remote) {
@@ -161,7 +162,8 @@ impl Plan {
         for (name, _) in &self.datanodes {
             datanode::format(&home(name), self.layout.cluster).map_err(|error| Failure::Failed(error.to_string()))?;
         }
-        let (client, keys) = (self.layout.client_text(), self.keys.as_ref());
+        let client = self.layout.client_text();
+        let keys = self.keys.as_ref();
         s3_files::make_sealing_key(dir)?;
         let secrets = s3_files::secrets_file(dir);
         for (name, node) in self.namenodes.iter().zip(1..) {
@@ -337,7 +339,8 @@ mod tests {
     #[test]
     fn hosts_of_a_network_have_keys() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (namenodes, datanodes) = ([host("10.0.0.1")], [host("10.0.1.1,/r1"), host("10.0.1.2")]);
+        let namenodes = [host("10.0.0.1")];
+        let datanodes = [host("10.0.1.1,/r1"), host("10.0.1.2")];
         let plan = Plan::of(&namenodes, &datanodes, None, false).expect("it makes sense");
         plan.create(dir.path()).expect("makes them");
         let load = |file: PathBuf| {

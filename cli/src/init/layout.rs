@@ -214,7 +214,8 @@ impl Layout {
     /// What the file of a namenode says of it and of its HTTP server.
     pub(super) fn namenode_section(&self, node: usize, name: &str, keys: Option<&ClusterKeys>) -> String {
         let access = if keys.is_some() { "keys" } else { "checked" };
-        let (replication, keys) = (self.replication(), keys.map_or_else(String::new, ClusterKeys::section));
+        let replication = self.replication();
+        let keys = keys.map_or_else(String::new, ClusterKeys::section);
         let server = self.http_section(node - 1, "secrets_key = \"secrets.key\"\n");
         format!(
             "\n[namenode]\nnode = {node}\ndir = \"{name}\"\nlocal_access = \"{access}\"\nreplication = {replication}\n\

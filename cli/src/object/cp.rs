@@ -25,7 +25,8 @@ pub(super) async fn run(client: &Client, args: CpArgs) -> Result<(), Failure> {
     let CpArgs { from, to, if_absent } = args;
     let key = target(&from.key, &to.prefix);
     let condition = if_absent.then_some(Condition::Absent);
-    let (source, target) = ((from.bucket.as_str(), from.key.as_bytes()), (to.bucket.as_str(), key.as_bytes()));
+    let source = (from.bucket.as_str(), from.key.as_bytes());
+    let target = (to.bucket.as_str(), key.as_bytes());
     let copied = client.objects().duplicate(source, target, condition).await;
     copied.map(drop).map_err(|error| {
         advise(

@@ -57,7 +57,8 @@ impl FromStr for Range {
         if first.is_empty() {
             return number(last).map(Self::Last);
         }
-        let (first, last) = (number(first)?, if last.is_empty() { None } else { Some(number(last)?) });
+        let first = number(first)?;
+        let last = if last.is_empty() { None } else { Some(number(last)?) };
         if last.is_some_and(|last| last < first) { Err(NoRange) } else { Ok(Self::From { first, last }) }
     }
 }

@@ -86,7 +86,8 @@ pub(super) async fn run(client: &Client, args: MultipartArgs) -> Result<(), Fail
 }
 
 async fn list(client: &Client, args: LsArgs) -> Result<(), Failure> {
-    let (mut out, mut array) = (Output::stdout(), JsonArray::default());
+    let mut out = Output::stdout();
+    let mut array = JsonArray::default();
     let mut table = Table::new(&[Align::Left, Align::Right, Align::Left, Align::Left]);
     let mut list = ListUploads { prefix: args.of.prefix.into_bytes(), max: MAX_KEYS, ..ListUploads::default() };
     loop {
@@ -122,7 +123,8 @@ async fn list(client: &Client, args: LsArgs) -> Result<(), Failure> {
 
 async fn parts(client: &Client, args: PartsArgs) -> Result<(), Failure> {
     let upload = name(&args.object, args.id);
-    let (mut out, mut array) = (Output::stdout(), JsonArray::default());
+    let mut out = Output::stdout();
+    let mut array = JsonArray::default();
     let mut table = Table::new(&[Align::Right, Align::Left, Align::Right, Align::Left]);
     let sizes = Sizes::exact(args.bytes);
     let mut after = 0;

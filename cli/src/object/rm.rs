@@ -43,7 +43,8 @@ async fn remove_all(client: &Client, of: &Prefix, failures: &mut Failures) -> Re
         let keys: Vec<Vec<u8>> = page.items.iter().map(|item| item.name().to_vec()).collect();
         let last = keys.last().cloned();
         let removed = stream::iter(keys).map(|key| {
-            let (objects, bucket) = (client.objects(), of.bucket.clone());
+            let objects = client.objects();
+            let bucket = of.bucket.clone();
             async move { objects.delete(&bucket, &key, None).await }
         });
         let mut removed = removed.buffer_unordered(AT_ONCE);

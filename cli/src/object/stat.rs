@@ -47,7 +47,9 @@ struct Object<'a> {
 }
 
 pub(super) async fn run(client: &Client, args: StatArgs) -> Result<(), Failure> {
-    let (mut out, mut failures, mut array) = (Output::stdout(), Failures::default(), JsonArray::default());
+    let mut out = Output::stdout();
+    let mut failures = Failures::default();
+    let mut array = JsonArray::default();
     for name in &args.objects {
         match look_up(client, name, args.version_id).await {
             Ok((found, version)) if args.json => array.push(&mut out, &as_json(name, &found, version))?,

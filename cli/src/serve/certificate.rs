@@ -12,7 +12,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// Watches a certificate until the process ends.
 pub(super) fn watch(certificate: Option<ServerCertificate>, role: &str, address: SocketAddr, config: &Config) {
     let Some(certificate) = certificate else { return };
-    let (admin, server) = (Admin::unconnected(config), format!("the {role} on {} ({address})", config.host));
+    let admin = Admin::unconnected(config);
+    let server = format!("the {role} on {} ({address})", config.host);
     tokio::spawn(async move {
         loop {
             if let Some(problem) = certificate.status().warning(SystemTime::now())

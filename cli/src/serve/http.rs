@@ -23,7 +23,8 @@ pub(super) async fn namenode(
     server: &Namenode,
     config: client::Config,
 ) -> Result<Option<HttpServer>, Failure> {
-    let (stop, probe) = (CancellationToken::new(), server.probe());
+    let stop = CancellationToken::new();
+    let probe = server.probe();
     let cluster = Cluster::watch(config.clone(), stop.clone());
     let observe = Arc::new(move || {
         let probe = probe.clone();
@@ -43,7 +44,8 @@ pub(super) async fn datanode(
     server: &Datanode,
     config: &client::Config,
 ) -> Result<Option<HttpServer>, Failure> {
-    let (probe, looked) = (server.probe(), server.probe());
+    let probe = server.probe();
+    let looked = server.probe();
     let observe = Arc::new(move || {
         probe.observe();
         async {}.boxed()

@@ -14,7 +14,8 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     let (file, path) = args.load("namenode")?;
     let (cluster, texts) = file.membership(&path)?;
     let namenodes = addresses(&path, &texts)?;
-    let (credentials, old_key) = (file.credentials(&path)?, file.old_key()?);
+    let credentials = file.credentials(&path)?;
+    let old_key = file.old_key()?;
     let Some(settings) = file.namenode.clone() else { return Err(file.other_role(&path, "namenode").into()) };
     let name = format!("nn{}", settings.member.node);
 

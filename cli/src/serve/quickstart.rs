@@ -256,7 +256,9 @@ impl Cluster {
         let client = config::load(&client_file, &[])?;
         client.use_credentials(&client_file)?;
         let client = client::Config { namenodes: client.namenodes, ..client.client };
-        let (namenodes, datanodes, addresses) = (Vec::new(), Vec::new(), Vec::new());
+        let namenodes = Vec::new();
+        let datanodes = Vec::new();
+        let addresses = Vec::new();
         let mut cluster = Self {
             namenodes,
             datanodes,
@@ -292,7 +294,8 @@ impl Cluster {
             let namenodes = config::addresses(&path, &texts)?;
             let Some(settings) = file.namenode.clone() else { return Err(file.other_role(&path, "namenode").into()) };
             let mut registry = Registry::default();
-            let (credentials, old_key) = (file.credentials(&path)?, file.old_key()?);
+            let credentials = file.credentials(&path)?;
+            let old_key = file.old_key()?;
             let config = namenode::Config { cluster, namenodes, credentials, old_key, settings };
             let started = Namenode::start(config, &mut registry).await;
             let server = started.map_err(|error| Failure::Failed(format!("namenode {name}: {error}")))?;
@@ -338,11 +341,13 @@ impl Cluster {
     /// Resolves when one of the servers had to stop: its name, and why.
     async fn failed(&mut self) -> (String, String) {
         let namenodes = self.namenodes.iter().map(|(name, server)| {
-            let (name, failed) = (name.clone(), server.failed());
+            let name = name.clone();
+            let failed = server.failed();
             async move { (name, failed.await.to_string()) }.boxed()
         });
         let datanodes = self.datanodes.iter().map(|(name, server)| {
-            let (name, failed) = (name.clone(), server.failed());
+            let name = name.clone();
+            let failed = server.failed();
             async move { (name, failed.await.to_string()) }.boxed()
         });
         let (failed, _, _) = select_all(namenodes.chain(datanodes).collect::<Vec<_>>()).await;
@@ -393,7 +398,8 @@ fn prepare(options: &Options) -> Result<Layout, Failure> {
         return Ok(layout);
     }
     let mut layout = Layout::load(dir)?;
-    let (have_namenodes, have_datanodes) = (layout.namenodes.len(), layout.datanodes.len());
+    let have_namenodes = layout.namenodes.len();
+    let have_datanodes = layout.datanodes.len();
     if namenodes.is_some_and(|wanted| wanted != have_namenodes)
         || datanodes.is_some_and(|wanted| wanted != have_datanodes)
     {

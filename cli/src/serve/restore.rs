@@ -35,7 +35,8 @@ pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(
         path if path == Path::new("-") => Box::new(stdin()),
         path => Box::new(BufReader::new(File::open(path).map_err(|error| Failure::local(path, &error))?)),
     };
-    let (node, dir) = (settings.member.node, settings.member.dir.clone());
+    let node = settings.member.node;
+    let dir = settings.member.dir.clone();
     let work = move || namenode::restore(&Config { cluster, namenodes, credentials, old_key: None, settings }, source);
     let restored = tokio::task::spawn_blocking(work).await.map_err(|error| Failure::Failed(error.to_string()))?;
     let restored = restored.map_err(|error| Failure::Failed(format!("{}: {error}", backup.display())))?;

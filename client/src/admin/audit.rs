@@ -69,7 +69,9 @@ impl Admin {
         let limit = u32::try_from(most).unwrap_or(u32::MAX);
         let namenodes = self.status_of_all_members().await;
         let asked = namenodes.iter().map(|(address, _)| admin::within(self.patience(), self.audit_of(address, limit)));
-        let (mut entries, mut failed, mut answered) = (Vec::new(), None, false);
+        let mut entries = Vec::new();
+        let mut failed = None;
+        let mut answered = false;
         for answer in join_all(asked).await {
             match answer {
                 Ok(of_one) => {

@@ -60,7 +60,8 @@ impl ClassCache {
 
     /// Returns the classes as of this call. Concurrent calls share one request.
     pub async fn current(&self) -> Result<Arc<ClassCatalog>, Error> {
-        let (called, mut changes) = (Instant::now(), self.catalog.subscribe());
+        let called = Instant::now();
+        let mut changes = self.catalog.subscribe();
         let mut refreshed = self.refreshed.lock().await;
         let is_current = refreshed.is_some_and(|at| at >= called) && changes.has_changed().unwrap_or(false);
         let shared = changes.borrow_and_update().clone().filter(|_| is_current);

@@ -77,7 +77,8 @@ impl Admin {
     /// Returns the storage classes with the bytes in their stages. It scans all blocks, one page for each request.
     pub async fn class_usage(&self) -> Result<Vec<ClassUsage>, Error> {
         let scan = async {
-            let (mut totals, mut after) = (Vec::new(), None);
+            let mut totals = Vec::new();
+            let mut after = None;
             loop {
                 let page = self.class_page(v1::ClassesRequest { with_usage: true, after }).await?;
                 after = page.resume;

@@ -46,7 +46,8 @@ pub(crate) fn from_wire(incidents: Vec<v1::Incident>) -> Vec<Incident> {
             Kind::Restore => IncidentKind::Restore,
             Kind::Unspecified => return None,
         };
-        let (first, last) = (Timestamp::from_nanos(wire.first), Timestamp::from_nanos(wire.last));
+        let first = Timestamp::from_nanos(wire.first);
+        let last = Timestamp::from_nanos(wire.last);
         Some(Incident { kind, subject: wire.subject, detail: wire.detail, count: wire.count, first, last })
     };
     incidents.into_iter().filter_map(incident).collect()

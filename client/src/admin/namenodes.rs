@@ -80,7 +80,8 @@ impl Admin {
                     reason,
                     age: Duration::from_millis(age_ms),
                 });
-                let (capacity, free) = (ByteSize::new(capacity), ByteSize::new(free));
+                let capacity = ByteSize::new(capacity);
+                let free = ByteSize::new(free);
                 NamenodeDetails {
                     settings: settings.into_iter().collect(),
                     capacity,

@@ -360,7 +360,8 @@ pub(crate) fn storage(wire: v1::StorageState) -> Result<StorageReport, Fault> {
         failed: wire.failed,
         oldest_unverified: Duration::from_millis(wire.oldest_unverified_ms),
         scrub: wire.scrub.map(|v1::ScrubPass { pass, checked, bytes, bad, ended }| {
-            let (checked, bytes) = (ByteSize::new(checked), ByteSize::new(bytes));
+            let checked = ByteSize::new(checked);
+            let bytes = ByteSize::new(bytes);
             ScrubPass { pass, checked, bytes, bad, ended }
         }),
     })

@@ -57,7 +57,8 @@ impl Admin {
             version: node.version,
             obstacle: Some(node.obstacle).filter(|obstacle| !obstacle.is_empty()),
         });
-        let (level, highest) = (ClusterLevel::reported(level), ClusterLevel::reported(highest));
+        let level = ClusterLevel::reported(level);
+        let highest = ClusterLevel::reported(highest);
         Ok(UpgradeStatus { level, highest, nodes: nodes.collect() })
     }
 

@@ -81,7 +81,8 @@ pub(crate) struct DataConnection {
 
 impl DataConnection {
     async fn dial(connector: &Connector, hop: &Hop, cluster: ClusterId, large: Buffers) -> Result<Self, LinkError> {
-        let (address, key) = (hop.address, key_of(hop));
+        let address = hop.address;
+        let key = key_of(hop);
         let connected = connector.connect_to_datanode(address, key).await;
         let stream = connected.map_err(|error| LinkError::Connect(error.to_string()))?;
         let mut connection = Self { address, key, stream, carry: BytesMut::new(), large, reused: false };
@@ -204,8 +205,10 @@ impl Pool {
     pub(crate) fn new(config: &Config, cluster: ClusterId) -> Self {
         let large = Buffers::new(MAX_BODY, KEPT_BUFFERS);
         let near = Buffers::new(PIECE, KEPT_BUFFERS);
-        let (keep, patience) = (config.idle_connections, config.connect_timeout);
-        let (idle, records) = (Mutex::default(), Mutex::default());
+        let keep = config.idle_connections;
+        let patience = config.connect_timeout;
+        let idle = Mutex::default();
+        let records = Mutex::default();
         let connector = Connector::anonymous();
         Self { connector, cluster, keep, patience, large, near, began: Instant::now(), idle, records }
     }

@@ -87,7 +87,8 @@ async fn connect(socket: &Path) -> io::Result<UnixStream> {
 
 /// What the datanode says, and the descriptor that comes with it.
 async fn answer(stream: &UnixStream, block: BlockId) -> Result<LocalReplica, LocalError> {
-    let (mut received, mut descriptor) = (BytesMut::new(), None);
+    let mut received = BytesMut::new();
+    let mut descriptor = None;
     loop {
         match transfer::frame::decode(&mut received) {
             Ok(Some(Frame::Control(Control::HelloAck(_)))) => continue,
@@ -142,7 +143,8 @@ impl LocalReplica {
         length: u64,
         buffers: &Buffers,
     ) -> Result<Bytes, LocalError> {
-        let (wanted, has) = (offset.saturating_add(length), self.at.length.get());
+        let wanted = offset.saturating_add(length);
+        let has = self.at.length.get();
         if wanted > has {
             return Err(LocalError::Short { wanted, length: has });
         }

@@ -90,7 +90,8 @@ mod tests {
     #[test]
     fn what_is_remembered_is_bounded_and_forgotten_when_it_is_the_default() {
         let place = |text: &str| Place::from(Path::parse(text.as_bytes()).expect("a path"));
-        let (default, two) = (Copies { replication: 3, spread: None }, Copies { replication: 2, spread: None });
+        let default = Copies { replication: 3, spread: None };
+        let two = Copies { replication: 2, spread: None };
         let remembered = Remembered::default();
         remembered.note(&place("/d/f"), default, default);
         assert_eq!(remembered.at(&place("/d/f")), None);

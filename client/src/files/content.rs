@@ -371,8 +371,10 @@ impl Client {
         options: ContentOptions,
     ) -> Result<(Vec<StoredBlock>, Vec<Edit>), Fault> {
         let longest = longest_block(file);
-        let (mut blocks, mut edits) = (Vec::new(), Vec::new());
-        let (client, mut offset) = (self.for_blocks_of(file.inode), offset);
+        let mut blocks = Vec::new();
+        let mut edits = Vec::new();
+        let client = self.for_blocks_of(file.inode);
+        let mut offset = offset;
         while !data.is_empty() {
             let piece = data.split_to(data.len().min(longest));
             let length = piece.len() as u64;

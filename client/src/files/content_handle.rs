@@ -71,7 +71,9 @@ impl LocatedContent {
     /// Returns a handle for a range. It includes the block map of the range if that has at most `map_limit` bytes.
     pub fn handle(&self, range: Range<u64>, map_limit: usize) -> Vec<u8> {
         let map = self.map_of(&range, map_limit);
-        let (inode, snapshot, pin) = (self.inode.get(), self.snapshot, ContentPin::of(&self.map));
+        let inode = self.inode.get();
+        let snapshot = self.snapshot;
+        let pin = ContentPin::of(&self.map);
         ContentHandle { inode, snapshot, pin, start: range.start, end: range.end, map }.encode_to_vec()
     }
 
@@ -81,7 +83,8 @@ impl LocatedContent {
         {
             return None;
         }
-        let (attributes, inline) = (attributes.clone(), inline.clone());
+        let attributes = attributes.clone();
+        let inline = inline.clone();
         let mut map = v1::Opened { attributes, inline, known_to: range.end, ..Default::default() };
         let first = blocks.partition_point(|block| end_of(block) <= range.start);
         for block in blocks[first..].iter().take_while(|block| block.offset < range.end) {

@@ -83,7 +83,8 @@ impl Client {
         to_offset: u64,
         options: ContentOptions,
     ) -> Result<Attributes, Error> {
-        let (from, to) = (&from.into(), &to.into());
+        let from = &from.into();
+        let to = &to.into();
         let request = CloneRequest { offset, length, to_offset, options, is_retry: false };
         let cloned = self.clone_with_retries(from, to, request).await;
         cloned.map_err(|fault| Error::new("clone", format_args!("{from} into {to}"), fault))

@@ -68,7 +68,8 @@ impl Client {
 async fn locate(client: &Client, at: &Place, range: Range<u64>) -> Result<LocatedFile, Fault> {
     let mut map = page(client, wire::place(at), range.clone()).await?;
     let attributes = wire::attributes(map.attributes.clone().ok_or_else(|| broken("an open file has no attributes"))?)?;
-    let (pin, end) = (ContentPin::of(&map), range.end.min(attributes.length.get()));
+    let pin = ContentPin::of(&map);
+    let end = range.end.min(attributes.length.get());
     for _ in 1..MAX_PAGES {
         if map.inline.is_some() || map.known_to >= end {
             break;

@@ -127,7 +127,8 @@ impl Client {
 
     /// Creates a hard link `to` for `from`. The source must not be a directory, and `to` must not exist.
     pub async fn link(&self, from: impl Into<Place>, to: impl Into<Place>) -> Result<Attributes, Error> {
-        let (from, to) = (&from.into(), &to.into());
+        let from = &from.into();
+        let to = &to.into();
         let op = Op::Link(v1::Link { from: Some(wire::place(from)), to: Some(wire::place(to)) });
         let linked = self.changed(op, to).await;
         linked.map_err(|fault| Error::new("link", format_args!("{from} as {to}"), fault))
@@ -138,7 +139,8 @@ impl Client {
     /// The target has at most 4095 bytes and is not checked for existence.
     pub async fn symlink(&self, target: &[u8], at: impl Into<Place>) -> Result<Attributes, Error> {
         let at = &at.into();
-        let (place, ownership) = (Some(wire::place(at)), Some(wire::ownership(&self.0.config.user, 0o777, None, None)));
+        let place = Some(wire::place(at));
+        let ownership = Some(wire::ownership(&self.0.config.user, 0o777, None, None));
         let op = Op::MakeSymlink(v1::MakeSymlink { place, target: target.to_vec(), ownership });
         self.changed(op, at).await.map_err(|fault| Error::new("make the symbolic link", at, fault))
     }
@@ -162,7 +164,8 @@ impl Client {
         let at = &at.into();
         let NodeOptions { mode, umask, device } = options;
         let ownership = v1::Ownership { umask, ..wire::ownership(&self.0.config.user, mode, None, None) };
-        let (place, kind) = (Some(wire::place(at)), wire::kind(kind).into());
+        let place = Some(wire::place(at));
+        let kind = wire::kind(kind).into();
         let op = Op::Mknod(v1::Mknod { place, kind, ownership: Some(ownership), device });
         self.changed(op, at).await.map_err(|fault| Error::new("make the special file", at, fault))
     }
@@ -182,7 +185,8 @@ impl Client {
     /// - [`Code::Denied`] or [`Code::NotPermitted`] if permissions or the sticky bit forbid the change.
     /// - [`Code::QuotaExceeded`] if the move would exceed a quota at the destination.
     pub async fn rename(&self, from: impl Into<Place>, to: impl Into<Place>, overwrite: bool) -> Result<(), Error> {
-        let (from, to) = (&from.into(), &to.into());
+        let from = &from.into();
+        let to = &to.into();
         let op = Op::Rename(v1::Rename { from: Some(wire::place(from)), to: Some(wire::place(to)), overwrite });
         let answer = self.0.metadata.call(op, Scope::Update).await;
         answer.map(|_| ()).map_err(|fault| Error::new("rename", format_args!("{from} to {to}"), fault))
@@ -190,7 +194,8 @@ impl Client {
 
     /// Atomically swaps two files or directories.
     pub async fn exchange(&self, first: impl Into<Place>, second: impl Into<Place>) -> Result<(), Error> {
-        let (first, second) = (&first.into(), &second.into());
+        let first = &first.into();
+        let second = &second.into();
         let op = Op::Exchange(v1::Exchange { first: Some(wire::place(first)), second: Some(wire::place(second)) });
         let answer = self.0.metadata.call(op, Scope::Update).await;
         answer.map(|_| ()).map_err(|fault| Error::new("exchange", format_args!("{first} and {second}"), fault))
@@ -286,7 +291,8 @@ impl Client {
             XattrMode::Create => v1::XattrMode::Create,
             XattrMode::Replace => v1::XattrMode::Replace,
         };
-        let (name, value) = (name.to_vec(), value.to_vec());
+        let name = name.to_vec();
+        let value = value.to_vec();
         let op = Op::SetXattr(v1::SetXattr { place: Some(wire::place(at)), name, value, mode: mode.into() });
         let answer = self.0.metadata.call(op, Scope::Update).await;
         answer.map(|_| ()).map_err(|fault| Error::new("set an attribute of", at, fault))

@@ -49,7 +49,8 @@ impl Client {
             }),
             exclusive: new.exclusive,
         });
-        let (read, write) = (options.read, options.write);
+        let read = options.read;
+        let write = options.write;
         self.send_open(at, v1::OpenHandle { place: None, read, write, create, is_writer: write }).await
     }
 

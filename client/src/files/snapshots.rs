@@ -160,7 +160,8 @@ impl Client {
 
     /// Returns the totals of all snapshots of the cluster, and the directories that allow them.
     pub async fn snapshot_summary(&self) -> Result<SnapshotSummary, Error> {
-        let (mut directories, mut after) = (Vec::new(), 0);
+        let mut directories = Vec::new();
+        let mut after = 0;
         loop {
             let page = self.find_snapshots(v1::FindSnapshots { place: None, name: None, after }).await;
             let page = page.map_err(|fault| match fault.code() {
@@ -182,7 +183,9 @@ impl Client {
 
     /// Computes the space that a snapshot holds. The time depends on the number of extents that have changed since it was taken.
     pub async fn snapshot_space(&self, snapshot: &Snapshot) -> Result<SnapshotSpace, Error> {
-        let (mut held, mut exclusive, mut position) = (0_u64, 0_u64, Some(Vec::new()));
+        let mut held = 0_u64;
+        let mut exclusive = 0_u64;
+        let mut position = Some(Vec::new());
         while let Some(after) = position {
             let reply =
                 snapshots::query_snapshot(&self.0.metadata, snapshot.reference(), Query::SpaceAfter(after)).await;
@@ -204,7 +207,8 @@ impl Client {
         };
         let directories =
             found.directories.into_iter().map(|directory| self.read_directory(directory)).collect::<Result<_, _>>()?;
-        let (space, now) = (ByteSize::new(found.raw_bytes), Timestamp::from_nanos(found.now));
+        let space = ByteSize::new(found.raw_bytes);
+        let now = Timestamp::from_nanos(found.now);
         Ok((SnapshotSummary { count: found.count, space, directories, now }, found.resume))
     }
 
@@ -237,7 +241,8 @@ impl Client {
     fn read_snapshot(&self, wire: v1::TreeSnapshot) -> Result<Snapshot, Fault> {
         let origin = |wire: v1::SnapshotOrigin| {
             let cluster = proto::cluster_id(&wire.cluster, "SnapshotOrigin.cluster")?;
-            let (snapshot, created) = (SnapshotId::new(wire.snapshot), Timestamp::from_nanos(wire.created));
+            let snapshot = SnapshotId::new(wire.snapshot);
+            let created = Timestamp::from_nanos(wire.created);
             Ok::<_, Fault>(SnapshotOrigin { cluster, snapshot, created, every: wire.every.map(Duration::from_nanos) })
         };
         let (directory, reference) =

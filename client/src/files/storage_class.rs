@@ -86,7 +86,8 @@ impl Client {
 
     async fn sum_progress(&self, at: &Place) -> Result<ClassProgress, Fault> {
         self.0.metadata.require_classes().await?;
-        let (mut total, mut next) = (ClassProgress::default(), Some(0));
+        let mut total = ClassProgress::default();
+        let mut next = Some(0);
         while let Some(offset) = next {
             let op = Op::FindClassProgress(v1::FindClassProgress { place: Some(wire::place(at)), offset });
             let page = match self.0.metadata.call(op, Scope::Read).await?.0 {

@@ -136,7 +136,9 @@ impl FileWriter {
     ) -> Result<Self, Error> {
         let started = append::start(client, (metadata, gateway), op, options).await;
         let (running, position) = started.map_err(|fault| Error::new("append to", &place, fault))?;
-        let (state, options, shown) = (State::Running(running), CreateOptions::default(), place.to_string());
+        let state = State::Running(running);
+        let options = CreateOptions::default();
+        let shown = place.to_string();
         Ok(Self { client: client.clone(), place: Some(place), meant_for: None, shown, options, state, position })
     }
 

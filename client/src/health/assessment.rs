@@ -136,7 +136,8 @@ impl Assessment {
     pub async fn ask(config: &Config) -> Self {
         let mut cluster = Self::ask_namenodes(config).await;
         let config = Config { op_timeout: config.op_timeout.min(PATIENCE), ..cluster.responding(config) };
-        let (admin, leader) = (Admin::unconnected(&config), cluster.facts.leader_address());
+        let admin = Admin::unconnected(&config);
+        let leader = cluster.facts.leader_address();
         let (details, examinations, network, report, tasks, limits, classes) = tokio::join!(
             admin.describe(),
             admin.examinations(),

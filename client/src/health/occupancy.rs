@@ -72,7 +72,8 @@ impl Assessment {
             .map(|(space, removed)| Occupancy { snapshots, ..Occupancy::new(space, removed) });
         let writable = self.writable.as_ref().map(|writable| writable.free.get());
         let writable_coded = self.writable.as_ref().and_then(|writable| writable.coded_free).map(|free| free.get());
-        let (erasure_coding, media) = (self.stripes.clone(), self.media());
+        let erasure_coding = self.stripes.clone();
+        let media = self.media();
         DetailedOverview {
             overview,
             occupancy,

@@ -165,7 +165,8 @@ impl Space {
 
     /// `disk` identifies the file system of a volume, so that each counts once.
     pub(super) fn of(datanodes: &[DatanodeReport], disk: impl Fn(&StorageReport) -> Option<u64>) -> Self {
-        let (mut space, mut disks) = (Self::default(), BTreeSet::new());
+        let mut space = Self::default();
+        let mut disks = BTreeSet::new();
         for volume in datanodes.iter().filter(|datanode| Self::counts(datanode)).flat_map(|datanode| &datanode.storages)
         {
             space.used += volume.used.get();

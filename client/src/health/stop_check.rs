@@ -86,7 +86,8 @@ impl Assessment {
                     .is_ok_and(|member| member.node == *node && self.raft_problem(&answer.address, member).is_none())
             })
         };
-        let (all, left) = (voters().count(), voters().filter(|node| !stopping.contains(node)).filter(works).count());
+        let all = voters().count();
+        let left = voters().filter(|node| !stopping.contains(node)).filter(works).count();
         (left <= all / 2).then(|| format!("{left} of {all} namenodes would be left, which is not a majority"))
     }
 }

@@ -141,7 +141,9 @@ fn datanode_whose_volumes_are_drained_does_not_count() {
     let mut cluster = Assessment::from(healthy());
     let datanode = cluster.datanodes().next().expect("there are three").clone();
     let drain = Some(crate::VolumeDrain { left: Some(0), stuck: 0, complete: true });
-    let (node, storage, path) = (datanode.node, Some(datanode.storages[0].storage), "/disk".into());
+    let node = datanode.node;
+    let storage = Some(datanode.storages[0].storage);
+    let path = "/disk".into();
     cluster.volumes.push(VolumeDetails {
         node,
         storage,

@@ -55,7 +55,8 @@ impl ClassState {
         else {
             return;
         };
-        let (mut files, inode) = (self.files(), InodeId::new(file.inode));
+        let mut files = self.files();
+        let inode = InodeId::new(file.inode);
         if file.storage_class.is_empty() {
             files.remove(&inode);
         } else if files.get(&inode).is_none_or(|known| **known != *file.storage_class) {

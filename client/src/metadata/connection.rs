@@ -155,7 +155,8 @@ impl Connection {
         let sweeps = self.operations.len() > 0 || self.owed_since.is_some() || self.is_awaited();
         let has_room = self.operations.len() < TAKEN;
         let sendable = self.operations.has_sendable();
-        let (sweep_due, keep_alive_due) = (self.sweep_due, self.keep_alive_due);
+        let sweep_due = self.sweep_due;
+        let keep_alive_due = self.keep_alive_due;
         let to = match &self.link {
             Link::Live(live) if sendable => Some(live.to.clone()),
             Link::Live(_) | Link::Pause { .. } | Link::Dialing { .. } => None,
@@ -202,7 +203,8 @@ impl Connection {
         let address = self.search.address(Instant::now());
         let session = self.operations.session().map_or(0, SessionId::get);
         let principal = Some(wire::principal(&self.config.user));
-        let (cluster, reads_only) = (self.cluster.clone(), self.lead.is_none());
+        let cluster = self.cluster.clone();
+        let reads_only = self.lead.is_none();
         let level = ClusterLevel::HIGHEST.get();
         let hello = v1::Hello { protocol: proto::PROTOCOL, cluster, session, principal, reads_only, level };
         debug!(%address, reads_only, "looking for a namenode");

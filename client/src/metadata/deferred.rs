@@ -244,7 +244,8 @@ impl Deferral {
             return Ok(());
         }
         self.update(|state| state.queue.hurry(number));
-        let (mut done, after) = (self.done.subscribe(), metadata.op_timeout);
+        let mut done = self.done.subscribe();
+        let after = metadata.op_timeout;
         tokio::select! {
             _ = done.wait_for(|done| *done >= number) => Ok(()),
             () = metadata.closed() => Err(Fault::Closed),

@@ -349,14 +349,16 @@ mod tests {
 
     #[test]
     fn long_reason_is_stated_once() {
-        let (mut search, reason) = (three(), "refuses this client ".repeat(5));
+        let mut search = three();
+        let reason = "refuses this client ".repeat(5);
         ["a:1", "b:1"].into_iter().for_each(|address| search.failed(address, reason.clone(), Instant::now()));
         assert_eq!(search.summary(), format!("a:1 {reason}, b:1 likewise"));
     }
 
     #[test]
     fn during_an_election_a_lost_leader_is_tried_seldom_and_briefly() {
-        let (now, mut search) = (Instant::now(), three());
+        let now = Instant::now();
+        let mut search = three();
         search.failed("c:1", "is silent".to_owned(), now);
         for _ in 0..12 {
             let address = search.address(now);
@@ -386,7 +388,8 @@ mod tests {
 
     #[test]
     fn a_key_that_most_members_refuse_does_not_wait_for_one_that_is_down() {
-        let (now, mut search) = (Instant::now(), three());
+        let now = Instant::now();
+        let mut search = three();
         while !search.is_hopeless() {
             assert!(search.rounds <= KEY_ROUNDS, "it still waits");
             match search.address(now).as_str() {

@@ -73,7 +73,8 @@ pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Resul
         Op::Watch(_) | Op::Unwatch(_) => return Ok((Reply::Done(v1::Done {}), NO_SESSION)),
         _ => {}
     }
-    let (mut resolved, places) = (Vec::new(), follow::places(&mut op).into_iter().map(|place| place.clone()));
+    let mut resolved = Vec::new();
+    let places = follow::places(&mut op).into_iter().map(|place| place.clone());
     for place in places.collect::<Vec<_>>() {
         resolved.push(resolve(metadata, place).await?);
     }
@@ -133,7 +134,8 @@ async fn enter(
     let Some(directory) = find(metadata, parent, name).await? else { return Ok(None) };
     let Some(name) = names.get(at) else { return Ok(Some(ResolvedPlace::List(Box::new(directory)))) };
     let Some(found) = directory.snapshots.first() else {
-        let (path, name) = (String::from_utf8_lossy(&directory.path), String::from_utf8_lossy(name));
+        let path = String::from_utf8_lossy(&directory.path);
+        let name = String::from_utf8_lossy(name);
         let missing = Rejection::new(Code::NotFound, format!("has no snapshot named {name:?}")).of(path);
         return Ok(Some(ResolvedPlace::Missing(missing.into())));
     };

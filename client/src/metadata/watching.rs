@@ -167,9 +167,11 @@ impl Watching {
 
     pub(crate) fn began(&self, wake: Arc<Notify>) -> u64 {
         let mut state = self.state();
-        let (number, stream) = (state.next, state.streams);
+        let number = state.next;
+        let stream = state.streams;
         state.next += 1;
-        let (inodes, pending) = (BTreeSet::new(), BTreeMap::new());
+        let inodes = BTreeSet::new();
+        let pending = BTreeMap::new();
         state.watchers.insert(number, WatchedInodes { stream, inodes, pending, size: 0, everything: false, wake });
         number
     }

@@ -144,7 +144,8 @@ pub(crate) fn held_lock(wire: v1::HeldLock) -> Result<HeldLock, Fault> {
         v1::LockKind::Write => LockKind::Write,
         v1::LockKind::None => return Err(broken("a held lock has no kind")),
     };
-    let (session, owner) = (SessionId::new(wire.session), wire.owner);
+    let session = SessionId::new(wire.session);
+    let owner = wire.owner;
     Ok(HeldLock { session, owner, first: wire.first, last: wire.last, kind, pid: wire.pid })
 }
 

@@ -35,7 +35,8 @@ impl Objects {
     }
 
     pub(super) async fn write_attribute(&self, inode: InodeId, name: &[u8], value: Option<&[u8]>) -> Result<(), Fault> {
-        let (place, name) = (place(inode), name.to_vec());
+        let place = place(inode);
+        let name = name.to_vec();
         let op = match value {
             None => Op::RemoveXattr(v1::RemoveXattr { place, name }),
             Some(value) => {

@@ -83,7 +83,8 @@ impl Objects {
     pub async fn list_with_classes(&self, bucket: &str, list: ListKeys) -> Result<ClassifiedKeyPage, Error> {
         let mut items = Vec::new();
         let ListKeys { prefix, delimiter, after, max } = list;
-        let (path_prefix, mut after) = (key::to_path(&prefix), key::to_path(&after));
+        let path_prefix = key::to_path(&prefix);
+        let mut after = key::to_path(&after);
         let max = max.min(MAX_KEYS);
         loop {
             let left = max - u32::try_from(items.len()).unwrap_or(max);

@@ -65,7 +65,8 @@ pub(super) async fn ask(
 }
 
 pub(super) fn request(client: &Client, bucket: &str, key: &[u8], (length, with_parts): (u64, bool)) -> v1::OpenKey {
-    let (bucket, reader) = (bucket.to_owned(), Some(client.0.config.reader()));
+    let bucket = bucket.to_owned();
+    let reader = Some(client.0.config.reader());
     v1::OpenKey { bucket, key: key::to_path(key), length, with_parts, reader, ..Default::default() }
 }
 
@@ -80,7 +81,8 @@ pub(super) async fn ask_for(client: &Client, request: v1::OpenKey) -> Result<v1:
 pub(super) fn found(object: v1::Object) -> Result<(Found, v1::Opened), Fault> {
     let v1::Object { attributes, etag, as_given, properties, opened, tags, part_list, .. } = object;
     let attributes = attributes.ok_or_else(|| error::broken("an object has no attributes"))?;
-    let (attributes, opened) = (wire::attributes(attributes)?, opened.unwrap_or_default());
+    let attributes = wire::attributes(attributes)?;
+    let opened = opened.unwrap_or_default();
     let is_inline = opened.inline.is_some();
     Ok((Found { attributes, etag, as_given, properties, tags, is_inline, part_list }, opened))
 }

@@ -323,7 +323,8 @@ impl Objects {
     pub async fn uploads(&self, bucket: &str, list: ListUploads) -> Result<UploadPage, Error> {
         let ListUploads { prefix, delimiter, after, after_id, max } = list;
         let after_id = after_id.map_or(0, |id| id.0);
-        let (path_prefix, after) = (key::to_path(&prefix), key::to_path(&after));
+        let path_prefix = key::to_path(&prefix);
+        let after = key::to_path(&after);
         let query = v1::UploadQuery { bucket: bucket.to_owned(), prefix: path_prefix, delimiter, after, after_id, max };
         let found = find(self.client(), v1::find_uploads::Kind::Uploads(query)).await.and_then(|found| {
             let mut items = found.items.into_iter().map(item).collect::<Result<Vec<_>, _>>()?;
@@ -367,7 +368,8 @@ fn item(wire: v1::UploadItem) -> Result<UploadItem, Fault> {
 fn part(wire: v1::Part) -> Result<Part, Fault> {
     let v1::Part { number, inode, length, modified, etag, properties } = wire;
     let number = u16::try_from(number).map_err(|_| error::broken("a part number is out of range"))?;
-    let (inode, modified) = (InodeId::new(inode), Timestamp::from_nanos(modified));
+    let inode = InodeId::new(inode);
+    let modified = Timestamp::from_nanos(modified);
     Ok(Part { number, inode, length, modified, etag, properties })
 }
 

@@ -202,7 +202,8 @@ impl Objects {
         condition: Option<Condition>,
         bypass_governance: bool,
     ) -> Result<Option<ObjectVersion>, Error> {
-        let (name, condition) = (bucket.to_owned(), condition.map(Condition::into_wire));
+        let name = bucket.to_owned();
+        let condition = condition.map(Condition::into_wire);
         let op = v1::DeleteVersion {
             bucket: name,
             key: key::to_path(key),
@@ -290,11 +291,15 @@ impl Objects {
         list: ListKeys,
         after_version: Option<VersionId>,
     ) -> Result<VersionPage, Fault> {
-        let (prefix, max) = (key::to_path(&list.prefix), list.max.min(MAX_KEYS));
-        let (mut items, mut after, mut after_version) =
-            (Vec::new(), key::to_path(&list.after), after_version.map(VersionId::get));
+        let prefix = key::to_path(&list.prefix);
+        let max = list.max.min(MAX_KEYS);
+        let mut items = Vec::new();
+        let mut after = key::to_path(&list.after);
+        let mut after_version = after_version.map(VersionId::get);
         loop {
-            let (bucket, prefix, delimiter) = (bucket.to_owned(), prefix.clone(), list.delimiter.clone());
+            let bucket = bucket.to_owned();
+            let prefix = prefix.clone();
+            let delimiter = list.delimiter.clone();
             let keys = Some(v1::ListKeys { bucket, prefix, delimiter, after, max: max - items.len() as u32 });
             let page = match self
                 .0
@@ -308,10 +313,12 @@ impl Objects {
                 other => return Err(Metadata::unexpected(&other)),
             };
             for wire in page.items {
-                let (key, version) = (key::from_path(&wire.key), wire.version.map(read_version).transpose()?);
+                let key = key::from_path(&wire.key);
+                let version = wire.version.map(read_version).transpose()?;
                 // The path of `a//b` begins with `a/.`, and the key does not.
                 if key.starts_with(&list.prefix) {
-                    let (length, storage_class) = (ByteSize::new(wire.length), class_name(&wire.storage_class));
+                    let length = ByteSize::new(wire.length);
+                    let storage_class = class_name(&wire.storage_class);
                     items.push(VersionItem { key, version, length, etag: wire.etag, storage_class });
                 }
             }

@@ -36,7 +36,8 @@ impl Plan<'_> {
         copy: InodeStatus,
         settings: Settings,
     ) -> Result<(), Error> {
-        let (target, progress) = (self.copier.target, self.copier.progress);
+        let target = self.copier.target;
+        let progress = self.copier.progress;
         let wanted = InodeState::of(original, settings);
         self.copy_settings(&wanted, &InodeState::of(&copy, settings), &copy.attributes).await?;
         let mut copy = copy.attributes;
@@ -76,10 +77,13 @@ impl Plan<'_> {
 
     /// Returns whether it has changed any.
     async fn copy_xattrs(&self, original: &Attributes, copy: &Attributes) -> Result<bool, Error> {
-        let (source, target) = (self.copier.source, self.copier.target);
-        let (mut wanted, present) = (read_xattrs(source, original).await?, read_xattrs(target, copy).await?);
+        let source = self.copier.source;
+        let target = self.copier.target;
+        let mut wanted = read_xattrs(source, original).await?;
+        let present = read_xattrs(target, copy).await?;
         if let Some(etag) = wanted.remove(ETAG) {
-            let (from, to) = (source.content_changes(original.inode).await?, target.content_changes(copy.inode).await?);
+            let from = source.content_changes(original.inode).await?;
+            let to = target.content_changes(copy.inode).await?;
             wanted.extend(rebase_etag(&etag, from, to).map(|etag| (ETAG.to_vec(), etag)));
         }
         if wanted == present {
@@ -100,7 +104,8 @@ impl Plan<'_> {
 
     #[boxed]
     async fn copy_settings(&self, wanted: &InodeState, present: &InodeState, copy: &Attributes) -> Result<(), Error> {
-        let (target, inode) = (self.copier.target, copy.inode);
+        let target = self.copier.target;
+        let inode = copy.inode;
         if wanted.is_implicit != present.is_implicit {
             self.tolerate("the mark of an implicit directory", target.set_implicit(inode, wanted.is_implicit).await)?;
         }

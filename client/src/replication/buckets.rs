@@ -24,7 +24,8 @@ fn visible<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
 impl Plan<'_> {
     #[boxed]
     pub(super) async fn map_buckets(&self) -> Result<BucketMap, Error> {
-        let (source, target) = (self.copier.source, self.copier.target);
+        let source = self.copier.source;
+        let target = self.copier.target;
         let mut map = BucketMap::default();
         let mut versioned = Vec::new();
         for (bucket, is_versioned) in target.objects().buckets_with_versioning().await? {
@@ -124,7 +125,8 @@ impl Plan<'_> {
     }
 
     async fn configure_bucket(&self, bucket: &SourceBucket, copy: Option<&str>) -> Result<bool, Error> {
-        let (source, target) = (self.copier.source, self.copier.target.objects());
+        let source = self.copier.source;
+        let target = self.copier.target.objects();
         let original = source.objects().bucket_details(&bucket.name).await?;
         let path = paths::join(self.path, &bucket.path);
         if !self.source_user.owns(&original.bucket.attributes) {

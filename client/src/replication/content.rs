@@ -90,7 +90,8 @@ impl ContentCopier<'_> {
     #[boxed]
     pub(super) async fn update(&self, old: InodeId, new: InodeId, copy: &Attributes) -> Result<(), Error> {
         let (old, new) = tokio::try_join!(self.source.open(old), self.source.open(new))?;
-        let (length, options) = (new.attributes().length.get(), ContentOptions::default());
+        let length = new.attributes().length.get();
+        let options = ContentOptions::default();
         if new.inline_content().is_some() && new.inline_content() == old.inline_content() {
             return Ok(());
         }
@@ -164,7 +165,8 @@ impl ContentCopier<'_> {
 
     /// Returns whether the range could be shared.
     async fn share(&self, reader: &FileReader, range: &Range<u64>, copy: &Attributes) -> Result<bool, Error> {
-        let (from, length) = (reader.attributes().inode, range.end - range.start);
+        let from = reader.attributes().inode;
+        let length = range.end - range.start;
         match self
             .target
             .clone_range(from, (range.start, length), copy.inode, range.start, ContentOptions::default())

@@ -85,7 +85,8 @@ impl Transfer<'_> {
     }
 
     async fn copy_item(&self, bucket: InodeId, item: &HistoryItem) -> Result<(), Error> {
-        let (plan, target) = (self.plan, self.plan.copier.target);
+        let plan = self.plan;
+        let target = self.plan.copier.target;
         if item.file.is_none() && item.marker_uid.is_none() {
             return if plan.purpose.purges() {
                 target.purge_version(bucket, &item.key, item.version.id).await

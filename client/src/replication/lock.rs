@@ -28,7 +28,8 @@ pub(super) async fn exclusively<T>(
     progress: &TransferProgress,
     work: impl AsyncFnOnce(&Client) -> Result<T, Error>,
 ) -> Result<T, Error> {
-    let (owner, pid) = (NEXT_OWNER.fetch_add(1, Ordering::Relaxed), std::process::id());
+    let owner = NEXT_OWNER.fetch_add(1, Ordering::Relaxed);
+    let pid = std::process::id();
     let request = LockRequest {
         owner,
         family: LockFamily::Ranges,

@@ -137,7 +137,8 @@ impl Mirror {
         if is_same_cluster && (contains(&original.path, &copy.path) || contains(&copy.path, &original.path)) {
             return Err(overlaps());
         }
-        let (source, target) = (source.clone(), target.clone());
+        let source = source.clone();
+        let target = target.clone();
         Ok(Self {
             source,
             source_directory: original.inode,
@@ -357,7 +358,8 @@ impl Mirror {
             true => Some(timed_snapshot(&self.target, self.target_directory, prefix, None).await?),
             false => None,
         };
-        let (bandwidth, progress) = (&Bandwidth::default(), &TransferProgress::default());
+        let bandwidth = &Bandwidth::default();
+        let progress = &TransferProgress::default();
         let copier =
             ContentCopier { source: &self.target, target: &self.target, shares_blocks: true, bandwidth, progress };
         let rollback = match present.as_ref().zip(start.pair) {
@@ -389,7 +391,8 @@ impl Mirror {
             let (entries, _) = self.target.list_page(self.target_directory, b"").await?;
             return Ok(entries.first().map(|entry| entry.name.to_string()));
         };
-        let (mut difference, mut directory) = (self.target.snapshot_difference(last, None), None);
+        let mut difference = self.target.snapshot_difference(last, None);
+        let mut directory = None;
         while let Some(changes) = difference.next_entries().await? {
             for EntryChange { directory: parent, before, after } in changes {
                 let Some(entry) = after.as_ref().or(before.as_ref()) else { continue };

@@ -16,7 +16,8 @@ impl Transfer<'_> {
     /// Makes the versions of the target those of the source. The histories come first: a version keeps its id only if none is newer.
     #[boxed]
     pub(super) async fn copy_versions(&self) -> Result<(), Error> {
-        let (plan, source) = (self.plan, self.plan.copier.source);
+        let plan = self.plan;
+        let source = self.plan.copier.source;
         if !plan.has_standbys || !plan.buckets.target_has_versions {
             return Ok(());
         }
@@ -55,7 +56,8 @@ impl Transfer<'_> {
 
     #[boxed]
     async fn seal(&self, path: &[u8], original: &InodeStatus) -> Result<(), Error> {
-        let (plan, target) = (self.plan, self.plan.copier.target);
+        let plan = self.plan;
+        let target = self.plan.copier.target;
         let place = paths::place_of(target, plan.base.directory, path).await?;
         if plan.purpose == Purpose::Restore {
             return target.seal_version(&place, None, true).await.map(drop);

@@ -115,7 +115,8 @@ pub(super) async fn differs(
     if InodeState::of(old, settings) != InodeState::of(new, settings) {
         return Ok(Some(true));
     }
-    let (old, new) = (&old.attributes, &new.attributes);
+    let old = &old.attributes;
+    let new = &new.attributes;
     let compare = async {
         if new.kind == Kind::File
             && client.content_changes(old.inode).await? != client.content_changes(new.inode).await?

@@ -49,7 +49,9 @@ enum Pass {
 impl Plan<'_> {
     #[boxed]
     pub(super) async fn apply(&self) -> Result<(), Error> {
-        let (source, target, top) = (self.copier.source, self.copier.target, self.base.directory);
+        let source = self.copier.source;
+        let target = self.copier.target;
+        let top = self.base.directory;
         make_writable(target, &target.lstat(top).await?).await?;
         let staging = Staging::open(target, top, self.from.unwrap_or(self.to), self.base.id).await?;
         let transfer = Transfer {
@@ -218,7 +220,8 @@ impl Transfer<'_> {
     }
 
     async fn update_once(&self, old: &InodeStatus, new: &InodeStatus, copy: &Attributes) -> Result<(), Error> {
-        let (plan, target) = (self.plan, self.plan.copier.target);
+        let plan = self.plan;
+        let target = self.plan.copier.target;
         if new.attributes.kind == Kind::File {
             make_writable(target, copy).await?;
             plan.copier.update(old.attributes.inode, new.attributes.inode, copy).await?;
@@ -229,7 +232,9 @@ impl Transfer<'_> {
     /// Moves or links the copy of an inode to a place, if the earlier snapshot has the inode. Returns whether it has done so.
     #[boxed]
     pub(super) async fn reuse(&self, new: &InodeStatus, place: (InodeId, Name)) -> Result<bool, Error> {
-        let (plan, source, target) = (self.plan, self.plan.copier.source, self.plan.copier.target);
+        let plan = self.plan;
+        let source = self.plan.copier.source;
+        let target = self.plan.copier.target;
         let path = plan.path_before(paths::real_inode(source, new.attributes.inode)?).await?;
         let Some((from, path)) = plan.from.zip(path) else { return Ok(false) };
         let copy = plan.in_base(&path).await?.attributes;
@@ -262,7 +267,8 @@ impl Transfer<'_> {
     #[boxed]
     async fn catch_up(&self) -> Result<(), Error> {
         let plan = self.plan;
-        let (source, settings) = (plan.copier.source, plan.settings());
+        let source = plan.copier.source;
+        let settings = plan.settings();
         let mut walk = TreeWalk::new(source, (Vec::new(), source.link_status(plan.to.root).await?), |_| true);
         while let Some(mut page) = walk.next_page().await? {
             page.retain(|(path, status)| !path.is_empty() && (status.attributes.is_directory() || settings.class));

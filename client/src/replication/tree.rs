@@ -78,7 +78,9 @@ impl<'a> Transfer<'a> {
     async fn step(&self, open: &mut Vec<OpenDirectory<'a>>) -> Result<(), Error> {
         let Some(directory) = open.last_mut() else { return Ok(()) };
         let parent = directory.target.directory;
-        let (mut files, mut other, mut is_done) = (Vec::new(), None, false);
+        let mut files = Vec::new();
+        let mut other = None;
+        let mut is_done = false;
         while files.len() < BATCH && other.is_none() && !is_done {
             match self.next_entry(directory).await? {
                 Some(pair) if is_small(&pair.0.1.attributes) => files.push(pair),
@@ -153,7 +155,9 @@ impl<'a> Transfer<'a> {
 
     #[boxed]
     async fn keep_file(&self, original: &InodeStatus, copy: InodeStatus) -> Result<(), Error> {
-        let (plan, target, inode) = (self.plan, self.plan.copier.target, copy.attributes.inode);
+        let plan = self.plan;
+        let target = self.plan.copier.target;
+        let inode = copy.attributes.inode;
         let kept = plan.synchronize(original, copy, plan.settings()).await;
         if versions::release_after(target, kept, inode.into()).await? {
             plan.synchronize(original, target.link_status(inode).await?, plan.settings()).await?;
@@ -189,8 +193,10 @@ impl<'a> Transfer<'a> {
 
     /// Creates the copy of an inode that is not a directory, with its attributes.
     pub(super) async fn create(&self, original: &InodeStatus, place: (InodeId, Name)) -> Result<InodeId, Error> {
-        let (plan, attributes) = (self.plan, &original.attributes);
-        let (target, settings) = (plan.copier.target, plan.new_settings());
+        let plan = self.plan;
+        let attributes = &original.attributes;
+        let target = plan.copier.target;
+        let settings = plan.new_settings();
         let _permit = self.creations.acquire().await;
         let created = match (attributes.kind, &attributes.target) {
             (Kind::File, _) => {

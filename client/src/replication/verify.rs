@@ -51,7 +51,8 @@ impl Mirror {
         progress: &TransferProgress,
         mut report: impl FnMut(MirrorMismatch),
     ) -> Result<(), Error> {
-        let (source, target) = (&self.source, &self.target);
+        let source = &self.source;
+        let target = &self.target;
         let is_superuser = TransferUser::of(target).await?.is_superuser;
         let verifier = Verifier {
             source,
@@ -82,8 +83,10 @@ struct Verifier<'a> {
 
 impl Verifier<'_> {
     async fn compare_trees(&self, report: &mut impl FnMut(MirrorMismatch)) -> Result<(), Error> {
-        let (source, target) = (self.source, self.target);
-        let (original, copy) = (self.round.original.root, self.round.copy.root);
+        let source = self.source;
+        let target = self.target;
+        let original = self.round.original.root;
+        let copy = self.round.copy.root;
         let mut batch = vec![(Vec::new(), source.link_status(original).await?, target.link_status(copy).await?)];
         let mut open = vec![(Vec::new(), EntryCursor::new(source, original), EntryCursor::new(target, copy))];
         while let Some((directory, originals, copies)) = open.last_mut() {
@@ -137,14 +140,16 @@ impl Verifier<'_> {
         if !self.is_superuser && original.attributes.is_directory() {
             settings = Settings { quota: false, ttl: false, class: false, ..settings };
         }
-        let (mut wanted, mut found) = (InodeState::of(original, settings), InodeState::of(copy, settings));
+        let mut wanted = InodeState::of(original, settings);
+        let mut found = InodeState::of(copy, settings);
         if wanted.owner != found.owner && !self.is_superuser {
             (found.owner, found.mode, wanted.mode) = (wanted.owner, found.mode & 0o1777, wanted.mode & 0o1777);
         }
         let is_versioned = bucket_map::nearest(&scope.buckets, path, |bucket| Some(&bucket.path)).is_some();
         let has_other_version =
             original.object.version.is_some_and(|wanted| is_versioned && !is_copy(wanted, copy.object.version));
-        let (original, copy) = (&original.attributes, &copy.attributes);
+        let original = &original.attributes;
+        let copy = &copy.attributes;
         let has_same_shape = (&wanted.identity, wanted.length) == (&found.identity, found.length);
         Ok(if has_same_shape && original.kind == Kind::File && !self.has_same_content(original, copy).await? {
             Some("the contents differ")
@@ -216,7 +221,9 @@ impl Verifier<'_> {
         let (original, copy) = tokio::try_join!(self.source.open(original.inode), self.target.open(copy.inode))?;
         let length = original.attributes().length.get();
         let size = usize::try_from(length).map_or(CHUNK, |length| length.min(CHUNK));
-        let (mut left, mut right, mut at) = (vec![0; size], vec![0; size], 0);
+        let mut left = vec![0; size];
+        let mut right = vec![0; size];
+        let mut at = 0;
         while at < length {
             if original.inline_content().is_none()
                 && copy.inline_content().is_none()

@@ -135,8 +135,9 @@ impl Metadata for Service {
             *streams - 1
         };
         let (replies, receiver) = mpsc::channel(64);
-        let (script, arrived, points_to) =
-            (Arc::clone(&self.script), Arc::clone(&self.arrived), self.points_to.clone());
+        let script = Arc::clone(&self.script);
+        let arrived = Arc::clone(&self.arrived);
+        let points_to = self.points_to.clone();
         tokio::spawn(async move {
             let mut hello_session = 0;
             while let Ok(Some(batch)) = batches.message().await {
@@ -145,7 +146,8 @@ impl Metadata for Service {
                     replies.send(Ok(greeting(points_to.as_deref()))).await.ok();
                 }
                 for op in batch.ops {
-                    let (tag, sequence) = (op.tag, op.sequence);
+                    let tag = op.tag;
+                    let sequence = op.sequence;
                     let op = Arrived { stream, hello_session, sequence, op: op.kind.expect("the client sends kinds") };
                     arrived.lock().push(op.clone());
                     let act = match &op.op {
@@ -322,11 +324,13 @@ impl Datanode {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound");
         let serve = Arc::new(serve);
-        let (key, acceptor) = (key_pair.as_ref().map(KeyPair::public), key_pair.as_ref().map(Acceptor::for_anyone));
+        let key = key_pair.as_ref().map(KeyPair::public);
+        let acceptor = key_pair.as_ref().map(Acceptor::for_anyone);
         let server = tokio::spawn(async move {
             while let Ok((stream, client)) = listener.accept().await {
                 stream.set_nodelay(true).expect("a fresh socket");
-                let (serve, acceptor) = (Arc::clone(&serve), acceptor.clone());
+                let serve = Arc::clone(&serve);
+                let acceptor = acceptor.clone();
                 tokio::spawn(async move {
                     let accepted = match acceptor {
                         Some(acceptor) => acceptor.accept(stream, client).await.expect("a client of TLS"),
@@ -367,9 +371,11 @@ pub async fn damage_once(target: SocketAddr, at: usize) -> SocketAddr {
             let server = TcpStream::connect(target).await.expect("the target listens");
             let damaged = Arc::clone(&damaged);
             tokio::spawn(async move {
-                let ((mut from, mut back), (mut replies, mut to)) = (client.into_split(), server.into_split());
+                let (mut from, mut back) = client.into_split();
+                let (mut replies, mut to) = server.into_split();
                 let requests = async {
-                    let (mut sent, mut buffer) = (0, vec![0; 16 << 10]);
+                    let mut sent = 0;
+                    let mut buffer = vec![0; 16 << 10];
                     while let Ok(read @ 1..) = from.read(&mut buffer).await {
                         sent += read;
                         if sent > at && !damaged.swap(true, Ordering::Relaxed) {

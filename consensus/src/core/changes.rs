@@ -18,7 +18,8 @@ impl<P, R> Core<P, R> {
     /// Proposes a change of the group. Unless it is refused here, the ticket comes back with its entry, or with a refusal.
     pub fn change(&mut self, now: Duration, change: &Change, ticket: impl FnOnce() -> P) -> Result<(), ChangeError> {
         self.propose_change(now, change)?;
-        let (index, term) = (self.node.raft.raft_log.last_index(), self.node.raft.term);
+        let index = self.node.raft.raft_log.last_index();
+        let term = self.node.raft.term;
         let waiters = vec![Waiter { requests: 0, ticket: ticket() }];
         self.waiting.push_back(Waiting { index, term, waiters, requests: 0, change: true });
         Ok(())

@@ -84,7 +84,8 @@ impl<P, R> Core<P, R> {
             self.outputs.extend(waiters.into_iter().map(|waiter| Output::Refused(waiter.ticket, Refusal::Busy)));
             return;
         }
-        let (index, term) = (self.node.raft.raft_log.last_index(), self.node.raft.term);
+        let index = self.node.raft.raft_log.last_index();
+        let term = self.node.raft.term;
         if batch.requests.iter().any(announce::is_urgent) {
             self.last_urgent = index;
         }

@@ -48,7 +48,8 @@ impl<P, R> Core<P, R> {
         if !self.node.raft.commit_to_current_term() {
             return;
         }
-        let (now, tick) = (self.now, self.settings.tick);
+        let now = self.now;
+        let tick = self.settings.tick;
         let committed = self.node.raft.raft_log.committed;
         let granted = if self.lease.is_valid(now) { self.reads.grant(committed, self.ticks) } else { None };
         let renew = granted.is_some() && self.lease.is_old(now, tick);
@@ -100,7 +101,8 @@ impl<P, R> Core<P, R> {
     }
 
     fn ask_leader(&mut self) {
-        let (ticks, of) = (self.ticks, (self.node.raft.leader_id, self.node.raft.term));
+        let ticks = self.ticks;
+        let of = (self.node.raft.leader_id, self.node.raft.term);
         let known = self.asking.filter(|_| self.reads.is_unproven());
         let since = known.map_or(ticks, |asking| asking.since).min(self.reads.oldest_proven().unwrap_or(ticks));
         if ticks - since >= PATIENCE_TICKS {

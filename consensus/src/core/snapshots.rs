@@ -15,7 +15,8 @@ impl<P, R> Core<P, R> {
     /// at once, for the answer.
     pub(super) fn take_snapshot(&mut self, message: Message) {
         let metadata = message.get_snapshot().get_metadata();
-        let (index, term) = (metadata.index, metadata.term);
+        let index = metadata.index;
+        let term = metadata.term;
         if self.staged.is_some() {
             return;
         }

@@ -12,7 +12,8 @@ use crate::stripe::{ColumnSlice, StripeLayout};
 /// Checks a stripe whose layout has parity checksums.
 pub(super) async fn check(reader: &ColumnReader, rate: u64) -> Result<(), StripeTaskError> {
     let layout = &*reader.layout;
-    let (body, hashers) = (0..layout.column_length, vec![crc32fast::Hasher::new(); layout.code.parity()]);
+    let body = 0..layout.column_length;
+    let hashers = vec![crc32fast::Hasher::new(); layout.code.parity()];
     let mut columns: Vec<_> = layout.parity_columns().collect();
 
     let mut tables = TableCheck { layout, table: Vec::new(), hashers: hashers.clone() };
@@ -24,7 +25,8 @@ pub(super) async fn check(reader: &ColumnReader, rate: u64) -> Result<(), Stripe
 
     for (index, (mut hasher, of_table)) in parity.hashers.into_iter().zip(&tables.hashers).enumerate() {
         hasher.combine(of_table);
-        let (found, recorded) = (hasher.finalize(), layout.parity_checksums[index]);
+        let found = hasher.finalize();
+        let recorded = layout.parity_checksums[index];
         if found != recorded {
             return Err(ParityMismatch::Checksum { block: layout.parity(index).id, found, recorded }.into());
         }

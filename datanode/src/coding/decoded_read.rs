@@ -136,7 +136,9 @@ impl DecodedRead {
         if range.is_empty() {
             return;
         }
-        let (node, decoder, is_client) = (Arc::clone(&self.node), Arc::clone(&self.decoder), self.is_client);
+        let node = Arc::clone(&self.node);
+        let decoder = Arc::clone(&self.decoder);
+        let is_client = self.is_client;
         self.running.push_back(AbortOnDropHandle::new(tokio::spawn(async move {
             let _slot = match slot {
                 Some(slot) => slot,

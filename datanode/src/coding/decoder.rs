@@ -129,14 +129,16 @@ impl MemberDecoder {
     /// Decodes one chunk with every choice of columns and tables, until one verifies.
     async fn search(&self, start: u64) -> Result<Piece, DecodeError> {
         let inputs = self.gather(start..start + CHUNK_BYTES, true).await?;
-        let (layout, member) = (Arc::clone(&self.stripe.layout), self.member.clone());
+        let layout = Arc::clone(&self.stripe.layout);
+        let member = self.member.clone();
         let found = tokio::task::spawn_blocking(move || inputs.decode(&layout, &member)).await;
         found.ok().flatten().ok_or(DecodeError::Unverified { offset: start - self.member.start })
     }
 
     /// Reads k columns and a table, or `all` that are readable. The range is shortened if that leaves enough readable columns.
     async fn gather(&self, mut range: Range<u64>, all: bool) -> Result<DecodeInputs, DecodeError> {
-        let (layout, k) = (self.layout(), self.layout().code.data());
+        let layout = self.layout();
+        let k = self.layout().code.data();
         // Each turn shortens the range or finds another unreadable part of it.
         loop {
             let table_range = layout.table_chunks(&range);
@@ -184,8 +186,10 @@ impl MemberDecoder {
     /// Reads the first `wanted` candidates, and a further one for each failure or delay. Returns fewer only if the others have failed.
     async fn race(&self, candidates: Vec<usize>, range: &Range<u64>, wanted: usize) -> Vec<ColumnSlice> {
         let mut candidates = candidates.into_iter();
-        let (mut running, mut pending) = (FuturesUnordered::new(), BTreeSet::new());
-        let (mut slices, mut to_start) = (Vec::with_capacity(wanted), wanted);
+        let mut running = FuturesUnordered::new();
+        let mut pending = BTreeSet::new();
+        let mut slices = Vec::with_capacity(wanted);
+        let mut to_start = wanted;
         while slices.len() < wanted {
             for column in candidates.by_ref().take(std::mem::take(&mut to_start)) {
                 pending.insert(column);

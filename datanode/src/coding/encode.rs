@@ -33,7 +33,8 @@ async fn store(
     rate: u64,
     sinks: &mut Vec<ParitySink>,
 ) -> Result<Vec<u32>, StripeTaskError> {
-    let (node, layout) = (&reader.node, &reader.layout);
+    let node = &reader.node;
+    let layout = &reader.layout;
     for target in targets {
         let is_repeated = sinks.first().is_some_and(ParitySink::is_stored);
         sinks.push(ParitySink::open(node, layout.parity(target.index), target, is_repeated).await?);

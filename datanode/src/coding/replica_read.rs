@@ -92,7 +92,8 @@ impl ReplicaStream {
     }
 
     async fn next_remote(&mut self) -> Result<Piece, SourceError> {
-        let (peers, peer) = (&self.node.peers, self.source.peer);
+        let peers = &self.node.peers;
+        let peer = self.source.peer;
         let mut idle = if self.remote.is_none() { peers.reuse(peer) } else { None };
         loop {
             let is_reused = idle.is_some();

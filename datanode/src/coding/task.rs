@@ -24,8 +24,8 @@ pub(crate) async fn run_encode(node: &Arc<Node>, task: &v1::EncodeStripe) -> v1:
         let targets = read_targets(task, &layout)?;
         let storage = targets[0].hop.storage;
         if !node.volumes.contains_key(&storage) {
-            let (block, reason) =
-                (layout.parity(targets[0].index).id, format!("storage {storage} is not on this node"));
+            let block = layout.parity(targets[0].index).id;
+            let reason = format!("storage {storage} is not on this node");
             return Err(StripeTaskError::Target { block, code: Code::NotFound, reason });
         }
         encode(&ColumnReader::new(node, layout, &suspects), &targets, task.rate).await
@@ -66,7 +66,8 @@ fn read_targets(task: &v1::EncodeStripe, layout: &StripeLayout) -> Result<Vec<Pa
         }
         let location = target.location.as_ref().ok_or_else(|| invalid("lacks a location"))?;
         let Source { storage, peer, .. } = Source::read(location)?;
-        let (node, key) = (NodeId::new(location.node), peer.key.map(|key| (*key.as_bytes()).into()));
+        let node = NodeId::new(location.node);
+        let key = peer.key.map(|key| (*key.as_bytes()).into());
         let hop = Hop { node, storage, address: peer.address, key, peer_token: None };
         targets.push(ParityTarget { index, hop, token: proto::token(target.token.clone()) });
     }

@@ -22,8 +22,10 @@ fn load(test: &str) -> Option<Library> {
 
 /// Returns an encoder with the Cauchy matrix that ISA-L generates itself.
 fn isal_encoder(library: &Library, code: ErasureCode) -> impl Fn(&[&[u8]], &mut [&mut [u8]]) {
-    let (k, m) = (code.data(), code.parity());
-    let (mut matrix, mut tables) = (vec![0; (k + m) * k], vec![0; 32 * k * m]);
+    let k = code.data();
+    let m = code.parity();
+    let mut matrix = vec![0; (k + m) * k];
+    let mut tables = vec![0; 32 * k * m];
     // SAFETY: the types and the sizes of the buffers are those of erasure_code.h.
     let encode = unsafe {
         let generate = library.get::<GenerateMatrix>(b"gf_gen_cauchy1_matrix").expect("a symbol");

@@ -45,7 +45,8 @@ impl RecordPlace {
 
     /// Where the checksums and the data are in the record.
     pub(crate) fn parts(self) -> [Range<usize>; 2] {
-        let (words, data) = (Layout::RECORD.word(0) as usize, Layout::RECORD.data(0) as usize);
+        let words = Layout::RECORD.word(0) as usize;
+        let data = Layout::RECORD.data(0) as usize;
         [words..words + 4 * chunks_in(self.length.into()) as usize, data..data + self.length as usize]
     }
 }
@@ -134,8 +135,8 @@ mod tests {
     const BLOCK: BlockId = BlockId::new(InodeId::new(2), 3);
 
     fn record(container: u64, offset: u32, data: &[u8]) -> Vec<u8> {
-        let (cluster, state) =
-            (ClusterId::from_bytes([1; 16]), State::Final { length: ByteSize::new(data.len() as u64) });
+        let cluster = ClusterId::from_bytes([1; 16]);
+        let state = State::Final { length: ByteSize::new(data.len() as u64) };
         let header =
             Header { cluster, block: BLOCK, generation: GenStamp::new(4), max_length: ByteSize::mib(1), state };
         let mut words = Vec::new();

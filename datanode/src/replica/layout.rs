@@ -61,7 +61,9 @@ pub(crate) fn parse_name(name: &str) -> Option<(BlockId, GenStamp)> {
         good.then(|| u64::from_str_radix(text, 16).ok()).flatten()
     };
     let mut parts = name.split('-');
-    let (inode, number, generation) = (parts.next()?, parts.next()?, parts.next()?);
+    let inode = parts.next()?;
+    let number = parts.next()?;
+    let generation = parts.next()?;
     if parts.next().is_some() {
         return None;
     }

@@ -86,7 +86,9 @@ async fn exchange(node: &Arc<Node>, mut stream: UnixStream) -> io::Result<()> {
     node.metrics.opened_locally(opened.as_ref().err().map(|failed| failed.code));
     match opened {
         Ok(replica) => {
-            let (length, data, words) = (ByteSize::new(replica.extent.length), replica.data(0), replica.word(0));
+            let length = ByteSize::new(replica.extent.length);
+            let data = replica.data(0);
+            let words = replica.word(0);
             let opened = Control::OpenedLocal(OpenedLocal { length, data, words });
             send_with(&stream, &opened.to_frame(), &replica.file).await
         }
@@ -109,7 +111,8 @@ async fn open(node: &Arc<Node>, request: &OpenLocal) -> Result<Readable, Failed>
         Ok(Ok(replica)) => replica,
         Ok(Err(error)) => {
             if error.is_damage() {
-                let (offset, length) = (BlockOffset::new(0), ByteSize::ZERO);
+                let offset = BlockOffset::new(0);
+                let length = ByteSize::ZERO;
                 let read = Read { block, generation, storage, offset, length, token: token.clone() };
                 read::report(node, &read, &error);
             } else if matches!(error, StoreError::Io { .. }) {

@@ -65,7 +65,9 @@ pub(crate) async fn serve(
             Some(_) = connections.join_next() => {}
             (accepted, room) = accepted => match accepted {
                 Ok((stream, peer)) => {
-                    let (node, acceptor, crowded) = (Arc::clone(&node), acceptor.clone(), Arc::clone(&crowded));
+                    let node = Arc::clone(&node);
+                    let acceptor = acceptor.clone();
+                    let crowded = Arc::clone(&crowded);
                     connections.spawn(async move {
                         node.metrics.connections.inc();
                         if let Err(error) = connection(&node, stream, peer, acceptor, &crowded).await {

@@ -43,7 +43,9 @@ pub(super) async fn serve(node: &Arc<Node>, client: &mut Connection, request: Re
     };
     // A descriptor of its own for the disk's threads: the connection may be dropped while they send.
     let socket = client.writer.plain().map(|plain| plain.as_fd().try_clone_to_owned()).transpose()?.map(Arc::new);
-    let (to, from, wish) = (socket.clone(), Arc::clone(volume), request.clone());
+    let to = socket.clone();
+    let from = Arc::clone(volume);
+    let wish = request.clone();
     let mut asked = Instant::now();
     let started = volume.disk.run(move || {
         let mut sending = Sending::start(&from, &wish, if to.is_some() { MAX_DATA } else { ENCRYPTED_PIECE })?;
@@ -169,7 +171,8 @@ impl Sending {
     fn start(volume: &Volume, request: &Read, piece: usize) -> Result<Self, StoreError> {
         let replica = volume.open_replica(request.block, request.generation)?;
         let reply = reply_to(request, replica.extent.length, replica.complete);
-        let (start, end) = (reply.offset.get(), reply.offset.get() + reply.length.get());
+        let start = reply.offset.get();
+        let end = reply.offset.get() + reply.length.get();
         Ok(Self {
             replica,
             head: Control::ReadReply(reply).to_frame().to_vec(),
@@ -229,7 +232,8 @@ impl Sending {
             self.next_piece()?;
         }
         let data = self.head.len();
-        let (end, from) = (data + (self.piece_end - self.next) as usize, self.replica.data(self.next));
+        let end = data + (self.piece_end - self.next) as usize;
+        let from = self.replica.data(self.next);
         self.head.reserve_exact(end - data);
         // Into memory that is not zeroed first.
         while self.head.len() < end {

@@ -94,7 +94,8 @@ async fn write(node: &Arc<Node>, above: &mut Connection, setup: Setup) -> Result
         node.metrics.wrote((!whole).then_some(Code::Io));
     }
     if !matches!(result, Ok(Next::Continue)) {
-        let (on, Setup { block, generation, .. }) = (Arc::clone(&volume), setup);
+        let on = Arc::clone(&volume);
+        let Setup { block, generation, .. } = setup;
         let _ = volume.disk.run(move || on.leave(block, generation)).await;
     }
     result
@@ -166,7 +167,8 @@ async fn connect_below(
     let Some((hop, request)) = setup.for_next() else {
         return Ok(None);
     };
-    let (peer, request) = (Peer::from(hop), Control::Setup(request));
+    let peer = Peer::from(hop);
+    let request = Control::Setup(request);
     if let Some(mut used) = node.peers.reuse(peer) {
         match set_up(&mut used, hop, &request, progress).await {
             Ok(()) => return Ok(Some((used, peer))),
@@ -343,9 +345,12 @@ impl<'a> Chain<'a> {
         }
         let packets = std::mem::take(&mut self.to_store);
         let sequences = packets.iter().map(|packet| packet.sequence).collect();
-        let (volume, on) = (Arc::clone(self.volume), Arc::clone(self.volume));
+        let volume = Arc::clone(self.volume);
+        let on = Arc::clone(self.volume);
         let Setup { block, generation, .. } = *self.setup;
-        let (node, begun, pieces) = (Arc::clone(self.node), Instant::now(), packets.len() as u64);
+        let node = Arc::clone(self.node);
+        let begun = Instant::now();
+        let pieces = packets.len() as u64;
         let job = Box::pin(async move {
             let stored = volume.disk.run(move || on.append(block, generation, &packets)).await;
             node.stores.note(begun.elapsed());

@@ -128,7 +128,8 @@ impl Containers {
     }
 
     fn read_entry(&self, entry: IndexEntry, bytes: usize) -> Result<Option<(Header, Vec<u8>)>, StoreError> {
-        let (RecordPlace { container, offset, .. }, mut record) = (entry.place, vec![0; bytes]);
+        let RecordPlace { container, offset, .. } = entry.place;
+        let mut record = vec![0; bytes];
         let damaged = |reason: &str| Err(StoreError::Damaged { reason: reason.to_owned() });
         match self.files.open(container).and_then(|file| file.read_exact_at(&mut record, offset.into())) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -223,7 +223,8 @@ mod tests {
     #[test]
     fn those_who_come_during_a_sync_share_the_next_one() {
         let bench = Bench::new();
-        let (directories, path) = (&bench.directories, bench.path());
+        let directories = &bench.directories;
+        let path = bench.path();
         std::thread::scope(|scope| {
             let first = scope.spawn(|| directories.sync(path).is_ok());
             bench.begins();
@@ -244,7 +245,8 @@ mod tests {
     #[test]
     fn a_failed_sync_fails_all_that_wait_for_it_and_is_not_tried_again() {
         let bench = Bench::new();
-        let (directories, path) = (&bench.directories, bench.path());
+        let directories = &bench.directories;
+        let path = bench.path();
         std::thread::scope(|scope| {
             let first = scope.spawn(|| directories.sync(path).is_err());
             bench.begins();

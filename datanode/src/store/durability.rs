@@ -28,7 +28,8 @@ use crate::replica::{Header, SyncMarks, WRITING, final_directory, final_path, wr
 impl Volume {
     /// Makes a written replica a complete one. `header` says the final length.
     pub(super) fn finish_file(&self, file: &File, header: &Header, level: Level) -> Result<(), StoreError> {
-        let (block, generation) = (header.block, header.generation);
+        let block = header.block;
+        let generation = header.generation;
         self.rewrite_header(file, header)?;
         if level != Level::Memory {
             self.sync(file, "syncing the replica")?;

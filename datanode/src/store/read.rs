@@ -53,7 +53,8 @@ impl Readable {
 
     /// Reads a range with its words, without verifying it. It starts at a chunk and ends at one or at the end.
     pub(crate) fn piece(&self, offset: BlockOffset, length: u64) -> Result<Piece, StoreError> {
-        let (mut words, mut data) = (Vec::new(), vec![0; length as usize]);
+        let mut words = Vec::new();
+        let mut data = vec![0; length as usize];
         self.words(offset.get(), length, &mut words)
             .and_then(|()| self.file.read_exact_at(&mut data, self.data(offset.get())))
             .map_err(during("reading a replica"))?;

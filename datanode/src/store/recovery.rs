@@ -103,7 +103,8 @@ fn marked(file: &File, layout: Layout, block: BlockId, length: u64, marks: SyncM
 
 /// Returns the CRC-32 of the data between two offsets.
 fn digest_of(file: &File, layout: Layout, from: u64, to: u64) -> Result<u32, StoreError> {
-    let (mut digest, mut data) = (crc32fast::Hasher::new(), Vec::new());
+    let mut digest = crc32fast::Hasher::new();
+    let mut data = Vec::new();
     for offset in (from..to).step_by(MAX_DATA) {
         data.resize((to - offset).min(MAX_DATA as u64) as usize, 0);
         file.read_exact_at(&mut data, layout.data(offset)).map_err(during("reading a replica"))?;
@@ -151,7 +152,8 @@ pub(super) fn verified(
     from: u64,
     extent: Extent,
 ) -> Result<u64, StoreError> {
-    let (mut data, mut words) = (vec![0; MAX_DATA], Vec::new());
+    let mut data = vec![0; MAX_DATA];
+    let mut words = Vec::new();
     let mut offset = from;
     while offset < extent.length {
         let size = (extent.length - offset).min(MAX_DATA as u64);

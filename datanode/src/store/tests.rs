@@ -69,7 +69,8 @@ impl Bench {
     fn begin(&self, generation: u64, resume: Option<(u64, u64)>) -> Result<(Extent, Acked), StoreError> {
         let resume = resume
             .map(|(from, offset)| Resume { from_generation: GenStamp::new(from), offset: BlockOffset::new(offset) });
-        let (block, generation) = (block(), GenStamp::new(generation));
+        let block = block();
+        let generation = GenStamp::new(generation);
         self.volume.begin(&Begin { block, generation, level: Level::Close, max_length: MAX, resume })
     }
 

@@ -43,7 +43,8 @@ impl Verifying {
     }
 
     fn piece(&self, offset: u64, size: u64) -> Result<(), StoreError> {
-        let (mut data, mut words) = (vec![0; size as usize], Vec::new());
+        let mut data = vec![0; size as usize];
+        let mut words = Vec::new();
         let mut read = || -> io::Result<()> {
             self.replica.file.read_exact_at(&mut data, self.replica.data(offset))?;
             self.replica.words(offset, size, &mut words)

@@ -147,7 +147,8 @@ impl Volume {
             let path = writing_path(&self.root, block, older.generation);
             fs::remove_file(path).map_err(|error| self.write_failed("removing an older replica", error))?;
         }
-        let (path, size) = (final_path(&self.root, block, generation), self.size_of(block, generation));
+        let path = final_path(&self.root, block, generation);
+        let size = self.size_of(block, generation);
         let change = self.inventory.change(block);
         let stored = self.look(block, generation).ok().flatten().map(|(stored, _)| stored);
         let failed = |error| self.write_failed("reopening a replica", error);
@@ -251,7 +252,8 @@ impl Volume {
 
     pub(super) fn finish(&self, file: &File, block: BlockId, slot: &mut Option<Writing>) -> Result<(), StoreError> {
         let writing = slot.as_ref().expect("the caller has one");
-        let (generation, level) = (writing.generation, writing.level);
+        let generation = writing.generation;
+        let level = writing.level;
         let state = State::Final { length: ByteSize::new(writing.written.length) };
         let header = self.header(block, generation, writing.max_length, state);
         self.remove_zeros(file, writing)?;
@@ -265,7 +267,8 @@ impl Volume {
     }
 
     fn finish_as_record(&self, block: BlockId, writing: &Writing, whole: &Packet) -> Result<(), StoreError> {
-        let (generation, length) = (writing.generation, ByteSize::new(whole.end()));
+        let generation = writing.generation;
+        let length = ByteSize::new(whole.end());
         let header = self.header(block, generation, writing.max_length, State::Final { length });
         let change = self.inventory.change(block);
         change.stored(&Stored { block, generation, length }, self.store_record(&header, whole)?);

@@ -82,7 +82,8 @@ impl Volume {
             return Ok(());
         }
         *end = (length - length % CHUNK as u64 + AHEAD).min(writing.max_length.get());
-        let (mut at, until) = (writing.layout.data(length), writing.layout.data(*end));
+        let mut at = writing.layout.data(length);
+        let until = writing.layout.data(*end);
         while at < until {
             let size = (ZEROS.len() as u64 - at % ZEROS.len() as u64).min(until - at);
             match file.write_all_at(&ZEROS[..size as usize], at) {

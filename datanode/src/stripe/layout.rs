@@ -122,7 +122,9 @@ impl StripeLayout {
     }
 
     fn add_column(&mut self, wire: &[v1::StripeBlock], capacity: u64) -> Result<(), LayoutError> {
-        let (column, mut start, mut blocks) = (self.columns.len(), 0, Vec::with_capacity(wire.len()));
+        let column = self.columns.len();
+        let mut start = 0;
+        let mut blocks = Vec::with_capacity(wire.len());
         for block in wire {
             let block = StripeBlock::read(block, column, start)?;
             let end = start.checked_add(block.length).filter(|end| *end <= capacity);
@@ -165,7 +167,8 @@ impl StripeLayout {
     ) -> impl Iterator<Item = (&StripeBlock, Range<u64>)> + Send + use<'_> {
         let Range { start, end } = *range;
         self.columns[column].iter().filter_map(move |block| {
-            let (from, to) = (start.max(block.start), end.min(block.extent().end));
+            let from = start.max(block.start);
+            let to = end.min(block.extent().end);
             (from < to).then(|| (block, from - block.start..to - block.start))
         })
     }
@@ -191,7 +194,9 @@ fn check_limits(wire: &v1::StripeLayout) -> Result<ErasureCode, LayoutError> {
     if wire.matrix != CAUCHY_MATRIX {
         return Err(LayoutError::Matrix(wire.matrix));
     }
-    let (data, parity, length) = (wire.data.len(), wire.parity.len(), wire.column_length);
+    let data = wire.data.len();
+    let parity = wire.parity.len();
+    let length = wire.column_length;
     let code = ErasureCode::new(data, parity).ok_or(LayoutError::Code { data, parity })?;
     if !(1..=MAX_COLUMN_LENGTH).contains(&length) || !length.is_multiple_of(CHUNK_BYTES) {
         return Err(LayoutError::ColumnLength(length));

@@ -42,7 +42,8 @@ mod tests {
     async fn client_overtakes_all_copies_but_the_first() {
         let slots = DecodeSlots::new(1);
         let held = slots.try_acquire().expect("a free slot");
-        let (mut first, mut second) = (pin!(slots.acquire(false)), pin!(slots.acquire(false)));
+        let mut first = pin!(slots.acquire(false));
+        let mut second = pin!(slots.acquire(false));
         let mut client = pin!(slots.acquire(true));
         assert!(poll!(&mut first).is_pending() && poll!(&mut second).is_pending() && poll!(&mut client).is_pending());
         drop(held);

@@ -25,7 +25,8 @@ fn wire_layout() -> v1::StripeLayout {
         v1::StripeColumn { blocks: blocks.collect() }
     };
     let parity = |index| wire_block(StripeId::new(9).parity_block(index), LENGTH as u64 + 4 * 3 * 4);
-    let (data, parity) = ((0..3).map(column).collect(), (0..2).map(parity).collect());
+    let data = (0..3).map(column).collect();
+    let parity = (0..2).map(parity).collect();
     v1::StripeLayout { stripe: 9, matrix: 1, column_length: LENGTH as u64, data, parity, parity_checksums: vec![1, 2] }
 }
 

@@ -34,7 +34,8 @@ pub(crate) fn check_slices(
     slices: &[ColumnSlice],
     table: &[u8],
 ) -> Result<(), ParityMismatch> {
-    let (k, length) = (layout.code.data(), slices[0].data.len());
+    let k = layout.code.data();
+    let length = slices[0].data.len();
     for slice in slices.iter().filter(|slice| slice.column < k) {
         if slice.words != column_words(layout, table, slice.column, length) {
             return Err(ParityMismatch::Table { column: slice.column });

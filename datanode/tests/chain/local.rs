@@ -26,7 +26,8 @@ pub(crate) async fn ask(node: &Node, question: Control) -> (Control, Option<File
         stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a socket");
         let hello = Control::Hello(Hello::new(CLUSTER)).to_frame();
         std::io::Write::write_all(&mut &stream, &[hello, question.to_frame()].concat()).expect("sends");
-        let (mut received, mut file) = (bytes::BytesMut::new(), None);
+        let mut received = bytes::BytesMut::new();
+        let mut file = None;
         loop {
             match frame::decode(&mut received).expect("frames") {
                 Some(Frame::Control(Control::HelloAck(_))) => continue,

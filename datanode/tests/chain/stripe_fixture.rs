@@ -47,7 +47,8 @@ pub(crate) fn wire_token(block: BlockId, right: Right) -> Option<v1::Token> {
 }
 
 fn stripe_block(block: BlockId, length: usize, home: &Node) -> v1::StripeBlock {
-    let (sources, token) = (vec![location(home)], wire_token(block, Right::Copy));
+    let sources = vec![location(home)];
+    let token = wire_token(block, Right::Copy);
     v1::StripeBlock { block: Some(block.into()), generation: 1, length: length as u64, sources, token }
 }
 
@@ -68,7 +69,8 @@ impl Stripe {
         for _ in 0..columns.len() + m {
             nodes.push(Node::with_settings(&namenode, settings.clone()).await);
         }
-        let (mut members, mut data) = (Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut data = Vec::new();
         for (column, lengths) in columns.iter().enumerate() {
             let mut blocks = Vec::new();
             for (index, &length) in lengths.iter().enumerate() {
@@ -81,7 +83,8 @@ impl Stripe {
             data.push(v1::StripeColumn { blocks });
         }
         let chunks = columns.iter().map(|lengths| lengths.iter().map(|length| length.div_ceil(4096)).sum::<usize>());
-        let (chunks, k) = (chunks.max().expect("columns"), columns.len());
+        let chunks = chunks.max().expect("columns");
+        let k = columns.len();
         let parity = |index| stripe_block(STRIPE.parity_block(index), chunks * (4096 + 4 * k), &nodes[k + index]);
         let layout = v1::StripeLayout {
             stripe: STRIPE.get(),
@@ -141,7 +144,8 @@ impl Stripe {
     /// Checks the stripe on the last datanode.
     pub(crate) async fn run_check(&self) -> v1::TaskResult {
         let node = self.nodes.len() - 1;
-        let (storage, block) = (self.nodes[node].storage.as_bytes().to_vec(), self.layout.parity[0].block);
+        let storage = self.nodes[node].storage.as_bytes().to_vec();
+        let block = self.layout.parity[0].block;
         let task = v1::CheckStripe { storage, block, generation: 1, layout: Some(self.layout.clone()), rate: 0 };
         self.run(node, v1::task::Kind::CheckStripe(task)).await
     }
@@ -162,7 +166,8 @@ impl Stripe {
 
     /// Replaces a parity block by a changed one that matches its own checksums and the recorded one, as a faulty encoder would store it.
     pub(crate) async fn falsify_parity(&mut self, index: usize, change: impl FnOnce(&mut Vec<u8>)) {
-        let (block, home) = (STRIPE.parity_block(index), self.layout.data.len() + index);
+        let block = STRIPE.parity_block(index);
+        let home = self.layout.data.len() + index;
         let mut content = self.read_parity(index, home).await.expect("reads");
         change(&mut content);
         let mut words = Vec::new();
@@ -202,7 +207,8 @@ impl Stripe {
 
     /// Sends a request, and returns the connection with its reader.
     pub(crate) async fn send(&self, node: usize, request: Read) -> (Wire, Reader) {
-        let (mut wire, reader) = (Wire::to(&self.nodes[node].hop()).await.expect("connects"), Reader::new(request));
+        let mut wire = Wire::to(&self.nodes[node].hop()).await.expect("connects");
+        let reader = Reader::new(request);
         wire.send(&Frame::Control(reader.request())).await;
         (wire, reader)
     }

@@ -76,7 +76,8 @@ impl Operation {
 
     fn request(self, node: &Node, token: Token) -> Control {
         let Subject { block, generation, .. } = self.subject();
-        let (storage, offset) = (node.storage, BlockOffset::new(0));
+        let storage = node.storage;
+        let offset = BlockOffset::new(0);
         let resume = match self {
             Self::Begin => None,
             Self::Resume => Some(Resume { from_generation: GenStamp::FIRST, offset: BlockOffset::new(10) }),
@@ -92,7 +93,8 @@ impl Operation {
             }
             Self::OpenLocal => return Control::OpenLocal(OpenLocal { block, generation, storage, token }),
         };
-        let (downstream, level) = (Vec::new(), Level::Close);
+        let downstream = Vec::new();
+        let level = Level::Close;
         Control::Setup(Setup { block, generation, storage, downstream, level, max_length: MAX, resume, token })
     }
 
@@ -117,7 +119,8 @@ impl Operation {
 /// What is wrong with a token for a datanode, and what that one says to it.
 fn bad_tokens(node: NodeId, subject: Subject, rights: &[Right]) -> Vec<(&'static str, Token, Code)> {
     let later = NOW.saturating_add(Duration::from_secs(3600));
-    let (right, other) = (rights[0], NodeId::new(node.get() + 1));
+    let right = rights[0];
+    let other = NodeId::new(node.get() + 1);
     let sign_for = |id, subject: Subject, right, until| sign(id, &subject, right, until, &[node]);
     let good = || sign_for(1, subject, right, later);
     let change = |change: fn(&mut Vec<u8>)| {
@@ -168,7 +171,8 @@ async fn nothing_is_done_without_a_good_token(namenode: &Namenode) {
     };
     let later = NOW.saturating_add(Duration::from_secs(3600));
     for operation in Operation::ALL {
-        let (subject, rights) = (operation.subject(), operation.rights());
+        let subject = operation.subject();
+        let rights = operation.rights();
         let mut bad = bad_tokens(id, subject, rights);
         let for_all = for_all(1, &subject, rights[0], later);
         if has_own_keys {
@@ -181,7 +185,8 @@ async fn nothing_is_done_without_a_good_token(namenode: &Namenode) {
     }
     // The first ones change what the others read.
     for operation in Operation::ALL.iter().rev() {
-        let (subject, rights) = (operation.subject(), operation.rights());
+        let subject = operation.subject();
+        let rights = operation.rights();
         for right in rights {
             assert_eq!(operation.refused(&node, sign(1, &subject, *right, later, &[id])).await, None, "{operation:?}");
         }

@@ -96,7 +96,8 @@ mod tests {
     /// Invariant 5.
     #[test]
     fn what_the_kernel_has_dropped_by_itself_is_forgotten() {
-        let (mut absent, start) = (NegativeDentries::default(), Instant::now());
+        let mut absent = NegativeDentries::default();
+        let start = Instant::now();
         assert!(absent.keep(&slot(7, "a"), start, start + MINUTE));
         let later = start + MINUTE / 2;
         assert!(absent.keep(&slot(7, "b"), later, later + MINUTE));
@@ -115,7 +116,8 @@ mod tests {
     /// Invariant 5.
     #[test]
     fn there_is_room_for_so_many_and_again_when_their_time_is_over() {
-        let (mut absent, start) = (NegativeDentries::default(), Instant::now());
+        let mut absent = NegativeDentries::default();
+        let start = Instant::now();
         for number in 0..ABSENT {
             assert!(absent.keep(&slot(7, &number.to_string()), start, start + MINUTE));
         }

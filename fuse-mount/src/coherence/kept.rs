@@ -172,7 +172,8 @@ impl State {
         let has_own_watch = self.is_current(inode, ticket);
         *self.lookups.entry(inode).or_default() += 1;
         if attributes.kind == Kind::Directory {
-            let (has_quota, owner) = (attributes.quota.is_some(), (attributes.uid, attributes.gid));
+            let has_quota = attributes.quota.is_some();
+            let owner = (attributes.uid, attributes.gid);
             let is_leaf = attributes.links == 2;
             self.places.insert(inode, DirectoryPlace { parent: slot.directory, has_quota, is_leaf, owner });
         }
@@ -195,7 +196,8 @@ impl State {
             }
             // Answers that were asked for earlier may be older than news that came before it was noted.
             let number = self.noted;
-            let (directory, is_directory) = (slot.directory, attributes.kind == Kind::Directory);
+            let directory = slot.directory;
+            let is_directory = attributes.kind == Kind::Directory;
             let node = Node {
                 number,
                 directory,

@@ -144,7 +144,8 @@ impl Coherence {
     pub(crate) fn serve(self: &Arc<Self>, notifier: Notifier, notices: Notices) -> std::io::Result<()> {
         let Notices { names, pages, given_up } = notices;
         for (name, receiver) in [("fuse-names", names), ("fuse-pages", pages), ("fuse-room", given_up)] {
-            let (notifier, coherence) = (notifier.clone(), Arc::downgrade(self));
+            let notifier = notifier.clone();
+            let coherence = Arc::downgrade(self);
             let run = move || pass_on(receiver, &notifier, &coherence);
             std::thread::Builder::new().name(name.to_owned()).spawn(run)?;
         }
@@ -254,14 +255,16 @@ impl Coherence {
     /// Answers a request for a name that nothing has: with how long the kernel may keep that, if it may at all.
     pub(crate) fn tell_absent(&self, ticket: Ticket, slot: &Slot, reply: impl FnOnce(Option<Duration>)) {
         let mut state = self.lock();
-        let (now, lifetime) = (Instant::now(), self.absent);
+        let now = Instant::now();
+        let lifetime = self.absent;
         let is_kept = self.long > self.short && state.grant_absence(ticket, slot, now, now + lifetime);
         reply(is_kept.then_some(lifetime));
     }
 
     /// Answers with entries of one directory, all of them asked for at once.
     pub(crate) fn tell_entries(&self, ticket: Ticket, directory: InodeId, answer: impl FnOnce(PendingReply<'_>)) {
-        let (mut state, now) = (self.lock(), Instant::now());
+        let mut state = self.lock();
+        let now = Instant::now();
         self.make_room_for_names(&mut state);
         answer(PendingReply { coherence: self, state, ticket, directory, now });
     }
@@ -360,7 +363,8 @@ impl Coherence {
 
     /// The kernel has dropped an inode so often. Tells whether it holds it still.
     pub(crate) fn forget(&self, inode: INodeNo, lookups: u64) -> bool {
-        let (mut state, inode) = (self.lock(), self.numbers.of_kernel(inode));
+        let mut state = self.lock();
+        let inode = self.numbers.of_kernel(inode);
         state.forget(inode, lookups);
         state.lookups.contains_key(&inode)
     }
@@ -377,7 +381,8 @@ impl Coherence {
 
     /// An inode and the directories above it, the nearest first, as far as they are known, including those above the mounted one.
     pub(crate) fn above(&self, inode: InodeId) -> Vec<InodeId> {
-        let (state, mut above) = (self.lock(), vec![inode]);
+        let state = self.lock();
+        let mut above = vec![inode];
         while above.len() < DEEPEST
             && let Some(last) = above.last().filter(|last| **last != self.numbers.root)
         {

@@ -18,8 +18,8 @@ struct PageRequest<'a> {
 
 impl Drop for PageRequest<'_> {
     fn drop(&mut self) {
-        let (mut state, mut outcome) =
-            (self.coherence.lock(), std::mem::replace(&mut self.outcome, PageOutcome::Outdated));
+        let mut state = self.coherence.lock();
+        let mut outcome = std::mem::replace(&mut self.outcome, PageOutcome::Outdated);
         if !state.is_current(self.directory, self.ticket) {
             outcome = PageOutcome::Outdated;
         }

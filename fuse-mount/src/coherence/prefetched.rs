@@ -188,7 +188,8 @@ mod tests {
 
     #[test]
     fn pages_follow_misses_and_back_off_in_a_changing_directory() {
-        let (mut prefetched, now) = (PrefetchedEntries::default(), Instant::now());
+        let mut prefetched = PrefetchedEntries::default();
+        let now = Instant::now();
         assert_eq!(next_page(&mut prefetched, now), Some((8, Vec::new())));
         prefetched.end_page(DIRECTORY, page(&[(10, Kind::File, 1)], true, now));
         assert_eq!(next_page(&mut prefetched, now), Some((8, b"10".to_vec())));
@@ -203,7 +204,8 @@ mod tests {
     /// Invariants 1 and 2.
     #[test]
     fn entry_that_may_have_changed_is_not_returned() {
-        let (mut prefetched, now) = (PrefetchedEntries::default(), Instant::now());
+        let mut prefetched = PrefetchedEntries::default();
+        let now = Instant::now();
         next_page(&mut prefetched, now).expect("a page");
         prefetched.drop_inode(InodeId::new(10));
         let mut entries: Vec<_> = (10..15).map(|number| (number, Kind::File, 1)).collect();

@@ -63,7 +63,8 @@ impl Coherence {
             }
             state.directories.insert(directory, Directory::new(now));
         }
-        let (coherence, watcher) = (Arc::downgrade(self), self.watcher.clone());
+        let coherence = Arc::downgrade(self);
+        let watcher = self.watcher.clone();
         self.runtime.spawn(async move {
             let Some(actor) = coherence.upgrade().map(|coherence| coherence.actor_for(directory)) else { return };
             let watched = match actor.user() {

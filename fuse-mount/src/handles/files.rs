@@ -234,7 +234,9 @@ impl Files {
             self.admission.opened(&bounds);
         }
         let notes = self.notes && !flags.unnoted();
-        let (direct, synchronous, mappable) = (flags.direct(), flags.sync(), flags.reads() && flags.writes());
+        let direct = flags.direct();
+        let synchronous = flags.sync();
+        let mappable = flags.reads() && flags.writes();
         if mappable {
             *self.mappable().entry(inode).or_default() += 1;
         }
@@ -280,7 +282,8 @@ impl Files {
         let mut by_inode = self.by_inode.lock();
         let closed = self.open.lock().remove(&handle.0);
         let Some(closed) = closed else { return };
-        let (inode, stored) = (closed.file.inode, closed.file.stored_attributes());
+        let inode = closed.file.inode;
+        let stored = closed.file.stored_attributes();
         if closed.mappable
             && let Entry::Occupied(mut handles) = self.mappable().entry(inode)
         {

@@ -232,7 +232,8 @@ impl Holds {
         if !state.sessions.insert(session) {
             return;
         }
-        let (holds, client) = (Arc::downgrade(self), self.client.clone());
+        let holds = Arc::downgrade(self);
+        let client = self.client.clone();
         tokio::spawn(async move {
             client.session_ended(session).await;
             if let Some(holds) = holds.upgrade() {

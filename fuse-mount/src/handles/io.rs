@@ -399,7 +399,8 @@ impl Files {
         length: u64,
         clear_suid: bool,
     ) -> Result<u32, Failure> {
-        let (from, to) = (self.handle(from_handle)?, self.handle(to_handle)?);
+        let from = self.handle(from_handle)?;
+        let to = self.handle(to_handle)?;
         let length = from.file.length().saturating_sub(offset).min(length).min(MAX_COPY);
         let copied = u32::try_from(length).expect("it is at most MAX_COPY");
         if length == 0 {

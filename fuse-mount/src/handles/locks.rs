@@ -99,7 +99,8 @@ fn since_boot() -> Duration {
 
 impl Locks {
     pub(crate) fn new(client: Client, coherence: Arc<Coherence>) -> Arc<Self> {
-        let (patient, certain) = (client.with_op_timeout(write_back::FOREVER), client.defaults().session_timeout / 2);
+        let patient = client.with_op_timeout(write_back::FOREVER);
+        let certain = client.defaults().session_timeout / 2;
         Arc::new(Self { client, patient, coherence, certain, state: Mutex::default() })
     }
 

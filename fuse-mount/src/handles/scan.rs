@@ -33,7 +33,8 @@ mod tests {
 
     #[test]
     fn only_a_series_of_opens_is_postponed_and_each_window_shares_a_time() {
-        let (start, mut detector) = (Instant::now(), ScanDetector::default());
+        let start = Instant::now();
+        let mut detector = ScanDetector::default();
         let mut open = |millis| {
             detector.count_open(start + Duration::from_millis(millis)).map(|due| due.duration_since(start).as_millis())
         };

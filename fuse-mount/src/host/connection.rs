@@ -77,7 +77,8 @@ pub(crate) fn refuse_request(connection: &OwnedFd, buffer: &mut Vec<u8>) -> io::
     if rustix::io::read(connection, &mut buffer[..])? < REQUEST_HEADER {
         return Err(io::ErrorKind::InvalidData.into());
     }
-    let (opcode, unique) = (&buffer[4..8], &buffer[8..16]);
+    let opcode = &buffer[4..8];
+    let unique = &buffer[8..16];
     if WITHOUT_REPLY.iter().all(|silent| silent.to_ne_bytes() != opcode) {
         let reply = [&REPLY_HEADER.to_ne_bytes(), &(-libc::ENOTCONN).to_ne_bytes(), unique].concat();
         rustix::io::write(connection, &reply)?;

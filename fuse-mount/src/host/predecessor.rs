@@ -29,7 +29,8 @@ impl SessionRecords {
             true => PathBuf::from("/run"),
             false => std::env::var_os("XDG_RUNTIME_DIR")?.into(),
         };
-        let (directory, prefix) = (runtime.join("ashlar-mounts"), format!("{}-", client.cluster()));
+        let directory = runtime.join("ashlar-mounts");
+        let prefix = format!("{}-", client.cluster());
         Some(Self { client: client.clone(), directory, prefix, point: point.to_owned() })
     }
 

@@ -130,8 +130,10 @@ impl Mounted {
         accept: impl FnOnce(R, T) + Send + 'static,
     ) {
         let _turn = self.intake.turn();
-        let (outage, thread) = (self.outage.clone(), request.pid());
-        let (is_hopeless, retries) = (outage.is_declared(), self.stale_retries.clone());
+        let outage = self.outage.clone();
+        let thread = request.pid();
+        let is_hopeless = outage.is_declared();
+        let retries = self.stale_retries.clone();
         let finish = move |outage: &Arc<Outage>, reply: R, done| match done {
             Ok(value) => accept(reply, value),
             Err(failure) => {
@@ -202,7 +204,9 @@ impl Mounted {
 
     /// Looks up an inode by its number, or the directory above it, for open_by_handle_at(2) and NFS servers.
     pub(crate) fn lookup_by_number(&self, request: &Request, inode: INodeNo, above: bool, reply: ReplyEntry) {
-        let (names, coherence, user) = (self.names.clone(), self.coherence.clone(), self.names.caller(request));
+        let names = self.names.clone();
+        let coherence = self.coherence.clone();
+        let user = self.names.caller(request);
         let numbers = names.numbers;
         let found = async move {
             let inode = match above && inode != INodeNo::ROOT {
@@ -225,7 +229,8 @@ impl Mounted {
         slot: Slot,
         found: impl Future<Output = Found> + Send + 'static,
     ) {
-        let (numbers, coherence) = (self.names.numbers, self.coherence.clone());
+        let numbers = self.names.numbers;
+        let coherence = self.coherence.clone();
         let ticket = coherence.ask(slot.directory);
         if coherence.is_absent(&slot) {
             return tell_absent(&coherence, ticket, &slot, reply);
@@ -248,7 +253,8 @@ impl Mounted {
         slot: Slot,
         made: impl Future<Output = Found> + Send + 'static,
     ) {
-        let (numbers, coherence) = (self.names.numbers, self.coherence.clone());
+        let numbers = self.names.numbers;
+        let coherence = self.coherence.clone();
         let ticket = coherence.ask(slot.directory);
         let made = self.made(slot.clone(), made);
         self.answer(name, reply, made, move |reply, (attributes, making)| {
@@ -280,7 +286,8 @@ impl Mounted {
         reply: ReplyAttr,
         found: impl Future<Output = Found> + Send + 'static,
     ) {
-        let (numbers, coherence) = (self.names.numbers, self.coherence.clone());
+        let numbers = self.names.numbers;
+        let coherence = self.coherence.clone();
         let ticket = coherence.ticket();
         self.answer(name, reply, found, move |reply, attributes| {
             let attr = numbers.attributes(&attributes);

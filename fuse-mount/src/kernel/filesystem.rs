@@ -96,7 +96,9 @@ impl fuser::Filesystem for Mounted {
         if name == "." || name == ".." {
             return self.lookup_by_number(request, parent, name == "..", reply);
         }
-        let (names, user, name) = (self.names.clone(), self.names.caller(request), name.as_bytes().to_vec());
+        let names = self.names.clone();
+        let user = self.names.caller(request);
+        let name = name.as_bytes().to_vec();
         let slot = self.slot(parent, &name);
         let is_retry = self.stale_retries.is_retrying(request.pid());
         self.lookup(request, reply, slot, async move { names.lookup(&user, parent, &name, is_retry).await });
@@ -109,7 +111,8 @@ impl fuser::Filesystem for Mounted {
     }
 
     fn getattr(&self, request: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        let (names, user) = (self.names.clone(), self.names.caller(request));
+        let names = self.names.clone();
+        let user = self.names.caller(request);
         self.attributes(("getattr", request), reply, async move {
             names.attributes(&user, inode).await.map_err(Failure::of_inode)
         });
@@ -134,7 +137,8 @@ impl fuser::Filesystem for Mounted {
         clear_suid: bool,
         reply: ReplyAttr,
     ) {
-        let (names, user) = (self.names.clone(), self.names.caller(request));
+        let names = self.names.clone();
+        let user = self.names.caller(request);
         let (uid, gid) = names.numbers.personal.map_or((uid, gid), |ids| ids.to_cluster((uid, gid)));
         let wanted = AttributesWanted { mode, uid, gid, size, atime, mtime, clear_suid };
         self.attributes(("setattr", request), reply, async move {
@@ -152,7 +156,9 @@ impl fuser::Filesystem for Mounted {
         _: Owner,
         reply: ReplyEntry,
     ) {
-        let (names, user, name) = (self.names.clone(), self.names.caller(request), name.as_bytes().to_vec());
+        let names = self.names.clone();
+        let user = self.names.caller(request);
+        let name = name.as_bytes().to_vec();
         let slot = self.slot(parent, &name);
         self.entry(("mkdir", request), reply, slot, async move {
             names.make_directory(&user, parent, &name, NewObject { mode, umask }).await
@@ -160,8 +166,11 @@ impl fuser::Filesystem for Mounted {
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (names, user, name) = (self.names.clone(), self.names.caller(request), name.as_bytes().to_vec());
-        let (coherence, slot) = (self.coherence.clone(), self.slot(parent, &name));
+        let names = self.names.clone();
+        let user = self.names.caller(request);
+        let name = name.as_bytes().to_vec();
+        let coherence = self.coherence.clone();
+        let slot = self.slot(parent, &name);
         self.empty(("unlink", request), reply, async move {
             names.remove(&user, parent, &name, false).await?;
             coherence.removed(&slot);
@@ -171,8 +180,11 @@ impl fuser::Filesystem for Mounted {
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (names, user, name) = (self.names.clone(), self.names.caller(request), name.as_bytes().to_vec());
-        let (coherence, slot) = (self.coherence.clone(), self.slot(parent, &name));
+        let names = self.names.clone();
+        let user = self.names.caller(request);
+        let name = name.as_bytes().to_vec();
+        let coherence = self.coherence.clone();
+        let slot = self.slot(parent, &name);
         self.empty(("rmdir", request), reply, async move {
             names.remove(&user, parent, &name, true).await?;
             coherence.removed(&slot);
@@ -191,9 +203,12 @@ impl fuser::Filesystem for Mounted {
         _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
-        let (names, user) = (self.names.clone(), self.names.caller(request));
-        let (name, newname) = (name.as_bytes().to_vec(), newname.as_bytes().to_vec());
-        let (coherence, slots) = (self.coherence.clone(), [self.slot(parent, &name), self.slot(newparent, &newname)]);
+        let names = self.names.clone();
+        let user = self.names.caller(request);
+        let name = name.as_bytes().to_vec();
+        let newname = newname.as_bytes().to_vec();
+        let coherence = self.coherence.clone();
+        let slots = [self.slot(parent, &name), self.slot(newparent, &newname)];
         slots.iter().for_each(|slot| coherence.making(slot));
         self.empty(("rename", request), reply, async move {
             let renamed = names.rename(&user, (parent, &name), (newparent, &newname), flags).await;
@@ -209,7 +224,8 @@ impl fuser::Filesystem for Mounted {
     }
 
     fn opendir(&self, request: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let (names, user) = (&self.names, self.names.caller(request));
+        let names = &self.names;
+        let user = self.names.caller(request);
         let directory = names.numbers.of_kernel(inode);
         self.coherence.ask(directory);
         let mut flags = FopenFlags::FOPEN_CACHE_DIR;
@@ -220,7 +236,9 @@ impl fuser::Filesystem for Mounted {
     }
 
     fn readdir(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory) {
-        let (names, coherence, asking) = (self.names.clone(), self.coherence.clone(), self.coherence.clone());
+        let names = self.names.clone();
+        let coherence = self.coherence.clone();
+        let asking = self.coherence.clone();
         let numbers = names.numbers;
         let part = async move { names.read_directory(&asking, handle, offset, false).await };
         self.answer(("readdir", request), reply, part, move |mut reply, part| {
@@ -230,7 +248,8 @@ impl fuser::Filesystem for Mounted {
                 }
             }
             for (number, entry) in part.entries() {
-                let (inode, kind) = (numbers.to_kernel(entry.attributes.inode), entry.attributes.kind);
+                let inode = numbers.to_kernel(entry.attributes.inode);
+                let kind = entry.attributes.kind;
                 let name = OsStr::from_bytes(entry.name.as_bytes());
                 if reply.add(inode, number, attributes::file_type(kind), name) {
                     break;
@@ -244,8 +263,11 @@ impl fuser::Filesystem for Mounted {
     }
 
     fn readdirplus(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectoryPlus) {
-        let (names, files, coherence) = (self.names.clone(), self.files.clone(), self.coherence.clone());
-        let (numbers, asking) = (names.numbers, coherence.clone());
+        let names = self.names.clone();
+        let files = self.files.clone();
+        let coherence = self.coherence.clone();
+        let numbers = names.numbers;
+        let asking = coherence.clone();
         let part = async move { names.read_directory(&asking, handle, offset, true).await };
         self.answer(("readdirplus", request), reply, part, move |mut reply, part| {
             let dot = attributes::of_dots(numbers.to_kernel(part.directory));
@@ -259,7 +281,8 @@ impl fuser::Filesystem for Mounted {
             let seen: Vec<_> = entries.iter().map(|(_, entry)| files.seen(entry.attributes.clone())).collect();
             coherence.tell_entries(part.ticket, part.directory, |mut telling| {
                 for ((number, entry), attributes) in entries.iter().zip(&seen) {
-                    let (attr, name) = (numbers.attributes(attributes), entry.name.as_bytes());
+                    let attr = numbers.attributes(attributes);
+                    let name = entry.name.as_bytes();
                     let kept = telling.entry(name, attributes);
                     if reply.add(attr.ino, *number, OsStr::from_bytes(name), &kept, &attr, GENERATION) {
                         telling.take_back(attributes.inode);
@@ -283,19 +306,23 @@ impl fuser::Filesystem for Mounted {
         if !self.names.is_open_directory(handle) {
             return reply.error(Errno::ESTALE);
         }
-        let (files, inode) = (self.files.clone(), self.names.numbers.of_kernel(inode));
+        let files = self.files.clone();
+        let inode = self.names.numbers.of_kernel(inode);
         self.empty(("fsyncdir", request), reply, async move { files.barrier(inode).await });
     }
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {
-        let (names, user, name) = (self.names.clone(), self.names.caller(request), name.as_bytes().to_vec());
+        let names = self.names.clone();
+        let user = self.names.caller(request);
+        let name = name.as_bytes().to_vec();
         let target = target.as_os_str().as_bytes().to_vec();
         let slot = self.slot(parent, &name);
         self.entry(("symlink", request), reply, slot, async move { names.symlink(&user, parent, &name, target).await });
     }
 
     fn readlink(&self, request: &Request, inode: INodeNo, reply: ReplyData) {
-        let (names, user) = (self.names.clone(), self.names.caller(request));
+        let names = self.names.clone();
+        let user = self.names.caller(request);
         let target = async move { names.read_link(&user, inode).await.map_err(Failure::of_inode) };
         self.answer(("readlink", request), reply, target, |reply, target| reply.data(&target));
     }
@@ -311,7 +338,9 @@ impl fuser::Filesystem for Mounted {
         _: Owner,
         reply: ReplyEntry,
     ) {
-        let (names, user, name) = (self.names.clone(), self.names.caller(request), name.as_bytes().to_vec());
+        let names = self.names.clone();
+        let user = self.names.caller(request);
+        let name = name.as_bytes().to_vec();
         let new = NewObject { mode, umask };
         let slot = self.slot(parent, &name);
         self.entry(
@@ -323,17 +352,23 @@ impl fuser::Filesystem for Mounted {
     }
 
     fn link(&self, request: &Request, inode: INodeNo, newparent: INodeNo, newname: &OsStr, reply: ReplyEntry) {
-        let (names, user, name) = (self.names.clone(), self.names.caller(request), newname.as_bytes().to_vec());
+        let names = self.names.clone();
+        let user = self.names.caller(request);
+        let name = newname.as_bytes().to_vec();
         let slot = self.slot(newparent, &name);
         self.entry(("link", request), reply, slot, async move { names.link(&user, inode, newparent, &name).await });
     }
 
     fn open(&self, request: &Request, inode: INodeNo, flags: OpenFlags, clear_suid: bool, reply: ReplyOpen) {
-        let (names, files, user, flags) =
-            (self.names.clone(), self.files.clone(), self.names.caller(request), Flags(flags.0));
-        let (inode, coherence) = (names.numbers.of_kernel(inode), self.coherence.clone());
+        let names = self.names.clone();
+        let files = self.files.clone();
+        let user = self.names.caller(request);
+        let flags = Flags(flags.0);
+        let inode = names.numbers.of_kernel(inode);
+        let coherence = self.coherence.clone();
         let is_squashed = names.is_squashed(&user);
-        let (ticket, clear_suid) = (coherence.ticket(), clear_suid || is_squashed);
+        let ticket = coherence.ticket();
+        let clear_suid = clear_suid || is_squashed;
         let opened = async move {
             names.check_squashed(&user, inode, flags.access_mask()).await.map_err(Failure::of_inode)?;
             let actor = names.users.actor(&user);
@@ -363,13 +398,18 @@ impl fuser::Filesystem for Mounted {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        let (names, files, user, flags) =
-            (self.names.clone(), self.files.clone(), self.names.caller(request), Flags(flags));
-        let (name, numbers, coherence) = (name.as_bytes().to_vec(), self.names.numbers, self.coherence.clone());
+        let names = self.names.clone();
+        let files = self.files.clone();
+        let user = self.names.caller(request);
+        let flags = Flags(flags);
+        let name = name.as_bytes().to_vec();
+        let numbers = self.names.numbers;
+        let coherence = self.coherence.clone();
         let slot = self.slot(parent, &name);
         let ticket = coherence.ask(slot.directory);
         let created = async move {
-            let (place, options) = (names.in_directory(parent, &name)?, NewObject { mode, umask }.file(&user));
+            let place = names.in_directory(parent, &name)?;
+            let options = NewObject { mode, umask }.file(&user);
             let (attributes, handle) = files
                 .create_file((&names.of(&user), names.users.actor(&user)), place, options, (flags, clear_suid), ticket)
                 .await?;
@@ -420,7 +460,8 @@ impl fuser::Filesystem for Mounted {
         reply: ReplyWrite,
     ) {
         // The kernel's buffer is used again when this returns.
-        let (files, data) = (self.files.clone(), self.files.client.copy_to_buffer(data));
+        let files = self.files.clone();
+        let data = self.files.client.copy_to_buffer(data);
         let terms = WriteTerms {
             flags: Flags(flags.0),
             from_pages: write_flags.contains(WriteFlags::FUSE_WRITE_CACHE),
@@ -473,8 +514,10 @@ impl fuser::Filesystem for Mounted {
         mode: i32,
         reply: ReplyEmpty,
     ) {
-        let (files, clear_suid) = (self.files.clone(), self.names.clears_privileges(request));
-        let (names, user) = (self.names.clone(), self.names.caller(request));
+        let files = self.files.clone();
+        let clear_suid = self.names.clears_privileges(request);
+        let names = self.names.clone();
+        let user = self.names.caller(request);
         self.empty(("fallocate", request), reply, async move {
             names.check_room(&user, inode, files.added_by(handle, offset, length, mode)?).await?;
             files.allocate(handle, offset, length, mode, clear_suid).await
@@ -493,9 +536,13 @@ impl fuser::Filesystem for Mounted {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        let (names, files, user, flags) =
-            (self.names.clone(), self.files.clone(), self.names.caller(request), Flags(flags));
-        let (numbers, coherence, new) = (names.numbers, self.coherence.clone(), NewObject { mode, umask }.file(&user));
+        let names = self.names.clone();
+        let files = self.files.clone();
+        let user = self.names.caller(request);
+        let flags = Flags(flags);
+        let numbers = names.numbers;
+        let coherence = self.coherence.clone();
+        let new = NewObject { mode, umask }.file(&user);
         let made = async move {
             let directory = names.numbers.of_kernel(parent);
             let (attributes, handle) =
@@ -504,7 +551,8 @@ impl fuser::Filesystem for Mounted {
         };
         self.answer(("tmpfile", request), reply, made, move |reply, (attributes, opening)| {
             coherence.held(attributes.inode);
-            let (attr, handle) = (numbers.attributes(&attributes), opening.told());
+            let attr = numbers.attributes(&attributes);
+            let handle = opening.told();
             reply.created(&Duration::ZERO, &attr, GENERATION, handle, page_cache(flags, false));
         });
     }
@@ -548,13 +596,15 @@ impl fuser::Filesystem for Mounted {
         _: CopyFileRangeFlags,
         reply: ReplyWrite,
     ) {
-        let (files, clear_suid) = (self.files.clone(), self.names.clears_privileges(request));
+        let files = self.files.clone();
+        let clear_suid = self.names.clears_privileges(request);
         let copied = async move { files.copy((from, offset), (to, to_offset), length, clear_suid).await };
         self.answer(("copy_file_range", request), reply, copied, |reply, copied| reply.written(copied));
     }
 
     fn statfs(&self, request: &Request, inode: INodeNo, reply: ReplyStatfs) {
-        let (names, user) = (self.names.clone(), self.names.caller(request));
+        let names = self.names.clone();
+        let user = self.names.caller(request);
         let room = async move { names.room(&user, inode).await };
         self.answer(("statfs", request), reply, room, |reply, room| {
             reply.statfs(room.blocks, room.free, room.free, room.files, room.files_free, BLOCK, 255, BLOCK);
@@ -571,8 +621,10 @@ impl fuser::Filesystem for Mounted {
         _: u32,
         reply: ReplyEmpty,
     ) {
-        let (names, user) = (self.names.clone(), self.names.caller(request));
-        let (name, value) = (name.as_bytes().to_vec(), value.to_vec());
+        let names = self.names.clone();
+        let user = self.names.caller(request);
+        let name = name.as_bytes().to_vec();
+        let value = value.to_vec();
         self.empty(("setxattr", request), reply, async move {
             names.set_xattr(&user, inode, &name, &value, flags).await.map_err(Failure::of_inode)
         });
@@ -582,19 +634,24 @@ impl fuser::Filesystem for Mounted {
         if let Some(errno) = self.names.missing_xattr(inode, name.as_bytes()) {
             return reply.error(errno);
         }
-        let (names, user, name) = (self.names.clone(), self.names.caller(request), name.as_bytes().to_vec());
+        let names = self.names.clone();
+        let user = self.names.caller(request);
+        let name = name.as_bytes().to_vec();
         let value = async move { names.xattr(&user, inode, &name).await.map_err(Failure::of_inode) };
         self.sized(("getxattr", request), reply, size, value);
     }
 
     fn listxattr(&self, request: &Request, inode: INodeNo, size: u32, reply: ReplyXattr) {
-        let (names, user) = (self.names.clone(), self.names.caller(request));
+        let names = self.names.clone();
+        let user = self.names.caller(request);
         let list = async move { names.xattr_names(&user, inode).await.map_err(Failure::of_inode) };
         self.sized(("listxattr", request), reply, size, list);
     }
 
     fn removexattr(&self, request: &Request, inode: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (names, user, name) = (self.names.clone(), self.names.caller(request), name.as_bytes().to_vec());
+        let names = self.names.clone();
+        let user = self.names.caller(request);
+        let name = name.as_bytes().to_vec();
         self.empty(("removexattr", request), reply, async move {
             names.remove_xattr(&user, inode, &name).await.map_err(Failure::of_inode)
         });
@@ -612,7 +669,8 @@ impl fuser::Filesystem for Mounted {
         pid: u32,
         reply: ReplyLock,
     ) {
-        let (files, inode) = (self.files.clone(), self.names.numbers.of_kernel(inode));
+        let files = self.files.clone();
+        let inode = self.names.numbers.of_kernel(inode);
         let call = LockCall { owner: owner.0, first: start, last: end, kind: typ, pid, thread: request.pid() };
         let found = async move { files.locks.test(inode, call, &files.actor_of(handle)).await };
         self.answer(("getlk", request), reply, found, move |reply, conflict| match conflict {
@@ -634,7 +692,8 @@ impl fuser::Filesystem for Mounted {
         sleep: bool,
         reply: ReplyEmpty,
     ) {
-        let (files, inode) = (self.files.clone(), self.names.numbers.of_kernel(inode));
+        let files = self.files.clone();
+        let inode = self.names.numbers.of_kernel(inode);
         let call = LockCall { owner: owner.0, first: start, last: end, kind: typ, pid, thread: request.pid() };
         // An unlock must happen even if the program is told that no namenode answers.
         let locked = self.complete(async move { files.lock(inode, handle, call, sleep).await });

@@ -29,7 +29,9 @@ pub(crate) struct Mounted {
 
 impl Mounted {
     pub(crate) fn new(names: Names, files: Arc<Files>) -> Self {
-        let (coherence, outage, names) = (files.coherence.clone(), files.outage.clone(), Arc::new(names));
+        let coherence = files.coherence.clone();
+        let outage = files.outage.clone();
+        let names = Arc::new(names);
         // So that df(1) has something to show if the cluster is lost before anybody has called it.
         let asking = names.clone();
         tokio::spawn(async move { asking.room(&User::of_process(), INodeNo::ROOT).await.map(drop).ok() });

@@ -75,9 +75,20 @@ pub(crate) fn of_dots(ino: INodeNo) -> FileAttr {
 
 fn of_number(ino: INodeNo) -> FileAttr {
     let epoch = SystemTime::UNIX_EPOCH;
-    let (size, blocks, nlink, uid, gid, rdev, flags) = (0, 0, 1, 0, 0, 0, 0);
-    let (kind, perm, blksize) = (FileType::Directory, 0, PREFERRED_IO);
-    let (atime, mtime, ctime, crtime) = (epoch, epoch, epoch, epoch);
+    let size = 0;
+    let blocks = 0;
+    let nlink = 1;
+    let uid = 0;
+    let gid = 0;
+    let rdev = 0;
+    let flags = 0;
+    let kind = FileType::Directory;
+    let perm = 0;
+    let blksize = PREFERRED_IO;
+    let atime = epoch;
+    let mtime = epoch;
+    let ctime = epoch;
+    let crtime = epoch;
     FileAttr { ino, size, blocks, atime, mtime, ctime, crtime, kind, perm, nlink, uid, gid, rdev, blksize, flags }
 }
 

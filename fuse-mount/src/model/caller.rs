@@ -13,7 +13,8 @@ pub(crate) fn uid(request: &Request) -> u32 {
 
 /// The user of a request. The kernel gives uid and gid; the other groups are those of the thread that asks.
 pub(crate) fn of(request: &Request) -> User {
-    let (uid, gid) = (uid(request), request.gid().unwrap_or(NOBODY));
+    let uid = uid(request);
+    let gid = request.gid().unwrap_or(NOBODY);
     // The superuser needs none, and to read them costs as much as the rest of a small request.
     let groups = if uid == 0 { Vec::new() } else { groups(request.pid()) };
     User { uid, gid, groups }

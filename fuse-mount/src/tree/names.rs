@@ -53,7 +53,8 @@ impl NewObject {
 
     /// A new file of `user`.
     pub(crate) fn file(self, user: &User) -> NewHandleFile {
-        let (uid, gid) = (Some(user.uid), Some(user.gid));
+        let uid = Some(user.uid);
+        let gid = Some(user.gid);
         NewHandleFile { mode: self.permissions(), umask: self.umask, uid, gid, ..NewHandleFile::default() }
     }
 }
@@ -164,7 +165,8 @@ impl Names {
         name: &[u8],
         is_retry: bool,
     ) -> Result<Attributes, Failure> {
-        let (client, place) = (self.of(user), self.in_directory(parent, name)?);
+        let client = self.of(user);
+        let place = self.in_directory(parent, name)?;
         // The kernel does not check the rights of a squashed user, and a retry must see the present.
         let may_prefetch = !is_retry && !self.is_squashed(user);
         if may_prefetch && let Some(found) = self.prefetched(&client, place.0, name).await {
@@ -185,7 +187,8 @@ impl Names {
 
     /// Returns the attributes of a name from a listing of its directory, whose next page is read if it is due.
     async fn prefetched(&self, client: &Client, directory: InodeId, name: &[u8]) -> Option<Attributes> {
-        let (coherence, slot) = (&self.files.coherence, Slot { directory, name: name.to_vec() });
+        let coherence = &self.files.coherence;
+        let slot = Slot { directory, name: name.to_vec() };
         let found = coherence.take_prefetched(&slot);
         // Dirty data can outlive the kernel's reference to its file, and would be stored after the page was read.
         if found.is_some() || self.files.write_back.is_dirty() {
@@ -303,14 +306,16 @@ impl Names {
         if let Some(directory) = client::snapshots_of(self.numbers.of_kernel(parent)) {
             return self.create_snapshot(user, directory, name).await;
         }
-        let (uid, gid) = (Some(user.uid), Some(user.gid));
+        let uid = Some(user.uid);
+        let gid = Some(user.gid);
         let options = MkdirOptions { parents: false, mode: new.permissions(), umask: new.umask, uid, gid };
         Ok(self.of(user).mkdir(self.in_directory(parent, name)?, options).await?)
     }
 
     /// Takes a snapshot that includes the data which is still buffered in this mount.
     async fn create_snapshot(&self, user: &User, directory: InodeId, name: &[u8]) -> Result<Attributes, Failure> {
-        let (client, name) = (self.of(user), str::from_utf8(name).map_err(|_| Errno::EINVAL)?);
+        let client = self.of(user);
+        let name = str::from_utf8(name).map_err(|_| Errno::EINVAL)?;
         self.files.write_back.flush().await;
         let snapshot = client.create_snapshot(directory, name).await?;
         Ok(client.lstat(snapshot.root).await?)
@@ -353,7 +358,8 @@ impl Names {
         new: NewObject,
         device: u32,
     ) -> Result<Attributes, Failure> {
-        let (client, place) = (self.of(user), self.in_directory(parent, name)?);
+        let client = self.of(user);
+        let place = self.in_directory(parent, name)?;
         let kind = match new.mode & libc::S_IFMT {
             libc::S_IFIFO => Kind::Fifo,
             libc::S_IFSOCK => Kind::Socket,
@@ -420,7 +426,8 @@ impl Names {
         flags: RenameFlags,
     ) -> Result<(), Failure> {
         let client = self.of(user);
-        let (from, to) = (self.in_directory(from.0, from.1)?, self.in_directory(to.0, to.1)?);
+        let from = self.in_directory(from.0, from.1)?;
+        let to = self.in_directory(to.0, to.1)?;
         self.store_before_move(&client, from.clone()).await;
         if flags == RenameFlags::RENAME_EXCHANGE {
             self.store_before_move(&client, to.clone()).await;

@@ -50,7 +50,8 @@ impl RemovedDirectories {
 impl RemovedDirectory {
     /// Applies a change that the kernel has authorized.
     pub(crate) fn change(&mut self, change: &AttrChange) -> Attributes {
-        let (attributes, now) = (&mut self.attributes, Timestamp::from(SystemTime::now()));
+        let attributes = &mut self.attributes;
+        let now = Timestamp::from(SystemTime::now());
         attributes.mode = change.mode.unwrap_or(attributes.mode);
         attributes.uid = change.uid.unwrap_or(attributes.uid);
         attributes.gid = change.gid.unwrap_or(attributes.gid);

@@ -105,7 +105,8 @@ async fn ask(client: &Client, above: &[InodeId], unit: u64) -> Result<FreeSpace,
     let writable = client.admin().writable(replication).await?;
     let usage = client.stat(InodeId::ROOT).await?.usage.unwrap_or_default();
     let files = usage.files + usage.directories;
-    let (blocks, free) = (writable.capacity.get() / unit, writable.free.get() / unit);
+    let blocks = writable.capacity.get() / unit;
+    let free = writable.free.get() / unit;
     let room = FreeSpace { blocks, free, files: files + FILES_FREE, files_free: FILES_FREE };
     let copies = u64::from(writable.replication.max(1));
     let quotas = places.into_iter().filter_map(|Attributes { quota, usage, .. }| quota.zip(usage));

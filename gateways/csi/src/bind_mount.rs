@@ -41,8 +41,8 @@ pub(crate) fn state(path: &Path) -> io::Result<MountState> {
     let examine = || {
         let (id, true) = identify(path)? else { return Ok(MountState::Unmounted) };
         let flags = rustix::fs::statvfs(path)?.f_flag;
-        let (read_only, no_exec) =
-            (flags.contains(StatVfsMountFlags::RDONLY), flags.contains(StatVfsMountFlags::NOEXEC));
+        let read_only = flags.contains(StatVfsMountFlags::RDONLY);
+        let no_exec = flags.contains(StatVfsMountFlags::NOEXEC);
         Ok(MountState::Mounted(id, MountOptions { read_only, no_exec }))
     };
     match examine() {
@@ -67,7 +67,8 @@ fn restrict(tree: &OwnedFd, options: MountOptions) -> io::Result<()> {
     let attributes = libc::mount_attr { attr_set, attr_clr: 0, propagation: 0, userns_fd: 0 };
     // SAFETY: The descriptor is open, and the kernel only reads the empty string and `attributes`, whose size it is given.
     let result = unsafe {
-        let (path, size) = (c"".as_ptr(), size_of_val(&attributes));
+        let path = c"".as_ptr();
+        let size = size_of_val(&attributes);
         libc::syscall(libc::SYS_mount_setattr, tree.as_raw_fd(), path, libc::AT_EMPTY_PATH, &raw const attributes, size)
     };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }

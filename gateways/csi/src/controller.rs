@@ -114,8 +114,8 @@ impl ControllerService {
                 Ok((self.lock_volume(id)?, id.clone(), self.existing_volume(id).await?.capacity))
             }
             VolumeSource::Snapshot(id) => {
-                let (lock, missing) =
-                    (self.lock_snapshot(id)?, || Status::not_found(format!("snapshot {id} does not exist")));
+                let lock = self.lock_snapshot(id)?;
+                let missing = || Status::not_found(format!("snapshot {id} does not exist"));
                 let SnapshotRecord { volume, capacity } = self.store.snapshot(id).await?.ok_or_else(missing)?;
                 self.store.taken_snapshot(id, &volume).await?.ok_or_else(missing)?;
                 Ok((lock, volume, capacity))

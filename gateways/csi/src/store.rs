@@ -103,7 +103,8 @@ impl VolumeStore {
         record: &VolumeRecord,
         origin: Option<&ResourceId>,
     ) -> Result<(), Status> {
-        let (directory, data) = (self.directory(id)?, self.path(&[VOLUMES, id.as_str(), DATA_DIRECTORY])?);
+        let directory = self.directory(id)?;
+        let data = self.path(&[VOLUMES, id.as_str(), DATA_DIRECTORY])?;
         self.client
             .mkdir(&directory, MkdirOptions { parents: true, ..MkdirOptions::default() })
             .await

@@ -100,7 +100,8 @@ impl DataConnection<'_> {
 
     /// Proves to a client with `dfs.data.transfer.protection` that this is a gateway. Each request still has its token.
     async fn negotiate(&mut self) -> Result<()> {
-        let (timeout, key) = (self.state.settings().header_timeout, &self.state.identity.key);
+        let timeout = self.state.settings().header_timeout;
+        let key = &self.state.identity.key;
         let step = |payload| DataSaslMessage { status: 0, payload: Some(payload), message: None };
         let digest = DigestExchange::new("0");
         self.has_responded = true;

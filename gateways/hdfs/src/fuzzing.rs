@@ -13,7 +13,8 @@ use crate::protocol::messages::{CreateRequest, MethodHeader};
 pub fn rpc(input: &[u8]) -> bool {
     let input = &mut BytesMut::from(input);
     let mut parse = || -> Result<bool> {
-        let (has_preamble, mut calls) = (frames::rpc_preamble(input)?.is_some(), 0);
+        let has_preamble = frames::rpc_preamble(input)?.is_some();
+        let mut calls = 0;
         while has_preamble && let Some((_, mut rest)) = frames::rpc_call(input)? {
             MethodHeader::decode_length_delimited(&mut rest)?;
             CreateRequest::decode_length_delimited(&mut rest)?;

@@ -57,11 +57,14 @@ impl Gateway {
         let cannot_listen = |error| StartError::Listen { address: settings.listen, error };
         let listener = TcpListener::bind(settings.listen).await.map_err(cannot_listen)?;
         let address = listener.local_addr().map_err(cannot_listen)?;
-        let (instance, host) = (hex::encode(random::<8>()), config.host.clone());
+        let instance = hex::encode(random::<8>());
+        let host = config.host.clone();
         let peers = Peers::new(GatewayDescription { instance, host, key_fingerprint: key.fingerprint() });
         let client = Client::connect(config).await?;
-        let (relay, accounts) = (client.relay().await?, Accounts::new(client.clone(), settings.superusers.clone()));
-        let (limits, stop) = (settings.limits(), CancellationToken::new());
+        let relay = client.relay().await?;
+        let accounts = Accounts::new(client.clone(), settings.superusers.clone());
+        let limits = settings.limits();
+        let stop = CancellationToken::new();
         peers.refresh(&settings.peers).await;
         let state = Arc::new(GatewayState {
             identity: Authenticator { settings, relay, accounts, key, kerberos },

@@ -56,7 +56,8 @@ impl Peers {
     /// Probes all peers once.
     pub(crate) async fn refresh(&self, peers: &[String]) -> UnusablePeers {
         let replies = join_all(peers.iter().map(|peer| tokio::time::timeout(PROBE_TIMEOUT, probe(peer)))).await;
-        let (mut alive, mut unusable) = (Vec::new(), UnusablePeers::default());
+        let mut alive = Vec::new();
+        let mut unusable = UnusablePeers::default();
         for (peer, reply) in peers.iter().zip(replies) {
             match reply.ok().flatten() {
                 None => unusable.unreachable.push(peer.clone()),
@@ -73,7 +74,8 @@ impl Peers {
 }
 
 async fn probe(peer: &str) -> Option<(SocketAddr, GatewayDescription)> {
-    let (mut stream, mut reply) = (TcpStream::connect(peer).await.ok()?, String::new());
+    let mut stream = TcpStream::connect(peer).await.ok()?;
+    let mut reply = String::new();
     let address = stream.peer_addr().ok()?;
     stream.write_all(format!("GET {PROBE_PATH} HTTP/1.0\r\n\r\n").as_bytes()).await.ok()?;
     stream.take(MAX_REPLY).read_to_string(&mut reply).await.ok()?;

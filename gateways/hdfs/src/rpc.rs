@@ -58,7 +58,8 @@ async fn serve_calls(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
 ) -> Result<()> {
-    let (mut calls, mut is_open) = (JoinSet::new(), true);
+    let mut calls = JoinSet::new();
+    let mut is_open = true;
     while is_open || !calls.is_empty() {
         tokio::select! {
             Some(reply) = calls.join_next() => {
@@ -85,7 +86,8 @@ async fn answer(
     header: CallHeader,
     mut rest: Bytes,
 ) -> Vec<u8> {
-    let (started, mut name) = (Instant::now(), "unknown");
+    let started = Instant::now();
+    let mut name = "unknown";
     let result = async {
         let MethodHeader { method, protocol } = MethodHeader::decode_length_delimited(&mut rest)?;
         if protocol != CLIENT_PROTOCOL {
@@ -115,7 +117,8 @@ async fn answer(
 }
 
 fn success(call: &CallHeader) -> ReplyHeader {
-    let (status, version) = (ReplyStatus::Success.into(), Some(RPC_VERSION.into()));
+    let status = ReplyStatus::Success.into();
+    let version = Some(RPC_VERSION.into());
     ReplyHeader { call: call.call as u32, status, version, client: Some(call.client.clone()), ..ReplyHeader::default() }
 }
 
@@ -128,6 +131,7 @@ fn failure(call: &CallHeader, status: ReplyStatus, Exception { class, message }:
         (_, ReplyStatus::Fatal) => ErrorDetail::Unauthorized,
         _ => ErrorDetail::Application,
     };
-    let (exception, detail) = (Some(class.java_name().to_owned()), Some(detail.into()));
+    let exception = Some(class.java_name().to_owned());
+    let detail = Some(detail.into());
     ReplyHeader { status: status.into(), exception, message: Some(message), detail, ..success(call) }
 }

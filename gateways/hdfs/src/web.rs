@@ -34,7 +34,8 @@ const HINT: &str =
 type Body = UnsyncBoxBody<Bytes, Exception>;
 
 pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints: Endpoints) {
-    let (limits, stop) = (state.settings().limits(), state.stop.clone());
+    let limits = state.settings().limits();
+    let stop = state.stop.clone();
     http_listener::converse(stream, endpoints.client, limits, stop, move |request| {
         answer(state.clone(), endpoints, request)
     })
@@ -106,7 +107,8 @@ async fn authenticate(
     request: &Request<Incoming>,
     query: &Query,
 ) -> Result<(Login, Option<HeaderValue>)> {
-    let (identity, headers) = (&state.identity, request.headers());
+    let identity = &state.identity;
+    let headers = request.headers();
     // The page of any site can make a browser send requests, with the socket, the address and the tickets of its user.
     if headers.contains_key(ORIGIN) {
         return Err(ExceptionClass::AccessControl.with("requests of web pages are not accepted"));

@@ -88,7 +88,8 @@ impl Exports {
     pub(crate) async fn names(&self) -> Result<Vec<Name>, ExportError> {
         let mut names = Vec::new();
         if let ExportRoot::Directory(directory) = self.root {
-            let (mut after, mut more) = (Vec::new(), true);
+            let mut after = Vec::new();
+            let mut more = true;
             while more && names.len() < MAX_LISTED {
                 let (entries, has_more) = self.context.client.list_page(directory, &after).await?;
                 (after, more) = (entries.last().map_or(after, |entry| entry.name.as_bytes().to_vec()), has_more);

@@ -89,7 +89,8 @@ impl Server {
 
     /// Serves until `shutdown` resolves or the server is fenced. Then it stores the buffered writes and releases its locks.
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<(), ServerError> {
-        let (stop, connections) = (self.fenced.child_token(), TaskTracker::new());
+        let stop = self.fenced.child_token();
+        let connections = TaskTracker::new();
         tokio::select! {
             () = shutdown => stop.cancel(),
             () = stop.cancelled() => {}

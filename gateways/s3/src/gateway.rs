@@ -88,7 +88,8 @@ impl Gateway {
         let root = make_root(&client, &settings.root).await?;
         let identities = Identities::new(client.clone(), sealing.clone());
         let buckets = Buckets::new(client.clone());
-        let (region, md5_etags) = (settings.region.clone(), settings.md5_etags);
+        let region = settings.region.clone();
+        let md5_etags = settings.md5_etags;
         let context = OperationContext { buckets: buckets.clone(), root, region, md5_etags };
         let access = Access { identities: identities.clone(), buckets: buckets.clone() };
         let lenient = Lenient(service(context.clone(), access.clone(), &settings)?.build());

@@ -261,7 +261,8 @@ impl S3 for OperationContext {
         request: S3Request<CompleteMultipartUploadInput>,
     ) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
         let output = complete::complete(&caller_of(&request)?, request.input).await?;
-        let (version_id, expiration) = (output.version_id.clone(), output.expiration.clone());
+        let version_id = output.version_id.clone();
+        let expiration = output.expiration.clone();
         xml::answer(&output, CompleteMultipartUploadOutput { version_id, expiration, ..Default::default() })
     }
 
@@ -310,7 +311,8 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutObjectTaggingInput>,
     ) -> S3Result<S3Response<PutObjectTaggingOutput>> {
-        let (name, tag_set) = (requested_object!(request.input)?, &request.input.tagging.tag_set);
+        let name = requested_object!(request.input)?;
+        let tag_set = &request.input.tagging.tag_set;
         let version_id = tags::set_of_object(&caller_of(&request)?, name, tag_set).await?;
         Ok(S3Response::new(PutObjectTaggingOutput { version_id }))
     }

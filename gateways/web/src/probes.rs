@@ -44,7 +44,8 @@ impl Probes {
         judge: Judge,
         site: Option<Arc<Site>>,
     ) -> Self {
-        let (verdicts, reasons) = (Family::default(), Gauge::default());
+        let verdicts = Family::default();
+        let reasons = Gauge::default();
         let verdict = "1 for the current health state, 0 for the others";
         registry.register(format!("ashlar_{of}_health"), verdict, verdicts.clone());
         registry.register(

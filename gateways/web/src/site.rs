@@ -94,7 +94,8 @@ impl Site {
     pub(crate) fn new(config: Config, cluster: Cluster, sealing: SealingKey, session_timeout: Duration) -> Arc<Self> {
         let user = User { uid: 0, gid: 0, groups: Vec::new() };
         let config = Config { user, op_timeout: PATIENCE.min(config.op_timeout), ..config };
-        let (sessions, attempts) = (Sessions::new(session_timeout), Attempts::default());
+        let sessions = Sessions::new(session_timeout);
+        let attempts = Attempts::default();
         Arc::new(Self { config, client: OnceCell::new(), cluster, sealing, sessions, attempts })
     }
 

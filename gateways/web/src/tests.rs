@@ -58,8 +58,9 @@ async fn open() -> HttpServer {
 #[tokio::test]
 async fn health_is_a_word_with_reasons_and_only_unavailable_is_an_error() {
     let server = open().await;
-    let (healthy, degraded, unavailable) =
-        (get(&server, "/healthz").await, get(&server, "/healthz").await, get(&server, "/healthz").await);
+    let healthy = get(&server, "/healthz").await;
+    let degraded = get(&server, "/healthz").await;
+    let unavailable = get(&server, "/healthz").await;
     assert!(healthy.starts_with("HTTP/1.1 200") && healthy.contains(r#"{"health":"healthy","reasons":[]}"#));
     assert!(degraded.starts_with("HTTP/1.1 200") && degraded.contains(r#""reasons":["trouble 0"]"#), "{degraded}");
     assert!(unavailable.starts_with("HTTP/1.1 503") && unavailable.contains("unavailable"), "{unavailable}");

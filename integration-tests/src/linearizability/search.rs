@@ -72,7 +72,9 @@ impl Orders {
     /// Every order that has the answered operation, which is not kept in mind any more: it is in all of them.
     /// None if there are too many on the way.
     fn answered(self, at: usize, under_way: &BTreeSet<usize>, operations: &[Operation]) -> Option<Self> {
-        let (mut through, mut seen, mut queue) = (Self::default(), Self::default(), VecDeque::new());
+        let mut through = Self::default();
+        let mut seen = Self::default();
+        let mut queue = VecDeque::new();
         for mut order in self.into_iter() {
             if order.ahead.remove(&at) {
                 through.insert(order);

@@ -17,7 +17,8 @@ fn read(found: State, called: u64, answered: u64) -> Operation {
 }
 
 fn operation(action: Action, outcome: Outcome, called: u64, answered: u64) -> Operation {
-    let (called, answered) = (Duration::from_micros(called), Duration::from_micros(answered));
+    let called = Duration::from_micros(called);
+    let answered = Duration::from_micros(answered);
     Operation { key: "/key".to_owned(), client: 0, action, outcome, called, answered }
 }
 
@@ -176,7 +177,9 @@ fn action() -> impl Strategy<Value = Action> {
 fn real() -> impl Strategy<Value = Vec<Operation>> {
     let step = (action(), 0_u64..35, 0_u64..35, 0_u8..16);
     prop::collection::vec(step, 1..40).prop_map(|steps| {
-        let (mut state, mut at, mut history) = (None, 100_u64, Vec::new());
+        let mut state = None;
+        let mut at = 100_u64;
+        let mut history = Vec::new();
         for (action, early, late, fate) in steps {
             at += 10;
             let (answer, after) = apply(state, action);

@@ -38,7 +38,8 @@ impl Content {
     /// The first bytes of a pattern over what is there, from `offset` on, which is not behind the end.
     pub fn write_at(&mut self, offset: u64, seed: u64, length: u64) {
         assert!(offset <= self.length(), "a write begins in the file");
-        let (mut before, after) = (self.clone(), self.behind(offset + length));
+        let mut before = self.clone();
+        let after = self.behind(offset + length);
         before.truncate(offset);
         before.push(Some((seed, 0)), length);
         before.0.extend(after);
@@ -114,7 +115,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_content_is_the_bytes_that_the_same_changes_make(changes in changes(), offset in 0..900_u64, length in 0..900_usize) {
-            let (mut content, mut bytes) = (Content::default(), Vec::new());
+            let mut content = Content::default();
+            let mut bytes = Vec::new();
             for (seed, change) in changes.into_iter().enumerate() {
                 let seed = seed as u64;
                 match change {
@@ -129,7 +131,8 @@ mod tests {
                     Change::WriteAt(offset, length) => {
                         let offset = offset.min(bytes.len() as u64);
                         content.write_at(offset, seed, length);
-                        let (start, end) = (offset as usize, (offset + length) as usize);
+                        let start = offset as usize;
+                        let end = (offset + length) as usize;
                         bytes.resize(bytes.len().max(end), 0);
                         bytes[start..end].copy_from_slice(&Pattern(seed).bytes(0, length as usize));
                     }

@@ -87,7 +87,8 @@ mod tests {
     #[test]
     fn one_replica_of_three_is_damaged_and_never_another_one() {
         let disks = on_disk(&[("01-02-03", 0), ("01-02-03", 1), ("01-02-03", 4), ("01-03-01", 0), ("01-03-01", 1)]);
-        let (mut damage, mut dice) = (Damage::default(), SeededRng::new(1));
+        let mut damage = Damage::default();
+        let mut dice = SeededRng::new(1);
         let chosen = damage.choose(&disks, &Stripes::new(), &mut dice).expect("one has three");
         assert_eq!((chosen.block.as_str(), chosen.generation), ("01-02", 3));
         assert_eq!(damage.choose(&disks, &Stripes::new(), &mut dice), None);
@@ -101,7 +102,8 @@ mod tests {
         let stripes = Stripes::from([(9, ListedStripe { data: 2, parity: 1, members })]);
         let mut datanodes = BTreeSet::new();
         for seed in 0..30 {
-            let (mut damage, mut dice) = (Damage::default(), SeededRng::new(seed));
+            let mut damage = Damage::default();
+            let mut dice = SeededRng::new(seed);
             datanodes.insert(damage.choose(&disks, &stripes, &mut dice).expect("the stripe is intact").datanode);
             assert_eq!(damage.choose(&disks, &stripes, &mut dice), None);
         }

@@ -31,7 +31,8 @@ async fn a_cluster_without_namenodes_is_restored_as_the_commands_say() -> Result
     let mut cluster = Cluster::start(Options { datanodes: 2, ..Options::default() }.fast_repair()).await?;
     put(&cluster, "old", 1).await?;
     // As the page says, to a file that is then uploaded.
-    let (backups, backup) = (format!("{}/backup-", cluster.root().display()), cluster.root().join("metadata.backup"));
+    let backups = format!("{}/backup-", cluster.root().display());
+    let backup = cluster.root().join("metadata.backup");
     let backup = backup.to_str().context("a plain name")?;
     let upload = format!("sh -c 'cp $3 {backup}' sh");
     for command in

@@ -182,7 +182,8 @@ async fn a_new_disk_keeps_no_datanode_down_and_is_used_after_what_the_doctor_say
     let mut cluster =
         Cluster::start(Options { namenodes: 1, datanodes: 2, ..Options::default() }.fast_repair()).await?;
     cluster.stop("dn2").await?;
-    let (config, disk) = (cluster.root().join("node-dn2.toml"), cluster.root().join("disk2"));
+    let config = cluster.root().join("node-dn2.toml");
+    let disk = cluster.root().join("disk2");
     std::fs::create_dir(&disk)?;
     let text = std::fs::read_to_string(&config)?;
     let with_disk = text.replace("volumes = [", &format!("volumes = [\"{}\", ", disk.display()));

@@ -85,7 +85,9 @@ async fn copy_of_a_replaced_file_is_one_of_its_versions() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn clone_of_a_busy_fragmented_file_is_one_state_of_it() -> Result<()> {
     let (cluster, client) = start().await?;
-    let (disk, clone, options) = (&path("/disk"), &path("/clone"), ContentOptions::default());
+    let disk = &path("/disk");
+    let clone = &path("/clone");
+    let options = ContentOptions::default();
     create_fragmented(&client, disk).await?;
     client.put(path("/counters"), (0..1_u32 << 16).flat_map(u32::to_be_bytes).collect::<Bytes>(), replacing()).await?;
     // A clone of four bytes is the fastest write. In no state is the counter at the end ahead of that at the start.
@@ -102,7 +104,8 @@ async fn clone_of_a_busy_fragmented_file_is_one_state_of_it() -> Result<()> {
                 _ => client.clone_range(disk, (0, u64::MAX), clone, 0, options).await?,
             };
             let reader = client.open(clone).await?;
-            let (first, last) = (reader.bytes_at(0, 4).await?, reader.bytes_at(LAST, 4).await?);
+            let first = reader.bytes_at(0, 4).await?;
+            let last = reader.bytes_at(LAST, 4).await?;
             ensure!(last <= first, "the clone has {last:?} at its end and {first:?} at its start");
         }
         Ok(())
@@ -124,9 +127,11 @@ async fn fragmented_file_can_be_cloned_onto_its_own_end() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn pinned_reader_accepts_appends_and_refuses_overwrites() -> Result<()> {
     let (cluster, client) = start().await?;
-    let (file, options) = (&path("/file"), ContentOptions::default());
+    let file = &path("/file");
+    let options = ContentOptions::default();
     create_fragmented(&client, file).await?;
-    let (first, second) = (client.open_pinned(file).await?, client.open_pinned(file).await?);
+    let first = client.open_pinned(file).await?;
+    let second = client.open_pinned(file).await?;
     client.append_whole(file, "appended".into(), options).await?;
     ensure!(read_all(first).await? == vec![0; LAST as usize + 1]);
     client.write_at(file, LAST, "x".into(), options).await?;

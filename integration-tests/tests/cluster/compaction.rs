@@ -115,8 +115,10 @@ async fn joining_survives_lost_leaders_and_datanodes_and_leaves_nothing_behind()
 #[tokio::test(flavor = "multi_thread")]
 async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
     let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..often() }).await?;
-    let (backup, config) = (cluster.root().join("backup"), cluster.config("nn1"));
-    let (client, mut expected) = (cluster.client().await?, stamp(0, LENGTH).to_vec());
+    let backup = cluster.root().join("backup");
+    let config = cluster.config("nn1");
+    let client = cluster.client().await?;
+    let mut expected = stamp(0, LENGTH).to_vec();
     cluster.ashlar(&["admin", "job", "pause", "compaction"])?;
     client.put(&file(), expected.clone().into(), CreateOptions::default()).await?;
     for number in 0..300 {

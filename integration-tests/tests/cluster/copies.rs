@@ -56,8 +56,9 @@ async fn a_private_file_stays_private_wherever_it_is_copied() -> Result<()> {
     for (umask, wanted) in [("022", ["0600", "0755", "0644"]), ("077", ["0600", "0700", "0600"])] {
         cluster.ashlar(&["fs", "mkdir", "-m", "777", &format!("/{umask}")])?;
         for (name, wanted) in ["private", "program", "open"].iter().zip(wanted) {
-            let (there, copy, back) =
-                (format!("/{umask}/{name}"), format!("/{umask}/{name}2"), at(&format!("{name}{umask}")));
+            let there = format!("/{umask}/{name}");
+            let copy = format!("/{umask}/{name}2");
+            let back = at(&format!("{name}{umask}"));
             masked(&cluster, umask, &["fs", "put", text(&at(name)), &there])?;
             masked(&cluster, umask, &["fs", "cp", &there, &copy])?;
             masked(&cluster, umask, &["fs", "get", &copy, text(&back)])?;
@@ -163,8 +164,10 @@ async fn two_sources_never_end_in_one_file() -> Result<()> {
     let here = local.path().join("here");
     fs::create_dir(&here)?;
     cluster.ashlar(&["fs", "mkdir", "/put", "/cp", "/mv", "/trees"])?;
-    let (monday, tuesday) = (local.path().join("monday/report"), local.path().join("tuesday/report"));
-    let (monday_sub, tuesday_sub) = (local.path().join("monday/sub"), local.path().join("tuesday/sub"));
+    let monday = local.path().join("monday/report");
+    let tuesday = local.path().join("tuesday/report");
+    let monday_sub = local.path().join("monday/sub");
+    let tuesday_sub = local.path().join("tuesday/sub");
     let commands: [&[&str]; 5] = [
         &["fs", "put", "-f", text(&monday), text(&tuesday), "/put/"],
         &["fs", "put", "-r", "-f", text(&monday_sub), text(&tuesday_sub), "/trees/"],
@@ -278,7 +281,8 @@ async fn names_are_bytes_of_any_length_and_patterns_match_links() -> Result<()> 
     let cluster = small_cluster().await?;
     let local = tempfile::tempdir()?;
     let name = std::ffi::OsString::from_vec(vec![0xcf; 255]);
-    let (there, back) = (local.path().join("there"), local.path().join("back"));
+    let there = local.path().join("there");
+    let back = local.path().join("back");
     fs::create_dir(&there)?;
     fs::write(there.join(&name), "1")?;
     symlink("nowhere", there.join("dangling"))?;

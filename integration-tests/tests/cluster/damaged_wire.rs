@@ -26,7 +26,8 @@ struct Wired {
 
 impl Wired {
     async fn start(way: Direction) -> Result<Self> {
-        let (mut options, mut wires) = (Options { namenodes: 1, ..Options::default() }.fast_repair(), Vec::new());
+        let mut options = Options { namenodes: 1, ..Options::default() }.fast_repair();
+        let mut wires = Vec::new();
         let every: Vec<_> = CLEAN.into_iter().map(|every| Arc::new(AtomicU64::new(every))).collect();
         let mut reservations = Vec::new();
         for (name, every) in NAMES.into_iter().zip(&every) {

@@ -126,7 +126,9 @@ async fn a_whole_rack_is_lost_and_every_file_is_read_and_written() -> Result<()>
 async fn write_waits_for_the_last_datanode_of_its_pipeline() -> Result<()> {
     let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
     let mut cluster = Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
-    let (client, path, pattern) = (cluster.client().await?, Path::parse(b"/written")?, Pattern(4));
+    let client = cluster.client().await?;
+    let path = Path::parse(b"/written")?;
+    let pattern = Pattern(4);
     let mut writer = client.create(&path, CreateOptions::default()).await?;
     writer.write(pattern.bytes(0, PIECE + 8)).await?;
     writer.flush().await?;

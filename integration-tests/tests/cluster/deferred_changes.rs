@@ -53,11 +53,16 @@ impl Workspace {
         let directory =
             |choice| recent(&self.directories, choice).filter(|_| choice % 5 > 0).unwrap_or(self.directories[0]);
         let entry = |at, name: usize| (directory(at), Name::new(&[b"abc"[name % 3]]).expect("a name"));
-        let (client, here, there, mode) = (&self.client, entry(a, b), entry(c, d), MODES[c % MODES.len()]);
+        let client = &self.client;
+        let here = entry(a, b);
+        let there = entry(c, d);
+        let mode = MODES[c % MODES.len()];
         let file = recent(&self.files, a).unwrap_or(here.0);
         let any = if b % 3 == 0 { here.0 } else { file };
-        let (data, plain) = (vec![d as u8; LENGTHS[c % LENGTHS.len()]], ContentOptions::default());
-        let (same, acl) = (AttrChange::default(), Acl::of_mode(mode).to_xattr());
+        let data = vec![d as u8; LENGTHS[c % LENGTHS.len()]];
+        let plain = ContentOptions::default();
+        let same = AttrChange::default();
+        let acl = Acl::of_mode(mode).to_xattr();
         let found = match operation {
             0..=2 => {
                 let made = client.mkdir(here, MkdirOptions { mode, umask: 0o22, ..MkdirOptions::default() }).await?;
@@ -105,7 +110,8 @@ impl Workspace {
 
     /// Returns all that a client sees in the directory.
     async fn snapshot(&self, client: &Client) -> Result<Snapshot> {
-        let (mut found, mut left) = (Snapshot::new(), vec![(String::new(), self.directories[0])]);
+        let mut found = Snapshot::new();
+        let mut left = vec![(String::new(), self.directories[0])];
         while let Some((path, inode)) = left.pop() {
             let attributes = client.lstat(inode).await?;
             let mut content = vec![0; attributes.length.get() as usize];
@@ -122,7 +128,8 @@ impl Workspace {
 
     /// Compares what the holder sees with what the cluster has, to the nanosecond.
     async fn check(&self, holder: &Client, other: &Client) -> Result<()> {
-        let (cached, stored) = (self.snapshot(holder).await?, self.snapshot(other).await?);
+        let cached = self.snapshot(holder).await?;
+        let stored = self.snapshot(other).await?;
         ensure!(cached.keys().eq(stored.keys()), "{:?} and {:?}", cached.keys(), stored.keys());
         for ((path, cached), stored) in cached.iter().zip(stored.values()) {
             ensure!(cached == stored, "{path}: {:?} for the holder, {:?} for others", cached.0, stored.0);
@@ -144,7 +151,8 @@ fn comparable(reply: Result<Option<Attributes>, client::Error>) -> Result<Option
 /// Runs the first half of the steps beside a client that defers nothing, and the second half in four tasks at once. Returns how many
 /// changes were deferred. In half of the histories, another client has done a third of the steps before.
 async fn run(cluster: &Cluster, plain: &Client, number: usize, steps: &[Step]) -> Result<usize> {
-    let (holder, uid) = (cluster.client().await?, [0, 1000][number % 2]);
+    let holder = cluster.client().await?;
+    let uid = [0, 1000][number % 2];
     holder.defer_changes();
     let earlier = cluster.client().await?;
     let mut deferring = Workspace::new(&earlier, format!("deferring-{number}"), uid).await?;
@@ -159,7 +167,9 @@ async fn run(cluster: &Cluster, plain: &Client, number: usize, steps: &[Step]) -
     // Renames make some of these places wrong.
     let places = deferring.places.clone();
     holder.set_inode_locator(move |inode| places.get(&inode).cloned());
-    let ((serial, concurrent), mut replies, mut deferred) = (steps.split_at(steps.len() / 2), Vec::new(), 0);
+    let (serial, concurrent) = steps.split_at(steps.len() / 2);
+    let mut replies = Vec::new();
+    let mut deferred = 0;
     for step in serial {
         let before = holder.uncommitted_changes();
         replies.push(comparable(deferring.step(*step).await));
@@ -214,7 +224,8 @@ async fn removal_of_one_kind_spares_the_other() -> Result<()> {
         }
         let top = (InodeId::ROOT, Name::new(defers.to_string().as_bytes())?);
         let top = client.mkdir(top, MkdirOptions::default()).await?.inode;
-        let (directory, link) = ((top, Name::new(b"directory")?), (top, Name::new(b"link")?));
+        let directory = (top, Name::new(b"directory")?);
+        let link = (top, Name::new(b"link")?);
         client.mkdir(directory.clone(), MkdirOptions::default()).await?;
         client.symlink(b"directory", link.clone()).await?;
         let code = |removed: Result<(), client::Error>| removed.err().map(|error| error.code());

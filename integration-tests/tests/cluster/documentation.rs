@@ -17,7 +17,8 @@ fn section(page: &str, heading: &str, language: &str) -> Result<Vec<Block>> {
 
 /// A terminal in which a cluster runs, and one whose commands find it.
 fn quickstart(machine: &Machine) -> Result<(Terminal, Terminal)> {
-    let (mut server, mut terminal) = (machine.terminal()?, machine.terminal()?);
+    let mut server = machine.terminal()?;
+    let mut terminal = machine.terminal()?;
     server.start("ashlar quickstart --dir /tmp/cluster", READY)?;
     terminal.run("export ASHLAR_CONFIG=/tmp/cluster/client.toml")?;
     Ok((server, terminal))
@@ -38,7 +39,8 @@ fn the_readme_leads_to_files_by_every_way() -> Result<()> {
         return Ok(());
     }
     let machine = Machine::start()?;
-    let (mut first, mut second) = (machine.terminal()?, machine.terminal()?);
+    let mut first = machine.terminal()?;
+    let mut second = machine.terminal()?;
     let has_aws = second.try_run("aws --version")?.0 == 0;
     let blocks = section("README.md", "Quick start", "sh")?;
     let [commands, steps @ ..] = &blocks[..] else { anyhow::bail!("it starts and uses a cluster") };
@@ -191,7 +193,8 @@ fn the_page_on_s3_leads_to_an_object_that_is_a_file() -> Result<()> {
         return Ok(());
     }
     let machine = Machine::start()?;
-    let (mut server, mut terminal) = (machine.terminal()?, machine.terminal()?);
+    let mut server = machine.terminal()?;
+    let mut terminal = machine.terminal()?;
     if terminal.try_run("aws --version")?.0 != 0 {
         skipped(test, &[Some("there is no aws")]);
         return Ok(());

@@ -150,7 +150,8 @@ async fn the_first_cluster_is_made_and_kept_as_the_page_says() -> Result<()> {
         let is_namenode = name.starts_with("nn");
         let (first, copy, serve) =
             if is_namenode { ("nn1", copy_namenode, namenode) } else { ("dn1", copy_datanode, datanode) };
-        let (example, own) = (hosts.network.address(first).to_string(), hosts.network.address(name).to_string());
+        let example = hosts.network.address(first).to_string();
+        let own = hosts.network.address(name).to_string();
         // "And so on."
         hosts.run(&copy.replace(&format!("{first} "), &format!("{name} ")).replace(&example, &own))?;
         started.push((*name, serve.replace(first, name)));

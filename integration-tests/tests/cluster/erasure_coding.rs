@@ -239,7 +239,8 @@ async fn replicas_and_stripes_move_to_the_medium_of_their_class() -> Result<()> 
 
     let archive = tempfile::tempdir()?;
     for name in ["dn1", "dn2", "dn3", "dn4"] {
-        let (volume, config) = (archive.path().join(name), cluster.config(name));
+        let volume = archive.path().join(name);
+        let config = cluster.config(name);
         std::fs::create_dir(&volume)?;
         cluster.shell(&format!("ashlar datanode -c {} format {}", config.display(), volume.display()))?;
         let volumes = format!("volumes = [{{ path = \"{}\", medium = \"archive\" }}, ", volume.display());

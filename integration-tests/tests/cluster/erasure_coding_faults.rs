@@ -48,7 +48,8 @@ async fn damaged_data_and_parity_are_read_around_and_rebuilt() -> Result<()> {
     // Each stripe has a column on each of the two hosts.
     for replica in [cluster.replicas("dn1")?, cluster.replicas("dn2")?].concat() {
         let Ok(file) = File::options().read(true).write(true).open(replica) else { continue };
-        let (place, mut byte) = (file.metadata()?.len() / 2, [0]);
+        let place = file.metadata()?.len() / 2;
+        let mut byte = [0];
         file.read_exact_at(&mut byte, place)?;
         file.write_all_at(&[byte[0] ^ 1], place)?;
     }

@@ -44,7 +44,8 @@ async fn a_cluster_on_seven_hosts_grows_shrinks_and_heals_by_the_book() -> Resul
 
     // Add a datanode.
     let seed = cluster.address("nn1")?;
-    let (home, listen) = (root.join("dn5"), format!("{}:9866", host_address(25)));
+    let home = root.join("dn5");
+    let listen = format!("{}:9866", host_address(25));
     let add = ["init", text(&home)?, "--join", &seed, "--datanode", "dn5", "--listen", &listen, "--rack", "/r2"];
     let said = cluster.ashlar(&add)?;
     ensure!(said.contains("ashlar admin balance"), "{said}");
@@ -69,7 +70,8 @@ async fn a_cluster_on_seven_hosts_grows_shrinks_and_heals_by_the_book() -> Resul
     // A namenode dies with its disk: another takes its place.
     cluster.kill("nn2")?;
     std::fs::remove_dir_all(root.join("nn2"))?;
-    let (home, listen) = (root.join("nn4"), format!("{}:8020", host_address(14)));
+    let home = root.join("nn4");
+    let listen = format!("{}:8020", host_address(14));
     cluster.ashlar(&["init", text(&home)?, "--join", &seed, "--listen", &listen])?;
     cluster.spawn("nn4")?;
     let added = cluster.ashlar(&["admin", "raft", "add", &listen])?;
@@ -84,7 +86,8 @@ async fn a_cluster_on_seven_hosts_grows_shrinks_and_heals_by_the_book() -> Resul
     }
     let replica = replicas.into_iter().next().context("somebody has some")?;
     let damaged = File::options().read(true).write(true).open(&replica)?;
-    let (place, mut byte) = (damaged.metadata()?.len() - 100, [0]);
+    let place = damaged.metadata()?.len() - 100;
+    let mut byte = [0];
     damaged.read_exact_at(&mut byte, place)?;
     damaged.write_all_at(&[byte[0] ^ 1], place)?;
     let found = json(&cluster, &["admin", "scrub", "--json"])?;

@@ -18,7 +18,8 @@ struct ModelFile {
 
 impl ModelFile {
     async fn create(client: Client, length: usize) -> Result<Self> {
-        let (path, content) = (Path::parse(b"/file")?, pattern(0, length));
+        let path = Path::parse(b"/file")?;
+        let content = pattern(0, length);
         client.put(&path, content.clone().into(), CreateOptions::default()).await?;
         Ok(Self { client, path, content })
     }

@@ -74,7 +74,8 @@ async fn fsck_that_verifies_finds_what_has_changed_on_a_disk() -> Result<()> {
 
     let replica = cluster.replicas("dn1")?.into_iter().next().context("dn1 has some")?;
     let file = File::options().read(true).write(true).open(&replica)?;
-    let (place, mut byte) = (file.metadata()?.len() - 100, [0]);
+    let place = file.metadata()?.len() - 100;
+    let mut byte = [0];
     file.read_exact_at(&mut byte, place)?;
     file.write_all_at(&[byte[0] ^ 1], place)?;
     assert_eq!(fsck(&cluster, &["/"])?.0, Some(0), "nobody has looked");

@@ -20,7 +20,8 @@ async fn a_full_disk_is_named_and_nothing_is_half_there() -> Result<()> {
     let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3"], "96m").await?;
 
     let local = tempfile::tempdir()?;
-    let (large, small) = (local.path().join("large"), local.path().join("small"));
+    let large = local.path().join("large");
+    let small = local.path().join("small");
     std::fs::write(&large, Pattern(1).bytes(0, 200 << 20))?;
     std::fs::write(&small, Pattern(2).bytes(0, 1 << 20))?;
     let put = cluster.ashlar_raw(&["fs", "put", large.to_str().expect("plain"), "/large"]);

@@ -38,7 +38,8 @@ struct JournaledFile {
 
 impl JournaledFile {
     async fn create(client: &Client, name: &str) -> Result<Self> {
-        let (path, content) = (Path::parse(format!("/{name}").as_bytes())?, Pattern(0).bytes(0, LENGTH));
+        let path = Path::parse(format!("/{name}").as_bytes())?;
+        let content = Pattern(0).bytes(0, LENGTH);
         client.put(&path, content.clone(), CreateOptions::default()).await?;
         let journal = client.open_journal(client.stat(&path).await?.inode).await?;
         Ok(Self { client: client.clone(), path, journal, content: content.to_vec() })
@@ -47,7 +48,8 @@ impl JournaledFile {
     /// Syncs records that overlap each other and those of other rounds.
     async fn write(&mut self, round: u64) -> Result<()> {
         for number in 0..RECORDS {
-            let (offset, data) = (number * 1000 + round, record(round, number));
+            let offset = number * 1000 + round;
+            let data = record(round, number);
             self.content[offset as usize..][..RECORD].copy_from_slice(&data);
             let end = self.journal.append(&[(offset, data)], Timestamp::EPOCH).context("the journal has room")?;
             ensure!(self.journal.wait_until_durable(end).await);
@@ -112,7 +114,8 @@ async fn power_cut_after_each_step_keeps_acknowledged_records() -> Result<()> {
     let options = options().with("ASHLAR_DATANODE__RESERVE", "4MiB").with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB");
     let mut cluster =
         Cluster::start(NODES.into_iter().fold(options, |options, name| options.on_disk(name, 192))).await?;
-    let (client, mut files) = (cluster.client().await?, Vec::new());
+    let client = cluster.client().await?;
+    let mut files = Vec::new();
     cluster.ashlar(&["admin", "job", "pause", "recovery"])?;
     let steps = [Step::Opened, Step::Synced, Step::BlockStored, Step::Checkpointed, Step::SyncedAgain];
     for step in steps.into_iter().chain([Step::HandedOver, Step::Closed]) {

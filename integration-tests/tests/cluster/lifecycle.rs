@@ -14,7 +14,8 @@ const BUCKET: &str = "history";
 
 /// Returns the keys of all versions and delete markers, and those of all uploads.
 async fn keys(client: &Client) -> Result<[Vec<String>; 2]> {
-    let (objects, text) = (client.objects(), |key: &[u8]| String::from_utf8_lossy(key).into_owned());
+    let objects = client.objects();
+    let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
     let all = ListKeys { prefix: Vec::new(), delimiter: Vec::new(), after: Vec::new(), max: 100 };
     let versions = objects.list_versions(BUCKET, all, None).await?.items;
     let all = ListUploads { prefix: Vec::new(), delimiter: Vec::new(), after: Vec::new(), after_id: None, max: 100 };

@@ -98,7 +98,8 @@ impl Key {
     }
 
     async fn act_on_object(&self, client: &Client, action: Action) -> Result<Outcome, Failed> {
-        let (objects, key) = (client.objects(), self.name.as_bytes());
+        let objects = client.objects();
+        let key = self.name.as_bytes();
         let put = async |value: Value, condition| {
             let options = PutOptions { etag: Some(value.0.to_string()), condition, ..PutOptions::default() };
             objects.put(BUCKET, key, self.content(value, 0), options).await.map(drop)
@@ -249,7 +250,8 @@ impl Worker {
         if let Some(value) = known {
             self.seen.insert(key.name.clone(), value);
         }
-        let (key, client) = (key.name.clone(), self.number);
+        let key = key.name.clone();
+        let client = self.number;
         self.history.push(Operation { key, client, action, outcome, called, answered });
         Ok(())
     }
@@ -367,7 +369,8 @@ fn ensure_variety(history: &[Operation]) -> Result<()> {
     let count = |is: fn(Action) -> bool, outcome: fn(Outcome) -> bool| {
         history.iter().filter(|operation| is(operation.action) && outcome(operation.outcome)).count()
     };
-    let (done, refused) = (|outcome| outcome == Outcome::Done, |outcome| outcome == Outcome::Refused);
+    let done = |outcome| outcome == Outcome::Done;
+    let refused = |outcome| outcome == Outcome::Refused;
     let found = |outcome| matches!(outcome, Outcome::Found(Some(_)));
     let counts = [
         ("found", count(|action| action == Action::Read, found)),

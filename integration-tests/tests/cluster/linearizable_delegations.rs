@@ -72,8 +72,10 @@ async fn work(client: &Client, number: usize, directories: &[InodeId], course: &
         let name = Name::new(NAMES[usize::from(roll[1]) % NAMES.len()])?;
         let value = Value((number * STEPS + step) as u64);
         let actions = [Action::Create(value), Action::Put(value), Action::Delete, Action::Read, Action::Read];
-        let (action, key) = (actions[usize::from(roll[2]) % actions.len()], format!("{directory}/{name}"));
-        let (called, uncommitted) = (course.start.elapsed(), client.uncommitted_changes());
+        let action = actions[usize::from(roll[2]) % actions.len()];
+        let key = format!("{directory}/{name}");
+        let called = course.start.elapsed();
+        let uncommitted = client.uncommitted_changes();
         let outcome = act(client, (directory, name), action).await?;
         let answered = course.start.elapsed();
         history.deferred += usize::from(client.uncommitted_changes() > uncommitted);
@@ -115,11 +117,14 @@ async fn round(config: &Config, number: usize, course: &Course) -> Result<Histor
 #[tokio::test(flavor = "multi_thread")]
 async fn deferred_changes_have_an_order_while_leaders_fail() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
-    let (config, course) = (cluster.client_config()?, Course::new());
+    let config = cluster.client_config()?;
+    let course = Course::new();
     let rounds = tokio::spawn({
         let course = course.clone();
         async move {
-            let (mut history, mut number, mut revoked) = (History::default(), 0, 0);
+            let mut history = History::default();
+            let mut number = 0;
+            let mut revoked = 0;
             while !course.over.load(Ordering::Relaxed) {
                 let seen = round(&config, number, &course).await;
                 let seen = seen.inspect_err(|_| course.over.store(true, Ordering::Relaxed))?;

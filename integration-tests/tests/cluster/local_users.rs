@@ -71,7 +71,8 @@ async fn other_users_of_a_machine_use_files_and_operate_nothing() -> Result<()> 
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let (public, namenode) = (Public::new()?, cluster.address("nn1")?);
+    let public = Public::new()?;
+    let namenode = cluster.address("nn1")?;
     cluster.ashlar(&["fs", "chmod", "1777", "/"])?;
     let local = public.directory.path().join("text");
     fs::write(&local, "of bob\n".repeat(10_000))?;

@@ -123,7 +123,8 @@ async fn unreadable_files_are_listed_under_each_lost_datanode() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn volume_that_is_missing_from_the_configuration_is_named() -> Result<()> {
     let mut cluster = Cluster::start(options(1).with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
-    let (first, second) = (cluster.root().join("dn1"), cluster.root().join("disk2"));
+    let first = cluster.root().join("dn1");
+    let second = cluster.root().join("disk2");
     cluster.add_volume("dn1", &second).await?;
     let files = Files::write(&cluster, 16, 1 << 20).await?;
     cluster.set_volumes("dn1", &[&first]).await?;

@@ -39,7 +39,8 @@ async fn many_writers_do_not_take_a_datanode_beyond_its_memory() -> Result<()> {
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
         // A client bounds what all its writers have on their way: they are of many clients.
-        let (client, path) = (cluster.client().await?, path(writer)?);
+        let client = cluster.client().await?;
+        let path = path(writer)?;
         writers.push(tokio::spawn(async move {
             let mut file = client.create(&path, CreateOptions::default()).await?;
             for offset in (0..LENGTH).step_by(1 << 20) {

@@ -25,7 +25,8 @@ impl Sites {
                 .with("ASHLAR_NAMENODE__TTL_INTERVAL", "1s")
                 .with("ASHLAR_DATANODE__RESERVE", "4MiB")
                 .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s");
-        let (primary, standby) = (Cluster::start(options.clone()).await?, Cluster::start(options).await?);
+        let primary = Cluster::start(options.clone()).await?;
+        let standby = Cluster::start(options).await?;
         primary.shell("ashlar fs mkdir -p /data/sub")?;
         Ok(Self { primary, standby })
     }
@@ -159,7 +160,8 @@ async fn scattered_pages_share_blocks_and_commits() -> Result<()> {
     let sites = Sites::start().await?;
     put(&sites.primary, "/data/disk", 1, 17 << 20)?;
     sites.run(ROUND)?;
-    let (client, disk) = (sites.primary.client().await?, client::Path::parse(b"/data/disk")?);
+    let client = sites.primary.client().await?;
+    let disk = client::Path::parse(b"/data/disk")?;
     let copies = client.stat(&disk).await?.copies();
     for pages in (0..PAGES).collect::<Vec<_>>().chunks(500) {
         let block = client.store_block(Pattern(2).bytes(0, pages.len() * 512), copies, None).await?;
@@ -192,7 +194,8 @@ async fn settings_are_copied_and_classes_only_on_request() -> Result<()> {
     put(&sites.primary, "/data/sub/file", 1, 300_000)?;
     sites.primary.shell("ashlar fs quota --space 400KiB /data/sub && ashlar fs setclass STANDARD_IA /data/sub/file")?;
     sites.run(ROUND)?;
-    let (client, file) = (sites.standby.client().await?, client::Path::parse(b"/data/sub/file")?);
+    let client = sites.standby.client().await?;
+    let file = client::Path::parse(b"/data/sub/file")?;
     ensure!(client.status(&file).await?.storage_class.is_none());
     ensure!(put(&sites.standby, "/data/sub/more", 2, 300_000).is_err_and(|error| error.to_string().contains("quota")));
 

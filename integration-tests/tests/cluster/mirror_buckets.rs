@@ -40,11 +40,12 @@ async fn versioned_bucket_fails_over_and_back_as_documented() -> Result<()> {
     }
     sites.primary.ashlar(&["object", "rm", "data/gone"])?;
     sites.follow("Set up a mirror")?;
-    let (primary, standby) = (sites.primary.client().await?, sites.standby.client().await?);
+    let primary = sites.primary.client().await?;
+    let standby = sites.standby.client().await?;
     let mirrored = versions(&primary, "data").await?;
     ensure!(versions(&standby, "data").await? == mirrored);
-    let (original, copy) =
-        (primary.objects().bucket_details("data").await?, standby.objects().bucket_details("data").await?);
+    let original = primary.objects().bucket_details("data").await?;
+    let copy = standby.objects().bucket_details("data").await?;
     ensure!((original.versioning, original.lifecycle) == (copy.versioning, copy.lifecycle));
     let locked = mirrored.iter().find(|version| version.key == "report").context("listed")?;
     let deleted = standby.objects().delete_version(("data", b"report"), locked.id, None, true).await;
@@ -115,7 +116,8 @@ async fn mirrored_deletion_is_recovered_as_documented() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn buckets_below_the_directory_come_move_and_go() -> Result<()> {
     let sites = Sites::start().await?;
-    let (primary, standby) = (sites.primary.client().await?, sites.standby.client().await?);
+    let primary = sites.primary.client().await?;
+    let standby = sites.standby.client().await?;
     sites.run(ROUND)?;
     sites.standby.ashlar(&["object", "mb", "taken"])?;
     for name in ["inner", "taken"] {

@@ -21,14 +21,16 @@ struct MirrorProcess {
 
 impl MirrorProcess {
     fn spawn(cluster: &Cluster, line: &str, environment: &[(&str, &str)]) -> Result<Self> {
-        let (stderr, mut command) = (cluster.root().join("mirror.stderr"), cluster.command());
+        let stderr = cluster.root().join("mirror.stderr");
+        let mut command = cluster.command();
         command.args(line.split(' ').skip(1)).envs(environment.iter().copied());
         Ok(Self { child: command.stderr(File::create(&stderr)?).spawn()?, stderr })
     }
 
     async fn until_printed(&mut self, text: &str) -> Result<()> {
         until(&format!("the mirror prints {text:?}"), async || {
-            let (ended, printed) = (self.child.try_wait()?, fs::read_to_string(&self.stderr)?);
+            let ended = self.child.try_wait()?;
+            let printed = fs::read_to_string(&self.stderr)?;
             ensure!(printed.contains(text) || ended.is_none(), "the mirror has ended: {printed}");
             Ok(printed.contains(text))
         })
@@ -112,7 +114,8 @@ async fn mirror_reports_its_wait_for_the_lock() -> Result<()> {
     let cluster = crate::snapshots::start().await?;
     cluster.shell("ashlar fs mkdir /copy")?;
     let client = cluster.client().await?;
-    let (family, kind) = (LockFamily::Ranges, Some(LockKind::Write));
+    let family = LockFamily::Ranges;
+    let kind = Some(LockKind::Write);
     let request = LockRequest { owner: 1, family, first: 0, last: u64::MAX - 1, kind, pid: 1 };
     client.lock(client.stat(&Path::parse(b"/copy")?).await?.inode, request).await?;
     let line = format!("ashlar mirror /data --to {}:/copy", cluster.root().join("client.toml").display());

@@ -38,7 +38,8 @@ pub(crate) async fn versions(client: &Client, bucket: &str) -> Result<Vec<Listed
             let bytes = reader.next_chunk().await?.unwrap_or_default();
             content = Some((item.length.get() as usize, bytes[..bytes.len().min(8)].to_vec()));
         }
-        let (key, modified) = (String::from_utf8(item.key)?, version.modified);
+        let key = String::from_utf8(item.key)?;
+        let modified = version.modified;
         found.push(ListedVersion {
             key,
             id: version.id,
@@ -70,7 +71,8 @@ struct History {
 
 impl History {
     async fn change(&mut self, client: &Client) -> Result<()> {
-        let (objects, bucket) = (client.objects(), self.bucket.as_str());
+        let objects = client.objects();
+        let bucket = self.bucket.as_str();
         let key = KEYS[self.draws.below(KEYS.len())];
         let length = [9, 9, 100_000][self.draws.below(3)];
         let content = Pattern(self.draws.below(1 << 20) as u64).bytes(0, length);
@@ -121,7 +123,8 @@ impl History {
 
     async fn round(&self, source: &Client, target: &Client, force: bool) -> Result<()> {
         let mirror = Mirror::new((source, &self.path), (target, &self.path)).await?;
-        let (mut options, progress) = (MirrorOptions::default(), TransferProgress::default());
+        let mut options = MirrorOptions::default();
+        let progress = TransferProgress::default();
         options.force = force;
         let round = mirror.round(options, &progress).await?;
         let mut mismatches = Vec::new();
@@ -136,7 +139,8 @@ impl History {
     async fn interrupted_round(&mut self, source: &Client, target: &Cluster) -> Result<()> {
         let target = target.client().await?;
         let mirror = Mirror::new((source, &self.path), (&target, &self.path)).await?;
-        let (mut polls, progress) = (20 + self.draws.below(100), TransferProgress::default());
+        let mut polls = 20 + self.draws.below(100);
+        let progress = TransferProgress::default();
         {
             let mut round = pin!(mirror.round(MirrorOptions::default(), &progress));
             let poll = |context: &mut std::task::Context<'_>| {
@@ -150,7 +154,8 @@ impl History {
 
     async fn run(&mut self, sites: &Sites) -> Result<()> {
         let mut clusters = [&sites.primary, &sites.standby];
-        let (mut source, mut target) = (sites.primary.client().await?, sites.standby.client().await?);
+        let mut source = sites.primary.client().await?;
+        let mut target = sites.standby.client().await?;
         source.objects().create_bucket(&self.bucket, &self.path, 0o755).await?;
         source.objects().put(&self.bucket, b"a", "older".into(), PutOptions::default()).await?;
         source.objects().set_versioning(&self.bucket, Versioning::Enabled).await?;
@@ -164,7 +169,8 @@ impl History {
                 self.changes(&source).await?;
             }
             self.round(&source, &target, false).await.with_context(|| format!("round {round}"))?;
-            let (original, copy) = (versions(&source, &self.bucket).await?, versions(&target, &self.bucket).await?);
+            let original = versions(&source, &self.bucket).await?;
+            let copy = versions(&target, &self.bucket).await?;
             ensure!(original == copy, "round {round}: {}", difference(&original, &copy));
             if self.draws.below(4) == 0 {
                 self.fail_over(&target).await?;
@@ -199,7 +205,8 @@ impl History {
         self.round(standby, primary, true).await.context("the failback")?;
         self.round(standby, primary, false).await.context("the second failback")?;
         self.round(primary, standby, false).await.context("the original direction")?;
-        let (original, copy) = (versions(primary, &self.bucket).await?, versions(standby, &self.bucket).await?);
+        let original = versions(primary, &self.bucket).await?;
+        let copy = versions(standby, &self.bucket).await?;
         for version in own {
             let is_kept = |all: &[ListedVersion]| {
                 all.iter().any(|kept| (kept.id, &kept.content) == (version.id, &version.content))

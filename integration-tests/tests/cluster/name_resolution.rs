@@ -52,7 +52,8 @@ async fn datanode_follows_a_name_that_was_outdated_at_its_start() -> Result<()> 
     terminal.run("for host in 1 2 3; do ip address add 10.9.0.$host/32 dev lo; done")?;
     terminal.run("rm -f /etc/hosts; echo '10.9.0.2 dn1.example.test' >/etc/hosts")?;
     terminal.run("ashlar init /tmp/c --namenode-at 10.9.0.1 --datanode-at dn1.example.test")?;
-    let (mut namenode, mut datanode) = (machine.terminal()?, machine.terminal()?);
+    let mut namenode = machine.terminal()?;
+    let mut datanode = machine.terminal()?;
     namenode.start("ashlar namenode -c /tmp/c/nn1/node-nn1.toml", "ashlar namenode")?;
     let addresses = "--set datanode.listen=0.0.0.0:9866 --set datanode.advertise=dn1.example.test:9866";
     datanode.start(&format!("ashlar datanode -c /tmp/c/dn1/node-dn1.toml {addresses}"), "ashlar datanode")?;
@@ -72,7 +73,8 @@ fn node_binds_every_local_address_of_its_name() -> Result<()> {
         return Ok(());
     }
     let machine = Machine::start()?;
-    let (mut terminal, mut namenode) = (machine.terminal()?, machine.terminal()?);
+    let mut terminal = machine.terminal()?;
+    let mut namenode = machine.terminal()?;
     terminal.run("ip address add 10.9.0.1/32 dev lo; ip address add fd00::1/128 dev lo nodad")?;
     terminal.run("rm -f /etc/hosts; printf '%s nn1.example.test\\n' fd00::1 10.9.0.1 10.9.0.7 >/etc/hosts")?;
     terminal.run("ashlar init /tmp/c --namenode-at nn1.example.test --datanode-at 10.9.0.1")?;

@@ -50,7 +50,8 @@ fn is_refused(network: &Network, file: Option<&Path>, arguments: &[&str], reason
 /// Has a new datanode join with an invitation, which nothing but its own host reads.
 fn join(cluster: &mut Cluster, network: &Network, name: &str, invitation: &str) -> Result<()> {
     let home = cluster.root().join(name);
-    let (seed, listen) = (network.address("nn1"), network.address(name));
+    let seed = network.address("nn1");
+    let listen = network.address(name);
     let mut init = network.command(name, binary());
     init.arg("init").arg(&home).args(["--join", &format!("{seed}:8020"), "--datanode", name]);
     init.args(["--listen", &format!("{listen}:9866"), "--invitation", "-"]).env_remove("ASHLAR_CONFIG");
@@ -78,7 +79,8 @@ async fn hosts_of_a_network_show_nothing_and_do_without_one_of_them() -> Result<
     let cluster = Cluster::start(options.fast_repair()).await?;
 
     let content = LINE.repeat((2 << 20) / LINE.len());
-    let (local, file) = (tempfile::tempdir()?, format!("/{NAME}"));
+    let local = tempfile::tempdir()?;
+    let file = format!("/{NAME}");
     let source = local.path().join("source");
     std::fs::write(&source, &content)?;
     let source = source.to_str().expect("a plain name");
@@ -153,7 +155,8 @@ async fn users_and_invited_datanodes_have_keys_that_can_be_revoked() -> Result<(
     ensure!(used.to_string().contains("already exists"), "{used}");
 
     let local = tempfile::tempdir()?;
-    let (file, source) = (local.path().join("alice.toml"), local.path().join("source"));
+    let file = local.path().join("alice.toml");
+    let source = local.path().join("source");
     std::fs::write(&source, LINE)?;
     let text = |path: &Path| path.to_str().expect("a plain name").to_owned();
     cluster.ashlar(&["fs", "mkdir", "/home"])?;

@@ -54,9 +54,12 @@ async fn one_of_many_creates_and_one_of_many_updates_wins() -> Result<()> {
     let store = Arc::new(store(&cluster).await?);
     let path = Path::from("table/_delta_log/00000000000000000000.json");
     let race = |mode: PutMode| {
-        let (store, path) = (Arc::clone(&store), path.clone());
+        let store = Arc::clone(&store);
+        let path = path.clone();
         futures::future::join_all((0..32_u8).map(move |at| {
-            let (store, path, mode) = (Arc::clone(&store), path.clone(), mode.clone());
+            let store = Arc::clone(&store);
+            let path = path.clone();
+            let mode = mode.clone();
             // Some live with their inodes, and some in blocks.
             let content = vec![at; 1 + usize::from(at) * 2000];
             tokio::spawn(async move { store.put_opts(&path, content.into(), mode.into()).await })

@@ -29,7 +29,9 @@ fn refused(cluster: &Cluster, uid: u32, arguments: &[&str], says: &str) -> Resul
 #[tokio::test(flavor = "multi_thread")]
 async fn users_are_kept_apart_and_told_why() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let (root, alice, bob) = (0, 1000, 1001);
+    let root = 0;
+    let alice = 1000;
+    let bob = 1001;
     works(&cluster, root, &["fs", "chmod", "1777", "/"])?;
     let file = cluster.root().join("local");
     std::fs::write(&file, b"of alice")?;
@@ -91,7 +93,9 @@ fn addresses(cluster: &Cluster) -> Result<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_let_others_in_and_the_supergroup_goes_everywhere() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let (root, alice, bob) = (0, 4000, 4001);
+    let root = 0;
+    let alice = 4000;
+    let bob = 4001;
     works(&cluster, root, &["fs", "chmod", "1777", "/"])?;
     works(&cluster, alice, &["fs", "mkdir", "-m", "700", "/alice"])?;
     works(&cluster, alice, &["fs", "touch", "/alice/f"])?;
@@ -122,7 +126,8 @@ async fn lists_let_others_in_and_the_supergroup_goes_everywhere() -> Result<()> 
     for path in ["/alice", "/alice/new", "/alice/new/of-bob"] {
         let [original, copy] = [path.to_owned(), name(path.to_owned())]
             .map(|path| works(&cluster, root, &["fs", "getfacl", path.as_str()]));
-        let (original, copy) = (name(original?), copy?);
+        let original = name(original?);
+        let copy = copy?;
         ensure!(original == copy, "{original}\nis not\n{copy}");
     }
     // A file of another stays as it is.

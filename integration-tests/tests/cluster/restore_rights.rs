@@ -43,7 +43,8 @@ async fn owner_restores_what_it_could_by_hand() -> Result<()> {
         let stat = async |top: &str| {
             Ok::<_, anyhow::Error>(client.stat(client::Path::parse(format!("{top}{path}").as_bytes())?).await?)
         };
-        let (present, past) = (stat("/data").await?, stat("/data/.snapshot/kept").await?);
+        let present = stat("/data").await?;
+        let past = stat("/data/.snapshot/kept").await?;
         ensure!((present.mode, present.mtime) == (mode, past.mtime), "{path}: {present:?}");
     }
     cluster.finish(&[]).await

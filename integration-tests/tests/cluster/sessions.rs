@@ -10,7 +10,9 @@ use types::Path;
 async fn ending_a_session_releases_its_files() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     cluster.shell("echo first | ashlar fs put - /held")?;
-    let (holder, other, path) = (cluster.client().await?, cluster.client().await?, Path::parse(b"/held")?);
+    let holder = cluster.client().await?;
+    let other = cluster.client().await?;
+    let path = Path::parse(b"/held")?;
     let _writer = holder.append(&path, AppendOptions::default()).await?;
     let sessions: Value = serde_json::from_str(&cluster.ashlar(&["admin", "session", "ls", "--json"])?)?;
     let session = sessions.as_array().and_then(|sessions| sessions.last()).context("a session")?["session"].to_string();

@@ -30,7 +30,8 @@ async fn leave_to_snapshot(cluster: &Cluster, length: usize) -> Result<()> {
 
 /// Abandons a restore as soon as it has changed some entries, without any cleanup, as a killed process does.
 async fn interrupt_restore(client: Client, entries: u64) -> Result<()> {
-    let (snapshot, progress) = (client.snapshot(&path("/data")?, "kept").await?, TransferProgress::default());
+    let snapshot = client.snapshot(&path("/data")?, "kept").await?;
+    let progress = TransferProgress::default();
     {
         let mut restore = pin!(client.restore_snapshot(&snapshot, &progress));
         let finished = std::future::poll_fn(|context| match restore.as_mut().poll(context) {
@@ -150,7 +151,8 @@ async fn doctor_names_snapshots_on_a_full_disk_and_a_restore_needs_no_space() ->
 async fn metadata_backup_restores_snapshots() -> Result<()> {
     let mut cluster = start().await?;
     leave_to_snapshot(&cluster, LENGTH).await?;
-    let (backup, config) = (cluster.root().join("metadata.backup"), cluster.config("nn1"));
+    let backup = cluster.root().join("metadata.backup");
+    let config = cluster.config("nn1");
     cluster.shell(&format!("ashlar admin backup {} && ashlar fs snapshot create /data lost", backup.display()))?;
     cluster.kill("nn1")?;
     std::fs::remove_dir_all(cluster.root().join("nn1"))?;

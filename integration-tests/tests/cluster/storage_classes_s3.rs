@@ -42,7 +42,8 @@ impl S3Session {
         let (method, target) = request.split_once(' ').context("a method")?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let query: Vec<_> = query.split('&').filter_map(|pair| pair.split_once('=')).collect();
-        let (host, date) = (self.gateway.to_string(), jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string());
+        let host = self.gateway.to_string();
+        let date = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
         let Ok(parsed) = AmzDate::parse(&date) else { bail!("{date} is not a date") };
         let mut headers = vec![("host", &*host), ("x-amz-content-sha256", "UNSIGNED-PAYLOAD"), ("x-amz-date", &date)];
         headers.extend(more);

@@ -29,7 +29,8 @@ async fn power_cut_keeps_synced_records_and_drops_the_zeros_ahead() -> Result<()
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "4MiB");
     let mut cluster = Cluster::start(options.on_disk("dn1", 64)).await?;
     until_zeros_are_allowed(&cluster).await?;
-    let (path, pattern) = (Path::parse(b"/log")?, Pattern(1));
+    let path = Path::parse(b"/log")?;
+    let pattern = Pattern(1);
     let content = pattern.bytes(0, LENGTH as usize);
     let writing_client = cluster.client().await?;
     let mut writer = writing_client.create(&path, CreateOptions::default()).await?;

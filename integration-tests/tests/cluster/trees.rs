@@ -10,7 +10,8 @@ use integration_tests::{Cluster, Options, Tree, containers, snapshot};
 async fn a_tree_comes_back_as_it_went_in() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let local = tempfile::tempdir()?;
-    let (there, back) = (local.path().join("there"), local.path().join("back"));
+    let there = local.path().join("there");
+    let back = local.path().join("back");
     std::fs::create_dir(&there)?;
     Tree::make(&there, 150)?;
 
@@ -33,10 +34,12 @@ async fn a_tree_comes_back_as_it_went_in() -> Result<()> {
 async fn a_copy_that_was_interrupted_goes_on_where_it_was() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let local = tempfile::tempdir()?;
-    let (there, back) = (local.path().join("there"), local.path().join("back"));
+    let there = local.path().join("there");
+    let back = local.path().join("back");
     std::fs::create_dir(&there)?;
     Tree::make(&there, 20)?;
-    let (source, target) = (there.to_str().expect("plain"), back.to_str().expect("plain"));
+    let source = there.to_str().expect("plain");
+    let target = back.to_str().expect("plain");
     // What an interruption leaves is a part of the tree.
     cluster.ashlar(&["fs", "mkdir", "/tree"])?;
     std::fs::create_dir(&back)?;
@@ -53,7 +56,8 @@ async fn a_copy_that_was_interrupted_goes_on_where_it_was() -> Result<()> {
 async fn holes_of_an_object_take_no_space_here_or_there() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let local = tempfile::tempdir()?;
-    let (sparse, back) = (local.path().join("sparse"), local.path().join("back"));
+    let sparse = local.path().join("sparse");
+    let back = local.path().join("back");
     let file = std::fs::File::create(&sparse)?;
     file.write_all_at(&[1; 5000], 0)?;
     file.write_all_at(&[2; 5000], 30 << 20)?;

@@ -88,7 +88,8 @@ async fn keys_follow_their_user_and_sign_nothing_while_it_is_disabled() -> Resul
     let answer = async || ask(&dir, endpoint, &key, "shared/object").await;
 
     // Only a group may read; the user comes to be in it.
-    let (bucket, path) = ("/s3/shared", "/s3/shared/object");
+    let bucket = "/s3/shared";
+    let path = "/s3/shared/object";
     ashlar(&dir, &["fs", "chown", ":71009", bucket, path])?;
     ashlar(&dir, &["fs", "chmod", "0750", bucket])?;
     ashlar(&dir, &["fs", "chmod", "0640", path])?;

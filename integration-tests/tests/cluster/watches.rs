@@ -19,7 +19,8 @@ async fn next(watcher: &Watcher) -> Result<Event> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watcher_hears_of_others_before_and_after_the_leader_died() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
-    let (reader, writer) = (cluster.client().await?, cluster.client().await?);
+    let reader = cluster.client().await?;
+    let writer = cluster.client().await?;
     let directory = writer.mkdir(&Path::parse(b"/d")?, MkdirOptions::default()).await?.inode;
     let watcher = reader.watcher();
     watcher.watch(directory).await?;

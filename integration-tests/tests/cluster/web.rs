@@ -47,7 +47,8 @@ async fn every_role_tells_metrics_and_the_same_health_as_the_command_line() -> R
     for name in ["nn1", "nn2", "nn3"] {
         let web = cluster.web_address(name)?;
         until(&format!("{name} says what the command line says"), async || {
-            let (told, known) = (get(web, "/healthz", &[]).await?, status(&cluster)?);
+            let told = get(web, "/healthz", &[]).await?;
+            let known = status(&cluster)?;
             let told: Value = serde_json::from_slice(&told.body)?;
             let dead = known["reasons"]
                 .as_array()
@@ -123,7 +124,8 @@ pub(crate) fn key(cluster: &Cluster, user: &str) -> Result<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_signs_in_sees_the_cluster_and_moves_files_with_the_own_rights() -> Result<()> {
     let cluster = Cluster::start(Options { superuser: true, ..Options::default() }).await?;
-    let (root, ann) = (key(&cluster, "0")?, key(&cluster, "1000")?);
+    let root = key(&cluster, "0")?;
+    let ann = key(&cluster, "1000")?;
     // Any namenode will do.
     let web = cluster.web_address("nn3")?;
     let wrong = submit(web, text(&root, "access_key")?, "wrong").await?;

@@ -93,7 +93,8 @@ async fn other_version(cluster: &mut Cluster) -> Result<()> {
 }
 
 async fn copied(cluster: &mut Cluster) -> Result<()> {
-    let (root, copy) = (cluster.root(), cluster.root().join("copy"));
+    let root = cluster.root();
+    let copy = cluster.root().join("copy");
     ensure!(Command::new("cp").arg("-a").arg(root.join("dn2")).arg(&copy).status()?.success(), "cp failed");
     let config = fs::read_to_string(root.join("node-dn2.toml"))?;
     let listens = |line: &&str| !line.starts_with("listen") && !line.starts_with("volumes");

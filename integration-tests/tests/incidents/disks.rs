@@ -44,7 +44,8 @@ fn any_replica(cluster: &Cluster) -> Result<(String, PathBuf)> {
 async fn damaged_replica(cluster: &Cluster) -> Result<()> {
     let (datanode, replica) = any_replica(cluster)?;
     let file = File::options().read(true).write(true).open(replica)?;
-    let (place, mut byte) = (file.metadata()?.len() - 100, [0]);
+    let place = file.metadata()?.len() - 100;
+    let mut byte = [0];
     file.read_exact_at(&mut byte, place)?;
     file.write_all_at(&[byte[0] ^ 1], place)?;
     cluster.ashlar(&["admin", "scrub"])?;

@@ -84,7 +84,8 @@ async fn stuck_decommission(cluster: &Cluster) -> Result<()> {
 }
 
 fn add_datanode(cluster: &mut Cluster, name: &str, rack: &str) -> Result<()> {
-    let (root, seed) = (cluster.root(), cluster.address("nn1")?);
+    let root = cluster.root();
+    let seed = cluster.address("nn1")?;
     let root = root.to_str().context("a plain name")?;
     cluster.ashlar(&["init", root, "--join", &seed, "--datanode", name, "--rack", rack])?;
     cluster.spawn(name)

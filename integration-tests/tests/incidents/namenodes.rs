@@ -102,7 +102,8 @@ async fn full_disk(cluster: &mut Cluster) -> Result<()> {
     let finding = diagnosis(cluster, "full-namenode").await?;
     ensure!(finding.way_out.starts_with("remove other files from it"), "{}", finding.way_out);
     let rest = cluster.root().join("nn3/rest");
-    let (mut file, mut number) = (fs::File::create(&rest)?, 0);
+    let mut file = fs::File::create(&rest)?;
+    let mut number = 0;
     until("it stops", async || {
         while file.write_all(&[7; 4096]).is_ok() {}
         number += 1;
@@ -203,7 +204,8 @@ async fn majority_lost(cluster: &mut Cluster) -> Result<()> {
         fs::remove_dir_all(cluster.root().join(name))?;
     }
     let finding = diagnosis(cluster, "no-majority").await?;
-    let (backup, config) = (cluster.root().join("backup"), cluster.root().join("node-nn1.toml"));
+    let backup = cluster.root().join("backup");
+    let config = cluster.root().join("node-nn1.toml");
     let [backup, config] = [&backup, &config].map(|path| path.to_str().expect("a plain name"));
     let mut said = String::new();
     for command in finding.by_the_book("No majority", &[("BACKUP", backup), ("FILE", config)])? {
@@ -223,7 +225,8 @@ async fn majority_lost(cluster: &mut Cluster) -> Result<()> {
 
 /// As the page says.
 async fn grow(cluster: &mut Cluster) -> Result<()> {
-    let (home, key) = (cluster.root().join("nn5"), cluster.root().join("secrets.key"));
+    let home = cluster.root().join("nn5");
+    let key = cluster.root().join("secrets.key");
     let [home, key] = [&home, &key].map(|path| path.to_str().expect("a plain name"));
     let seed = cluster.address("nn1")?;
     let port = ReservedPort::new()?;

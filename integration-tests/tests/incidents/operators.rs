@@ -56,7 +56,8 @@ async fn broken_gateway(cluster: &mut Cluster) -> Result<()> {
 }
 
 async fn restored(cluster: &mut Cluster) -> Result<()> {
-    let (backup, config) = (cluster.root().join("backup"), cluster.config("nn1"));
+    let backup = cluster.root().join("backup");
+    let config = cluster.config("nn1");
     cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
     cluster.kill("nn1")?;
     fs::remove_dir_all(cluster.root().join("nn1"))?;
@@ -75,7 +76,8 @@ async fn expelled_datanode_is_admitted_again() -> Result<()> {
     let mut cluster =
         Cluster::start(Options { namenodes: 1, init: vec!["--keys"], ..Options::default() }.fast_repair()).await?;
     cluster.shell("seq 100000 | ashlar fs put - /file")?;
-    let (root, seed) = (cluster.root().display().to_string(), cluster.address("nn1")?);
+    let root = cluster.root().display().to_string();
+    let seed = cluster.address("nn1")?;
     let expelled = cluster.ashlar(&["admin", "expel", "dn3"])?;
     ensure!(cluster.ashlar(&["admin", "expel", "dn3"])? == expelled, "it can be repeated");
     diagnosis(&cluster, "refused-datanode").await?;
@@ -83,7 +85,8 @@ async fn expelled_datanode_is_admitted_again() -> Result<()> {
     cluster.stop("dn3").await?;
     fs::remove_file(cluster.config("dn3"))?;
     fs::remove_file(cluster.root().join("dn3.key"))?;
-    let (listen, volume) = (format!("{}:9866", host_address(121)), format!("{root}/dn3"));
+    let listen = format!("{}:9866", host_address(121));
+    let volume = format!("{root}/dn3");
     let values = [("NAME", "dn3"), ("DIR", &root), ("ADDRESS", &seed), ("HOST:PORT", &listen), ("VOLUME", &volume)];
     let [invite, init, recommission] = &manual::commands("runbook.md", "Refused datanode", &values)?[..] else {
         bail!("three commands are expected");

@@ -31,7 +31,8 @@ fn is_readable(cluster: &Cluster) -> bool {
 async fn drained_disk_is_removed_without_loss_of_redundancy() -> Result<()> {
     let mut cluster =
         Cluster::start(Options { namenodes: 1, datanodes: 3, ..Options::default() }.fast_repair()).await?;
-    let (first, second) = (cluster.root().join("dn1"), cluster.root().join("disk2"));
+    let first = cluster.root().join("dn1");
+    let second = cluster.root().join("disk2");
     cluster.add_volume("dn1", &second).await?;
     // Every host has a replica, so only the other disk of the same host can take the copies.
     put(&cluster, "3")?;
@@ -67,7 +68,9 @@ async fn disk_of_a_dead_host_brings_back_the_only_replicas() -> Result<()> {
     cluster.kill("dn2")?;
     until("it is dead", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("dead"))).await?;
     ensure!(!cluster.is_whole(), "blocks are missing");
-    let (own, moved, config) = (cluster.root().join("dn1"), cluster.root().join("disk3"), cluster.config("dn1"));
+    let own = cluster.root().join("dn1");
+    let moved = cluster.root().join("disk3");
+    let config = cluster.config("dn1");
     fs::rename(cluster.root().join("dn2"), &moved)?;
 
     let values = [("/srv/ashlar/node-dn1.toml", text(&config)?), ("/srv/disk3", text(&moved)?)];

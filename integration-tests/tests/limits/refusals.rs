@@ -73,7 +73,8 @@ async fn size_of_a_request() -> Result<()> {
     };
     refused(concat(&"/name".repeat(100), 10_000).await, Code::TooLarge, "the limit is 4194240")?;
     // Nearly a whole message, behind other operations that nearly fill a batch.
-    let (long, longer) = ("/name".repeat(18), "/name".repeat(81));
+    let long = "/name".repeat(18);
+    let longer = "/name".repeat(81);
     let (first, second, third) = tokio::join!(concat(&long, 10_000), concat(&longer, 10_000), concat(&long, 10_000));
     [first, second, third].into_iter().try_for_each(|result| refused(result, Code::NotFound, "name"))?;
     refused(concat("/missing", 10_000).await, Code::NotFound, "missing")?;

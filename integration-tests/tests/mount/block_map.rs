@@ -69,7 +69,8 @@ async fn own_commit_does_not_hide_a_write_of_another_client() -> Result<()> {
         return Ok(());
     }
     let (cluster, mount) = start().await?;
-    let (file, other) = (open(&mount)?, cluster.client().await?);
+    let file = open(&mount)?;
+    let other = cluster.client().await?;
     for value in 2..20 {
         check(&file, 7 * MIB, value - 1)?;
         other.write_at(Path::parse(b"/file")?, 7 * MIB, vec![value; PAGE].into(), ContentOptions::default()).await?;

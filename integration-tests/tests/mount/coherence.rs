@@ -197,7 +197,8 @@ fn names(one: &Path, other: &Path) -> Result<()> {
 
 /// A name that is known to be absent is there as soon as somebody makes it, by whichever mount and in whichever way.
 fn absent(mount: &Mounted, one: &Path) -> Result<()> {
-    let (here, there) = (one.join("absent"), mount.path().join("absent"));
+    let here = one.join("absent");
+    let there = mount.path().join("absent");
     fs::create_dir(&here)?;
     soon("there is a directory", || Ok(there.exists()))?;
     let names = ["file", "directory", "link", "hard", "moved", "own"];
@@ -223,7 +224,8 @@ fn absent(mount: &Mounted, one: &Path) -> Result<()> {
     fs::write(here.join("own"), b"another's")?;
     soon("it is there again", || Ok(fs::read(there.join("own")).ok() == Some(b"another's".into())))?;
     // Of a directory that a mount made itself it knows what is not in it, until others change that.
-    let (here, there) = (here.join("made"), there.join("made"));
+    let here = here.join("made");
+    let there = there.join("made");
     fs::create_dir(&there)?;
     for number in 0..100 {
         let name = number.to_string();
@@ -257,7 +259,8 @@ fn list(directory: &Path) -> Result<Vec<String>> {
 /// What is listed again and again comes from the kernel's own list, which must not outlive a change of the directory, even
 /// one that its times do not tell.
 fn lists(one: &Path, other: &Path) -> Result<()> {
-    let (here, there) = (one.join("lists"), other.join("lists"));
+    let here = one.join("lists");
+    let there = other.join("lists");
     fs::create_dir(&here)?;
     soon("there is a directory", || Ok(there.exists()))?;
     let mut expected = Vec::new();

@@ -66,7 +66,8 @@ async fn a_second_mount_sees_every_change_at_every_point() -> Result<()> {
     for point in 1..=STEPS.len() {
         // One whose delegation was just recalled would not get the next.
         let writer = Mounted::start(&cluster, DEFERRING)?;
-        let (here, there) = (writer.path().to_owned(), reader.path().join(point.to_string()));
+        let here = writer.path().to_owned();
+        let there = reader.path().join(point.to_string());
         let work = move || Ok((begin(&here, point)?, snapshot(&there)?));
         let (commits, (root, found)) = caused(&cluster, &["CommitDeferred"], work).await?;
         ensure!(commits[0] > 0 && found == expected(point)?, "after {point} steps: {:?}", found.keys());

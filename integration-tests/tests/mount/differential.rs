@@ -27,7 +27,8 @@ async fn try_sequences(option: &'static str) -> Result<()> {
     // The default directory for temporary files may be in memory, which is another file system again.
     let local = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let until = Instant::now() + Duration::from_secs(seconds.unwrap_or(SECONDS));
-    let (there, here) = (mount.path().to_owned(), local.path().to_owned());
+    let there = mount.path().to_owned();
+    let here = local.path().to_owned();
     tokio::task::spawn_blocking(move || {
         let runs = AtomicU64::new(0);
         // A failing sequence is shrunk, and printed: it belongs into the list below.
@@ -54,14 +55,17 @@ fn compare(there: &std::path::Path, here: &std::path::Path, steps: &[Step]) -> R
     for root in [there, here] {
         std::fs::create_dir(root).map_err(|error| TestCaseError::fail(error.to_string()))?;
     }
-    let (mut mounted, mut local) = (World::new(there), World::new(here));
+    let mut mounted = World::new(there);
+    let mut local = World::new(here);
     for (at, step) in steps.iter().enumerate() {
-        let (seen, wanted) = (mounted.step(step), local.step(step));
+        let seen = mounted.step(step);
+        let wanted = local.step(step);
         if seen != wanted {
             return Err(TestCaseError::fail(format!("step {at}, {step:?}: {seen:?} on the mount, {wanted:?} locally")));
         }
     }
-    let (seen, wanted) = (mounted.everything(), local.everything());
+    let seen = mounted.everything();
+    let wanted = local.everything();
     if seen != wanted {
         return Err(TestCaseError::fail(format!("in the end: {seen:?} on the mount, {wanted:?} locally")));
     }

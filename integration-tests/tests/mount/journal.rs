@@ -64,7 +64,8 @@ async fn every_client_sees_synced_writes() -> Result<()> {
         return Ok(());
     }
     let cluster = Cluster::start(options()).await?;
-    let (mount, other) = (Mounted::start(&cluster, DEFERRING)?, Mounted::start(&cluster, &[])?);
+    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let other = Mounted::start(&cluster, &[])?;
     let mut file = journaled(&cluster, &mount, "mount").await?;
     file.check(&fs::read(other.path().join("d/mount"))?)?;
     // Two mounts append in turn.
@@ -158,9 +159,11 @@ async fn writer_that_sleeps_through_a_recall_keeps_the_writes_of_others() -> Res
         return Ok(());
     }
     let cluster = Cluster::start(options()).await?;
-    let (mount, client) = (Mounted::start(&cluster, DEFERRING)?, cluster.client().await?);
+    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let client = cluster.client().await?;
     let mut file = journaled(&cluster, &mount, "log").await?;
-    let (synced, path) = (file.content.len(), client::Path::parse(b"/d/log")?);
+    let synced = file.content.len();
+    let path = client::Path::parse(b"/d/log")?;
     file.append(b"unsynced")?;
     mount.pause()?;
     client.write_at(&path, 0, vec![7; synced].into(), Default::default()).await?;

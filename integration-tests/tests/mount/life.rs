@@ -24,7 +24,8 @@ async fn quickstart_mounts_and_takes_it_away_again() -> Result<()> {
     }
     let base = tempfile::tempdir()?;
     // The mount point is made.
-    let (dir, point) = (base.path().join("q"), base.path().join("some/where"));
+    let dir = base.path().join("q");
+    let point = base.path().join("some/where");
     for run in 0..2 {
         let mut command = Command::new(binary());
         command.args(["quickstart", "--namenodes", "1", "--datanodes", "1", "--dir"]).arg(&dir);
@@ -93,7 +94,8 @@ async fn mount_and_umount_find_their_helper() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let address = cluster.address("nn1")?;
     let base = tempfile::tempdir()?;
-    let (helper, point) = (base.path().join("mount.ashlar"), base.path().join("point"));
+    let helper = base.path().join("mount.ashlar");
+    let point = base.path().join("point");
     symlink(binary(), &helper)?;
     fs::create_dir(&point)?;
     let _detached = Detached(&point);
@@ -141,7 +143,8 @@ async fn background_mount_writes_to_the_system_log() -> Result<()> {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let (point, devices) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let point = tempfile::tempdir()?;
+    let devices = tempfile::tempdir()?;
     let log = tokio::net::UnixDatagram::bind(devices.path().join("log"))?;
     let mut command = cluster.command_of(Path::new("unshare"));
     command.args(["--mount", "sh", "-ec", WITH_OWN_DEVICES, "sh"]).args([binary(), point.path(), devices.path()]);
@@ -247,7 +250,8 @@ async fn programs_notice_nothing_of_a_lost_leader_and_a_lost_datanode() -> Resul
     }
     let mut cluster = Cluster::start(Options::default().fast_repair()).await?;
     let mount = Mounted::start(&cluster, &[])?;
-    let (root, stop) = (mount.path().to_owned(), Arc::new(AtomicBool::new(false)));
+    let root = mount.path().to_owned();
+    let stop = Arc::new(AtomicBool::new(false));
     let (sender, progress) = mpsc::channel();
     let stopped = stop.clone();
     let worker = std::thread::spawn(move || worker(&root, stopped, sender));

@@ -24,7 +24,8 @@ async fn who_lost_a_lock_cannot_write_beside_its_new_holder() -> Result<()> {
     let mounts = [Mounted::start(&cluster, &[])?, Mounted::start(&cluster, &[])?];
     let [one, other] = [mounts[0].path().to_owned(), mounts[1].path().to_owned()];
     fs::write(one.join("file"), b"0000000000")?;
-    let (locked, free) = (open(&one.join("file"))?, open(&one.join("free"))?);
+    let locked = open(&one.join("file"))?;
+    let free = open(&one.join("free"))?;
     flock(&locked, FlockOperation::LockExclusive)?;
     locked.write_all_at(b"1", 0)?;
     // What is written under a lock is there for whoever has it next.
@@ -80,14 +81,16 @@ async fn a_daemon_that_cannot_see_its_callers_excludes_them_all_the_same() -> Re
         format!("#!/bin/sh\nexec unshare --pid --fork --kill-child '{}' \"$@\"\n", binary().display()),
     )?;
     fs::set_permissions(&contained, fs::Permissions::from_mode(0o700))?;
-    let (unseeing, seeing) = (Mounted::start_with(&cluster, &contained, &[])?, Mounted::start(&cluster, &[])?);
+    let unseeing = Mounted::start_with(&cluster, &contained, &[])?;
+    let seeing = Mounted::start(&cluster, &[])?;
     fs::write(seeing.path().join("file"), b"")?;
     type Lock = fn(&File, FlockOperation) -> rustix::io::Result<()>;
     let locks: [(&str, Lock); 2] =
         [("flock", |file, operation| flock(file, operation)), ("fcntl", |file, operation| fcntl_lock(file, operation))];
     for (name, lock) in locks {
         for (holder, other) in [(&unseeing, &seeing), (&seeing, &unseeing)] {
-            let (holder, other) = (open(&holder.path().join("file"))?, open(&other.path().join("file"))?);
+            let holder = open(&holder.path().join("file"))?;
+            let other = open(&other.path().join("file"))?;
             lock(&holder, FlockOperation::NonBlockingLockExclusive)?;
             let refused = lock(&other, FlockOperation::NonBlockingLockExclusive);
             ensure!(refused == Err(rustix::io::Errno::AGAIN), "{name}: {refused:?}");
@@ -116,7 +119,8 @@ async fn new_mount_releases_the_locks_of_its_dead_predecessor_only() -> Result<(
     }
     let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
     let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10min")).await?;
-    let (mut killed, mut detached) = (Mounted::start(&cluster, &[])?, Mounted::start(&cluster, &[])?);
+    let mut killed = Mounted::start(&cluster, &[])?;
+    let mut detached = Mounted::start(&cluster, &[])?;
     let held = [open(&killed.path().join("of-killed"))?, open(&detached.path().join("of-detached"))?];
     held.iter().try_for_each(|file| flock(file, FlockOperation::LockExclusive))?;
     until("the mount has recorded its session", async || {

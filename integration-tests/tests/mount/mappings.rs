@@ -60,7 +60,8 @@ async fn data_is_stored_before_a_file_gets_another_name() -> Result<()> {
 
             let mut file = File::create(directory.join("open"))?;
             file.write_all(b"written")?;
-            let (from, to) = (directory.join("open"), directory.join("named"));
+            let from = directory.join("open");
+            let to = directory.join("named");
             if call == "rename" {
                 fs::rename(from, to)?
             } else {

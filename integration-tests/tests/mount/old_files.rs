@@ -51,13 +51,16 @@ impl OldTree {
     }
 
     async fn cost(&self, work: impl FnOnce(&Path) -> Result<()> + Send + 'static) -> Result<Cost> {
-        let (root, before, start) = (self.root(), self.commands().await?, Instant::now());
+        let root = self.root();
+        let before = self.commands().await?;
+        let start = Instant::now();
         let synced = move || work(&root).and_then(|()| Ok(File::open(root)?.sync_all()?));
         let operations = ["CommitDeferred", "CloseHandles", "NoteReads", "Stat"];
         let (counts, ()) = caused(&self.cluster, &operations, synced).await?;
         let commands = self.commands().await? - before;
         // Timers also report closed files and access times, each time behind a commit of the queue.
-        let (batches, reports) = (counts[0], counts[1] + counts[2]);
+        let batches = counts[0];
+        let reports = counts[1] + counts[2];
         let periodic = reports + batches.min(reports + u64::try_from(start.elapsed().as_millis())? / GATHER_MILLIS);
         Ok(Cost { commits: commands.saturating_sub(periodic), lookups: counts[3] })
     }

@@ -77,7 +77,8 @@ async fn the_space_of_each_directory_stays_known_in_an_outage() -> Result<()> {
     }
     let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let mount = Mounted::start(&cluster, &[])?;
-    let (root, small) = (mount.path().to_owned(), mount.path().join("small"));
+    let root = mount.path().to_owned();
+    let small = mount.path().join("small");
     fs::create_dir(&small)?;
     cluster.ashlar(&["fs", "quota", "--space", "1MiB", "/small"])?;
     let directories = [File::open(&root)?, File::open(&small)?];

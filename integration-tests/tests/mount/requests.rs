@@ -119,9 +119,11 @@ async fn a_file_that_was_read_is_opened_again_without_a_request() -> Result<()> 
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let hour = ["-o", "attr_timeout=1h"];
-    let (mount, other) = (Mounted::start(&cluster, &hour)?, Mounted::start(&cluster, &hour)?);
+    let mount = Mounted::start(&cluster, &hour)?;
+    let other = Mounted::start(&cluster, &hour)?;
     fs::create_dir(other.path().join("d"))?;
-    let (here, there) = (mount.path().join("d/file"), other.path().join("d/file"));
+    let here = mount.path().join("d/file");
+    let there = other.path().join("d/file");
     for content in ["short".to_owned(), "long".repeat(100_000)] {
         fs::write(&there, &content)?;
         // The directory is watched, and the other mount has closed the file.

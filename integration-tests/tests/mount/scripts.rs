@@ -39,11 +39,13 @@ async fn run_all(options: &str) -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
     let mount = Mounted::start(&cluster, &["-o", options])?;
     let local = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-    let (there, here) = (mount.path().to_owned(), local.path().to_owned());
+    let there = mount.path().to_owned();
+    let here = local.path().to_owned();
     tokio::task::spawn_blocking(move || {
         let same = |name: &str, command: &[&str], prints: &str| {
             let run = |root: &Path| transcript(&root.join(name), command);
-            let (seen, wanted) = (run(&there)?, run(&here)?);
+            let seen = run(&there)?;
+            let wanted = run(&here)?;
             ensure!(wanted.contains(prints), "{name} does not do what it should anywhere:\n{wanted}");
             compare(&seen, &wanted).context(name.to_owned())
         };

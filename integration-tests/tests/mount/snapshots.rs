@@ -67,7 +67,8 @@ async fn tools_read_a_snapshot_and_cannot_change_it() -> Result<()> {
     for option in ["durability=close", "durability=fsync"] {
         let cluster = start().await?;
         let mount = Mounted::start(&cluster, &["-o", option])?;
-        let (data, tree) = (mount.path().join("data"), local_tree(&cluster)?);
+        let data = mount.path().join("data");
+        let tree = local_tree(&cluster)?;
         let run = |line: &str| cluster.shell(&format!("cd {} && {line}", data.display()));
         run(&format!("cp -a {tree}/. . && mkdir .snapshot/one && {CHANGES}"))?;
         ensure!(run("ls -A")? == "hard\nsparse\nz\n" && run("ls .snapshot")? == "one\n");

@@ -121,7 +121,8 @@ fn a_removed_file_lives_while_it_is_open(one: &Path, other: &Path) -> Result<()>
 
 fn locks_hold_across_mounts(one: &Path, other: &Path) -> Result<()> {
     let open = |root: &Path| File::options().create(true).truncate(false).write(true).open(root.join("lock"));
-    let (here, there) = (open(one)?, open(other)?);
+    let here = open(one)?;
+    let there = open(other)?;
     flock(&here, FlockOperation::LockExclusive)?;
     let refused = flock(&there, FlockOperation::NonBlockingLockExclusive);
     ensure!(refused == Err(rustix::io::Errno::WOULDBLOCK), "{refused:?}");
@@ -163,8 +164,10 @@ async fn file_that_another_mount_replaces_is_always_readable() -> Result<()> {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let (writer, reader) = (Mounted::start(&cluster, &[])?, Mounted::start(&cluster, &[])?);
-    let (new, state) = (writer.path().join("new"), writer.path().join("state"));
+    let writer = Mounted::start(&cluster, &[])?;
+    let reader = Mounted::start(&cluster, &[])?;
+    let new = writer.path().join("new");
+    let state = writer.path().join("state");
     let replace = move || fs::write(&new, [b'x'; 100]).and_then(|()| fs::rename(&new, &state));
     replace()?;
     let replacing = std::thread::spawn(move || (0..1500).try_for_each(|_| replace()));

@@ -64,7 +64,8 @@ fn stripes_survive_one_more_failure(world: &World, lines: &[Value], out: &BTreeS
 }
 
 async fn views_agree(world: &World) -> Result<()> {
-    let (status, findings) = (world.admin(&["status"])?, world.admin(&["doctor"])?);
+    let status = world.admin(&["status"])?;
+    let findings = world.admin(&["doctor"])?;
     let health = status["health"].as_str().context("a word")?;
     let has = |severity: &&str| items(&findings).iter().any(|finding| finding["severity"] == *severity);
     let worst = ["unavailable", "degraded"].into_iter().find(has).unwrap_or("healthy");

@@ -40,7 +40,8 @@ async fn put_coded(world: &mut World) -> Result<(String, &'static str, String)> 
     // The stripe must not have dead blocks, or it would be retired during the episode.
     pause(world).await?;
     resume(world)?;
-    let (path, content) = (world.new_path(), Pattern(world.rng.next()).bytes(0, LENGTH).to_vec());
+    let path = world.new_path();
+    let content = Pattern(world.rng.next()).bytes(0, LENGTH).to_vec();
     world.put(&path, &content)?;
     world.stored.insert(path.clone(), content);
     let (block, node) = settled("a block of a new file is coded", async || {
@@ -82,7 +83,8 @@ pub(crate) async fn damage_column(world: &mut World) -> Result<()> {
     let replica =
         replicas.iter().find(|replica| replica.to_string_lossy().contains(&block)).context("it is on disk")?;
     let last = fs::metadata(replica)?.len() - 1;
-    let (file, mut byte) = (File::options().read(true).write(true).open(replica)?, [0]);
+    let file = File::options().read(true).write(true).open(replica)?;
+    let mut byte = [0];
     file.read_exact_at(&mut byte, last)?;
     file.write_all_at(&[!byte[0]], last)?;
     world.try_read_all().context("check 5: a damaged block is decoded")?;
@@ -119,7 +121,8 @@ pub(crate) async fn lose_column(world: &mut World) -> Result<()> {
     world.out.insert(datanode);
     first_finding(world, "lost-datanode", &format!("({datanode})")).await?;
     settled("check 1: status and fsck report degraded stripes, and no missing block", async || {
-        let (status, lines) = (world.admin(&["status"])?, world.admin(&["fsck", &path])?);
+        let status = world.admin(&["status"])?;
+        let lines = world.admin(&["fsck", &path])?;
         let summary = &lines.as_array().and_then(|lines| lines.last()).context("a summary")?["summary"];
         ensure!(summary["missing"] == 0 && summary["degraded"].as_u64() > Some(0), "{summary}");
         ensure!(status["redundancy"]["missing"] == 0 && status["reasons"].to_string().contains("stripe"), "{status}");

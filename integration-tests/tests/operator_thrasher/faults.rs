@@ -13,7 +13,8 @@ use crate::{coding, margin};
 
 /// A datanode is killed, stopped in order, or frozen.
 pub(crate) async fn lose_datanode(world: &mut World) -> Result<()> {
-    let (datanode, way) = (world.any_datanode(), world.rng.roll(3));
+    let datanode = world.any_datanode();
+    let way = world.rng.roll(3);
     match way {
         0 => world.cluster.kill(datanode)?,
         1 => world.cluster.stop(datanode).await?,
@@ -156,7 +157,8 @@ pub(crate) async fn block_port(world: &mut World) -> Result<()> {
     if std::env::var_os("ASHLAR_ISOLATED").is_none() {
         return Ok(());
     }
-    let (datanode, report) = (world.any_datanode(), world.admin(&["report"])?);
+    let datanode = world.any_datanode();
+    let report = world.admin(&["report"])?;
     let entry = report["datanodes"].as_array().into_iter().flatten().find(|entry| entry["host"] == datanode);
     let (_, port) = entry.and_then(|entry| entry["address"].as_str()?.rsplit_once(':')).context("it has an address")?;
     let rules = format!(
@@ -173,7 +175,8 @@ pub(crate) async fn block_port(world: &mut World) -> Result<()> {
 
 /// A datanode is started with a program that does not support the level of the cluster.
 pub(crate) async fn old_program(world: &mut World) -> Result<()> {
-    let (datanode, program) = (world.any_datanode(), Release::NEWEST.binary()?);
+    let datanode = world.any_datanode();
+    let program = Release::NEWEST.binary()?;
     world.cluster.stop(datanode).await?;
     world.cluster.spawn_with(datanode, &program, &[])?;
     world.out.insert(datanode);

@@ -97,7 +97,8 @@ async fn statements_stay_true_under_faults_and_operations() -> Result<()> {
 async fn play_round(seed: u64, duration: Duration, episodes: &[&str]) -> Result<()> {
     let mut world = World::start(seed).await?;
     println!("ASHLAR_THRASHER_SEED={seed}: {world}");
-    let (start, mut deck) = (Instant::now(), Vec::new());
+    let start = Instant::now();
+    let mut deck = Vec::new();
     while start.elapsed() < duration {
         // Each episode has its turn before one is repeated.
         if deck.is_empty() {

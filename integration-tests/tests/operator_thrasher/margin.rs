@@ -90,7 +90,8 @@ pub(crate) async fn holds(world: &mut World, least: u64, faulty: &[&'static str]
     // Repair would hide a margin that is too high.
     world.cluster.ashlar(&["admin", "job", "pause", "repair"])?;
     let survey = settled("check 8: status reports no more than fsck", async || {
-        let (survey, status) = (Survey::take(world)?, world.admin(&["status"])?);
+        let survey = Survey::take(world)?;
+        let status = world.admin(&["status"])?;
         let margin = &status["margin"];
         ensure!(
             margin["hosts"].as_i64() <= Some(survey.hosts) && margin["racks"].as_i64() <= Some(survey.racks),

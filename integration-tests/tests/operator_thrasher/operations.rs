@@ -47,7 +47,8 @@ pub(crate) async fn forced_maintenance(world: &mut World) -> Result<()> {
     }
     world.out.extend(&victims);
     settled("check 2: doctor has a finding while status is not healthy", async || {
-        let (status, findings) = (world.admin(&["status"])?, world.admin(&["doctor"])?);
+        let status = world.admin(&["status"])?;
+        let findings = world.admin(&["doctor"])?;
         anyhow::ensure!(status["health"] != "healthy" && !findings[0].is_null(), "{}, {findings}", status["health"]);
         Ok(())
     })
@@ -121,9 +122,11 @@ pub(crate) async fn excessive_policy(world: &mut World) -> Result<()> {
 
 /// A file that only a snapshot holds survives a reclaim and a stopped datanode, and is restored and mirrored.
 pub(crate) async fn restore_snapshot(world: &mut World) -> Result<()> {
-    let (directory, mirror, content) =
-        (world.new_path(), world.new_path(), Pattern(world.rng.next()).bytes(0, 1_500_000).to_vec());
-    let (file, config) = (format!("{directory}/file"), world.cluster.root().join("client.toml"));
+    let directory = world.new_path();
+    let mirror = world.new_path();
+    let content = Pattern(world.rng.next()).bytes(0, 1_500_000).to_vec();
+    let file = format!("{directory}/file");
+    let config = world.cluster.root().join("client.toml");
     world.cluster.shell(&format!("ashlar fs mkdir {directory} && ashlar fs snapshot allow {directory}"))?;
     world.put(&file, &content)?;
     world.cluster.ashlar(&["fs", "snapshot", "create", &directory, "before"])?;
@@ -158,9 +161,12 @@ pub(crate) async fn restore_snapshot(world: &mut World) -> Result<()> {
 
 /// A replaced version with a legal hold outlives all attempts to remove it, and the reclaiming of space.
 pub(crate) async fn hold_version(world: &mut World) -> Result<()> {
-    let (directory, content) = (world.new_path(), Pattern(world.rng.next()).bytes(0, 1_500_000));
-    let (client, bucket) = (world.cluster.client().await?, format!("bucket-{}", &directory[1..]));
-    let (objects, object) = (client.objects(), (bucket.as_str(), b"key".as_slice()));
+    let directory = world.new_path();
+    let content = Pattern(world.rng.next()).bytes(0, 1_500_000);
+    let client = world.cluster.client().await?;
+    let bucket = format!("bucket-{}", &directory[1..]);
+    let objects = client.objects();
+    let object = (bucket.as_str(), b"key".as_slice());
     objects.create_bucket(&bucket, &Path::parse(directory.as_bytes())?, 0o755).await?;
     objects.set_versioning(&bucket, Versioning::Enabled).await?;
     objects.set_versioning(&bucket, Versioning::Locking { default: None }).await?;

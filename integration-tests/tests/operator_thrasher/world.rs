@@ -45,7 +45,8 @@ pub(crate) struct World {
 impl World {
     pub(crate) async fn start(seed: u64) -> Result<Self> {
         let mut rng = SeededRng::new(seed);
-        let (count, replication) = (rng.between(4, 5) as usize, rng.between(2, 3));
+        let count = rng.between(4, 5) as usize;
+        let replication = rng.between(2, 3);
         let datanodes: Vec<_> = DATANODES[..count].iter().map(|name| (*name, DISK_MIB[rng.roll(4) as usize])).collect();
         // Any six consecutive seeds have all combinations.
         let racks: BTreeMap<_, _> = DATANODES.into_iter().zip(RACKS[(seed % 3) as usize]).take(count).collect();
@@ -96,7 +97,8 @@ impl World {
 
     /// Stores a file that outlasts the episode.
     pub(crate) fn put_lasting(&mut self) -> Result<()> {
-        let (path, content) = (self.new_path(), Pattern(self.rng.next()).bytes(0, LENGTH).to_vec());
+        let path = self.new_path();
+        let content = Pattern(self.rng.next()).bytes(0, LENGTH).to_vec();
         self.put(&path, &content)?;
         self.stored.insert(path, content);
         Ok(())
@@ -154,7 +156,8 @@ impl World {
     pub(crate) fn try_read_all(&self) -> Result<()> {
         for (path, content) in &self.stored {
             let output = self.cluster.ashlar_raw(&["fs", "cat", path]);
-            let (found, error) = (output.stdout.len(), String::from_utf8_lossy(&output.stderr));
+            let found = output.stdout.len();
+            let error = String::from_utf8_lossy(&output.stderr);
             ensure!(
                 output.status.success() && output.stdout == *content,
                 "{path} differs: {found} of {} bytes; {error}",
@@ -166,7 +169,8 @@ impl World {
 
     /// Stores a file, and changes a byte in each of its replicas on one datanode. Returns its path, and that datanode.
     pub(crate) fn put_damaged(&mut self) -> Result<(String, &'static str)> {
-        let (path, content) = (self.new_path(), Pattern(self.rng.next()).bytes(0, 3 << 20).to_vec());
+        let path = self.new_path();
+        let content = Pattern(self.rng.next()).bytes(0, 3 << 20).to_vec();
         self.put(&path, &content)?;
         // Other replicas come and go meanwhile, so these are found by their content.
         let samples: Vec<_> = content.chunks(1 << 20).map(|block| memchr::memmem::Finder::new(&block[..64])).collect();

@@ -50,7 +50,8 @@ pub(crate) async fn safe_mode(world: &mut World) -> Result<()> {
 }
 
 pub(crate) async fn fill_quota(world: &mut World) -> Result<()> {
-    let (directory, mount) = (world.new_path(), world.rng.roll(2) as usize);
+    let directory = world.new_path();
+    let mount = world.rng.roll(2) as usize;
     world.cluster.ashlar(&["fs", "mkdir", &directory])?;
     world.cluster.ashlar(&["fs", "quota", "--space", &format!("{}KiB", world.rng.between(20, 200)), &directory])?;
     for number in 0.. {
@@ -78,7 +79,8 @@ pub(crate) async fn fill_cluster(world: &mut World) -> Result<()> {
     let directory = world.new_path();
     world.cluster.ashlar(&["fs", "mkdir", &directory])?;
     let space = rustix::fs::statvfs(world.on_mount(0, &directory))?;
-    let (announced, content) = (space.f_bavail * space.f_frsize / MIB, Pattern(9).bytes(0, MIB as usize));
+    let announced = space.f_bavail * space.f_frsize / MIB;
+    let content = Pattern(9).bytes(0, MIB as usize);
     let mut written: u64 = 0;
     settled("check 1: status is unavailable when the cluster is full", async || {
         while world.put(&format!("{directory}/{written}"), &content).is_ok() {
@@ -102,8 +104,10 @@ pub(crate) async fn fill_cluster(world: &mut World) -> Result<()> {
 /// A file is overwritten, trimmed and truncated at random, with several times its length. Check 9 then bounds its space.
 pub(crate) async fn overwrite_file(world: &mut World) -> Result<()> {
     const LENGTH: u64 = 4 * MIB;
-    let (path, client) = (world.new_path(), world.cluster.client().await?);
-    let (file, options) = (client::Path::parse(path.as_bytes())?, client::ContentOptions::default());
+    let path = world.new_path();
+    let client = world.cluster.client().await?;
+    let file = client::Path::parse(path.as_bytes())?;
+    let options = client::ContentOptions::default();
     let mut content = Pattern(world.rng.next()).bytes(0, LENGTH as usize).to_vec();
     world.put(&path, &content)?;
     for _ in 0..30 {
@@ -139,7 +143,8 @@ pub(crate) async fn overwrite_file(world: &mut World) -> Result<()> {
 /// A mount sleeps through the recall of its delegation.
 pub(crate) async fn suspend_mount(world: &mut World) -> Result<()> {
     let tree = world.new_path();
-    let (below, local) = (format!("{tree}/below"), world.on_mount(1, &tree));
+    let below = format!("{tree}/below");
+    let local = world.on_mount(1, &tree);
     fs::create_dir_all(local.join("below"))?;
     let barrier = File::open(&local)?;
     barrier.sync_all()?;
@@ -163,7 +168,8 @@ pub(crate) async fn suspend_mount(world: &mut World) -> Result<()> {
 
 /// A mount sleeps while its synced writes are in a journal.
 pub(crate) async fn suspend_journal(world: &mut World) -> Result<()> {
-    let (path, mount) = (world.new_path(), world.rng.roll(2) as usize);
+    let path = world.new_path();
+    let mount = world.rng.roll(2) as usize;
     let mut file = SyncedFile::create(&world.on_mount(mount, &path))?;
     file.write_into_journal(&world.cluster).await?;
     // A new process would close its copies of the descriptors, which waits for the sleeping mount.
@@ -186,7 +192,8 @@ pub(crate) async fn abandon_upload(world: &mut World) -> Result<()> {
     let bucket = format!("bucket{}", world.new_path().replace('/', "-"));
     world.cluster.shell(&format!("ashlar fs mkdir -p /s3 && ashlar object mb {bucket}"))?;
     let client = world.cluster.client().await?;
-    let (objects, content) = (client.objects(), Pattern(9).bytes(0, MIB as usize));
+    let objects = client.objects();
+    let content = Pattern(9).bytes(0, MIB as usize);
     let upload = objects.create_upload(&bucket, b"key", Vec::new()).await?;
     for number in 1.. {
         let part = async {
@@ -200,7 +207,8 @@ pub(crate) async fn abandon_upload(world: &mut World) -> Result<()> {
     }
     client.close().await?;
     first_finding(world, "uploads", "incomplete uploads").await?;
-    let (object, id) = (format!("{bucket}/key"), upload.id.to_string());
+    let object = format!("{bucket}/key");
+    let id = upload.id.to_string();
     let commands =
         manual::commands("runbook.md", "Uploads", &[("BUCKET", &bucket), ("BUCKET/KEY", &object), ("UPLOAD", &id)])?;
     cure(world, "uploads", &commands).await?;
@@ -221,7 +229,9 @@ sys.stdin.read()";
 
 /// A program writes through a mapping, and still has it when others read.
 pub(crate) async fn map_file(world: &mut World) -> Result<()> {
-    let (path, mount, length) = (world.new_path(), world.rng.roll(2) as usize, world.rng.between(1, 3 * MIB) as usize);
+    let path = world.new_path();
+    let mount = world.rng.roll(2) as usize;
+    let length = world.rng.between(1, 3 * MIB) as usize;
     let step = ["sync", "rename"][world.rng.roll(2) as usize];
     let mut mapper = Command::new("python3");
     mapper.args(["-c", MAPPER]).arg(world.on_mount(mount, &path)).args([&length.to_string(), step]);
@@ -240,9 +250,11 @@ pub(crate) async fn map_file(world: &mut World) -> Result<()> {
 
 /// The stream of an HDFS client continues at another gateway while a datanode is lost.
 pub(crate) async fn relay_stream(world: &mut World) -> Result<()> {
-    let (path, content) = (world.new_path(), Pattern(11).bytes(0, 600_000));
+    let path = world.new_path();
+    let content = Pattern(11).bytes(0, 600_000);
     let gateways = [world.cluster.client().await?, world.cluster.client().await?];
-    let (first, second) = (gateways[0].relay().await?.writer("job"), gateways[1].relay().await?.writer("job"));
+    let first = gateways[0].relay().await?.writer("job");
+    let second = gateways[1].relay().await?.writer("job");
     let inode = first.create(client::Path::parse(path.as_bytes())?, &client::CreateOptions::default()).await?.inode;
     let mut abandoned = first.stream(inode).await?;
     for part in [0..200_000, 200_000..300_000] {

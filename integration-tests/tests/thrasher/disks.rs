@@ -33,7 +33,8 @@ pub(crate) fn look(cluster_root: &Path) -> Result<OnDisk> {
     let mut found = OnDisk::default();
     for datanode in 0..DATANODES {
         let root = cluster_root.join(name(datanode));
-        let (mut replicas, mut shared) = (Vec::new(), Vec::new());
+        let mut replicas = Vec::new();
+        let mut shared = Vec::new();
         walk(&root.join("final"), &mut |path| replicas.push(path))?;
         walk(&root.join("containers"), &mut |path| shared.push(path))?;
         for container in shared {
@@ -68,7 +69,8 @@ pub(crate) fn flip(path: &Path, dice: &mut SeededRng) -> Result<bool> {
     };
     let mut length = [0; 8];
     file.read_exact_at(&mut length, start + LENGTH_AT)?;
-    let (length, size) = (u64::from_le_bytes(length), file.metadata()?.len());
+    let length = u64::from_le_bytes(length);
+    let size = file.metadata()?.len();
     let (table, data) = if record.is_some() { (RECORD_TABLE_AT, CHUNK) } else { (TABLE_AT, size - length) };
     let place = start
         + match dice.roll(3) {

@@ -99,7 +99,8 @@ impl History {
     }
 
     async fn digests(&self, snapshot: &Snapshot) -> Result<Digests, Error> {
-        let (mut listing, mut digests) = (self.client.list(snapshot.root).await?, Digests::new());
+        let mut listing = self.client.list(snapshot.root).await?;
+        let mut digests = Digests::new();
         while let Some(entries) = listing.next_page().await? {
             for entry in entries.iter().filter(|entry| !entry.attributes.is_directory()) {
                 let mut hasher = DefaultHasher::new();
@@ -113,7 +114,8 @@ impl History {
     }
 
     async fn changed_paths(&self, from: &Snapshot, to: &Snapshot) -> Result<BTreeSet<String>, Error> {
-        let (mut difference, mut paths) = (self.client.snapshot_difference(from, Some(to)), BTreeSet::new());
+        let mut difference = self.client.snapshot_difference(from, Some(to));
+        let mut paths = BTreeSet::new();
         while let Some(changes) = difference.next_page().await? {
             let both = changes.into_iter().flat_map(|change| change.from.into_iter().chain([change.path]));
             paths.extend(both.map(|path| String::from_utf8_lossy(&path).into_owned()));

@@ -58,7 +58,8 @@ impl RelayedWriter {
     async fn create(&mut self) -> Result<InodeId, Error> {
         self.calls += 1;
         let call = CallId { client: [7; 16], number: self.calls };
-        let (mut inodes, options) = (Vec::new(), CreateOptions { overwrite: true, ..CreateOptions::default() });
+        let mut inodes = Vec::new();
+        let options = CreateOptions { overwrite: true, ..CreateOptions::default() };
         for gateway in &self.gateways {
             let writer = gateway.acting_for(gateway.client().acting_user().clone(), Some(call)).writer(WRITER);
             inodes.push(writer.create(&path(NAME), &options).await?.inode);
@@ -72,7 +73,8 @@ impl RelayedWriter {
     async fn write_file(&mut self) -> Result<(), Error> {
         let inode = self.create().await?;
         let content = Pattern(self.rng.roll(u64::MAX)).bytes(0, (MAX_STREAMS * MAX_PIECE) as usize);
-        let (mut flushed, mut abandoned) = (0, None::<FileWriter>);
+        let mut flushed = 0;
+        let mut abandoned = None::<FileWriter>;
         for turn in 0..self.rng.between(1, MAX_STREAMS) {
             let mut stream = self.gateways[turn as usize % 2].writer(WRITER).stream(inode).await?;
             if stream.position() < flushed {

@@ -140,7 +140,8 @@ impl Worker {
             }
             Task::WriteAt { file, offset, length } => {
                 let name = self.files.swap_remove(file);
-                let (mut content, seed) = (self.content(&name), self.world.ledger().seed());
+                let mut content = self.content(&name);
+                let seed = self.world.ledger().seed();
                 content.write_at(offset, seed, length);
                 let data = Bytes::from(content.bytes(offset, length as usize));
                 let ticket = self.begin(vec![(name.clone(), State::whole(content))]);

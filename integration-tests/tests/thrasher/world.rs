@@ -31,7 +31,9 @@ struct Tally {
 
 impl Default for World {
     fn default() -> Self {
-        let (over, ledger, told) = (AtomicBool::new(false), Mutex::default(), Mutex::default());
+        let over = AtomicBool::new(false);
+        let ledger = Mutex::default();
+        let told = Mutex::default();
         Self { begun: Instant::now(), over, ledger, told }
     }
 }

@@ -68,7 +68,9 @@ impl Growing {
 
 impl Worker {
     fn growing(&self, name: &str, content: Content) -> Growing {
-        let (world, name, least) = (Arc::clone(&self.world), name.to_owned(), content.length());
+        let world = Arc::clone(&self.world);
+        let name = name.to_owned();
+        let least = content.length();
         Growing { world, name, content, least }
     }
 
@@ -106,7 +108,9 @@ impl Worker {
     /// Appends as a client that is gone from one moment to the next, and takes the file from it.
     pub(crate) async fn vanish(&mut self, name: &str, pieces: u64, piece: u64) -> Result<(), Error> {
         let mut growing = self.growing(name, self.content(name));
-        let (config, durability, place) = (self.config.clone(), self.durability(), path(name));
+        let config = self.config.clone();
+        let durability = self.durability();
+        let place = path(name);
         let mut dice = self.dice.child(pieces);
         let gone = tokio::task::spawn_blocking(move || {
             // Its tasks end where they are, and its sockets are closed: so they would by kill -9.

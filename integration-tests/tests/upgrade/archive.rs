@@ -131,7 +131,8 @@ impl Archive {
     }
 
     pub(crate) fn http_servers(&self, cluster: &Cluster) -> Result<Servers> {
-        let (namenode, datanode) = (cluster.web_address("nn1")?, cluster.web_address("dn1")?);
+        let namenode = cluster.web_address("nn1")?;
+        let datanode = cluster.web_address("dn1")?;
         Ok(Servers { namenode, datanode, gateway: self.gateway()? })
     }
 }

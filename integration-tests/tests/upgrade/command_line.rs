@@ -82,7 +82,8 @@ impl Interface {
         let mut found = Self::default();
         let usage = help.split("Usage:").nth(1).and_then(|text| text.split("\n\n").next()).unwrap_or_default();
         found.required = usage.split_whitespace().filter(|word| word.starts_with("--")).map(str::to_owned).collect();
-        let (mut entry, mut is_argument) = (Vec::new(), false);
+        let mut entry = Vec::new();
+        let mut is_argument = false;
         for line in help.lines() {
             let indent = line.len() - line.trim_start().len();
             let begins = matches!(indent, 2 | 6) && line.trim_start().starts_with(['-', '<', '[']);
@@ -177,7 +178,8 @@ fn commands_options_arguments_and_values_of_all_releases_are_accepted() -> Resul
 
 fn compare_help(release: Release) -> Result<()> {
     let released = std::fs::read_to_string(release.file("help.txt"))?;
-    let (mut commands, mut different) = (0, Vec::new());
+    let mut commands = 0;
+    let mut different = Vec::new();
     for page in released.split("#### ").skip(1) {
         let (command, help) = page.split_once('\n').context("the command, and its help")?;
         let words: Vec<&str> = command.split(' ').skip(1).collect();

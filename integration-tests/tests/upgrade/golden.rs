@@ -129,7 +129,8 @@ async fn mixed_cluster_shows_the_same_data() -> Result<()> {
 #[ignore = "it is run when a release is added"]
 async fn write_the_manifest() -> Result<()> {
     let newest = Release::NEWEST;
-    let (archive, program) = (Archive::new(newest, 105), newest.binary()?);
+    let archive = Archive::new(newest, 105);
+    let program = newest.binary()?;
     let cluster = archive.open(&program, &program).await?;
     std::fs::write(newest.file("manifest.jsonl"), lines(&everything(&archive, &cluster, &program).await?)?)?;
     cluster.finish(&[]).await

@@ -139,7 +139,8 @@ impl Worker {
     /// Writes a file, and reads one of any worker.
     async fn step(&self, number: u64) -> Result<()> {
         let name = format!("{DIRECTORY}/{}-{number}", self.name);
-        let (pattern, length) = (Pattern(number), SIZES[number as usize % SIZES.len()]);
+        let pattern = Pattern(number);
+        let length = SIZES[number as usize % SIZES.len()];
         self.access.write(&name, &pattern.bytes(0, length)).await.with_context(|| format!("writing {name}"))?;
         let other = {
             let mut stored = self.shared.stored.lock();
@@ -187,7 +188,8 @@ impl Load {
         }
         let mut load = Self { shared: Arc::default(), done: Vec::new(), workers: JoinSet::new() };
         for (name, access) in ways {
-            let (shared, done) = (Arc::clone(&load.shared), Arc::<AtomicU64>::default());
+            let shared = Arc::clone(&load.shared);
+            let done = Arc::<AtomicU64>::default();
             load.done.push((name, Arc::clone(&done)));
             let runtime = tokio::runtime::Handle::current();
             // Most of what they do blocks.

@@ -65,7 +65,8 @@ impl S3Client {
             }
             insert(&mut found, "bucket", &bucket.into(), settings);
             for upload in listed(&observer.json(&["object", "multipart", "ls", bucket])?) {
-                let (key, id) = (upload["key"].as_str().context("a key")?, upload["id"].as_str().context("an id")?);
+                let key = upload["key"].as_str().context("a key")?;
+                let id = upload["id"].as_str().context("an id")?;
                 let name = format!("{bucket}/{key}");
                 let mut upload = upload.as_object().context("an object")?.clone();
                 upload.insert("parts".to_owned(), observer.json(&["object", "multipart", "parts", &name, id])?);
@@ -154,7 +155,8 @@ impl S3Client {
     pub(crate) async fn send(&self, method: &str, path: &str, query: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
         let date = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
         let Ok(parsed) = AmzDate::parse(&date) else { bail!("{date} is no date") };
-        let (host, checksum) = (self.gateway.to_string(), hash(body));
+        let host = self.gateway.to_string();
+        let checksum = hash(body);
         let headers = [
             ("host", host.as_str()),
             ("x-amz-checksum-mode", "ENABLED"),
@@ -199,7 +201,8 @@ fn document(xml: &str) -> Result<Value> {
 }
 
 fn element(reader: &mut Reader<&[u8]>) -> Result<Value> {
-    let (mut children, mut text) = (Map::new(), String::new());
+    let mut children = Map::new();
+    let mut text = String::new();
     loop {
         let (name, child) = match reader.read_event()? {
             Event::Start(start) => (start.local_name().into_inner().to_owned(), element(reader)?),

@@ -181,7 +181,8 @@ async fn the_old_program_is_refused(cluster: &mut Cluster, old: &Path) -> Result
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn upgrade_and_rollback_disturb_no_client() -> Result<()> {
     let release = Release::under_test()?;
-    let (old, new) = (&*release.binary()?, binary());
+    let old = &*release.binary()?;
+    let new = binary();
     let options = Options { program: Some(old.to_owned()), ..Options::default() };
     // A namenode that was away for a moment has missed more than the others keep of the log.
     let options = options

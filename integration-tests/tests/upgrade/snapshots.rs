@@ -19,7 +19,8 @@ async fn released_mounts_work_beside_snapshots() -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "-p", "/data/sub"])?;
     cluster.shell("ASHLAR_CLIENT__USER__UID=0 ASHLAR_CLIENT__USER__GID=0 ashlar fs snapshot allow /data")?;
     let mount = Mounted::start_with(&cluster, &Release::under_test()?.binary()?, &[])?;
-    let (data, content) = (mount.path().join("data"), Pattern(1).bytes(0, 3 << 20));
+    let data = mount.path().join("data");
+    let content = Pattern(1).bytes(0, 3 << 20);
     fs::write(data.join("sub/large"), &content)?;
     fs::write(data.join("small"), "text")?;
     cluster.ashlar(&["fs", "snapshot", "create", "/data", "one"])?;
@@ -68,7 +69,8 @@ async fn versioning_and_snapshots_are_refused_below_level_3() -> Result<()> {
     const LIFECYCLE: &[u8] = b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>\
         <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
     let archive = Archive::new(Release::V0_2, 125);
-    let (cluster, s3) = (archive.open(binary(), binary()).await?, archive.s3_client()?);
+    let cluster = archive.open(binary(), binary()).await?;
+    let s3 = archive.s3_client()?;
     ensure!(s3.send("PUT", "/plain", &[], b"").await?.status == 200);
     for (setting, document) in [("versioning", VERSIONING), ("object-lock", LOCK), ("lifecycle", LIFECYCLE)] {
         let answer = s3.send("PUT", "/plain", &[(setting, "")], document).await?;
@@ -76,8 +78,8 @@ async fn versioning_and_snapshots_are_refused_below_level_3() -> Result<()> {
     }
     s3.put("/plain/key", b"first").await?;
     s3.put("/plain/key", b"second").await?;
-    let (state, versions) =
-        (s3.get("/plain", &[("versioning", "")]).await?, s3.get("/plain", &[("versions", "")]).await?);
+    let state = s3.get("/plain", &[("versioning", "")]).await?;
+    let versions = s3.get("/plain", &[("versions", "")]).await?;
     ensure!(state.status == 200 && !state.text().contains("<Status>"), "{}", state.text());
     ensure!(versions.text().matches("<VersionId>null<").count() == 1, "{}", versions.text());
     ensure!(s3.get("/plain/key", &[("versionId", "null")]).await?.text() == "second");

@@ -145,7 +145,8 @@ pub async fn accept<F>(
                     debug!(%peer, %error, "connection lost during setup");
                     continue;
                 }
-                let (served, open) = (serve(stream, peer), counted.open.clone());
+                let served = serve(stream, peer);
+                let open = counted.open.clone();
                 tracker.spawn(async move {
                     open.inc();
                     served.await;

@@ -47,7 +47,9 @@ impl Server {
         let acceptor = certificate.as_ref().map(ServerCertificate::acceptor);
         let stopped = stop.clone();
         let serve = |stream, address| {
-            let (acceptor, answer, stop) = (acceptor.clone(), answer.clone(), stopped.clone());
+            let acceptor = acceptor.clone();
+            let answer = answer.clone();
+            let stop = stopped.clone();
             async move {
                 let Some((stream, tls)) = open(stream, address, acceptor, limits.header_timeout).await else { return };
                 let peer = Peer { address, tls };

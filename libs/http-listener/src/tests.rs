@@ -26,13 +26,17 @@ struct Running {
 async fn serve(limits: Limits, gate: Arc<Semaphore>) -> Running {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
-    let (stop, counted) = (CancellationToken::new(), Connections::default());
-    let (stopped, begun) = (stop.clone(), Arc::new(Notify::new()));
+    let stop = CancellationToken::new();
+    let counted = Connections::default();
+    let stopped = stop.clone();
+    let begun = Arc::new(Notify::new());
     let tell = begun.clone();
     let serve = move |stream, peer| {
-        let (gate, tell) = (gate.clone(), tell.clone());
+        let gate = gate.clone();
+        let tell = tell.clone();
         converse(stream, peer, limits, stopped.clone(), move |_: Request<Incoming>| {
-            let (gate, tell) = (gate.clone(), tell.clone());
+            let gate = gate.clone();
+            let tell = tell.clone();
             async move {
                 tell.notify_one();
                 let _through = gate.acquire().await.expect("never closed");
@@ -108,7 +112,8 @@ async fn a_peer_that_sends_no_head_loses_its_connection() {
 #[tokio::test(start_paused = true)]
 async fn silent_connection_is_closed_after_the_header_timeout() {
     let (_client, server) = tokio::io::duplex(64);
-    let (limits, started) = (Limits { header_timeout: Duration::from_secs(10), ..LIMITS }, tokio::time::Instant::now());
+    let limits = Limits { header_timeout: Duration::from_secs(10), ..LIMITS };
+    let started = tokio::time::Instant::now();
     let answer = |_| async { Response::new(Full::new(Bytes::new())) };
     converse(server, ([192, 0, 2, 1], 1).into(), limits, CancellationToken::new(), answer).await;
     assert_eq!(started.elapsed(), limits.header_timeout);

@@ -38,7 +38,8 @@ pub enum OwnerError {
 
 /// Returns the uid of the process that created the other end of a connection on this machine.
 pub fn find(stream: &TcpStream) -> Result<u32, OwnerError> {
-    let (own, peer) = (canonical(stream.local_addr()?), canonical(stream.peer_addr()?));
+    let own = canonical(stream.local_addr()?);
+    let peer = canonical(stream.peer_addr()?);
     let inode = rustix::fs::fstat(stream.as_fd()).map_err(io::Error::from)?.st_ino;
     let client = Entry::find(peer, own)?;
     // Afterwards: as long as ours is connected, nobody else can have had the addresses of the other one.
@@ -176,7 +177,8 @@ mod tests {
         for listen in ["127.0.0.1:0", "[::1]:0"] {
             let (client, server) = connection(listen, ANN).await;
             assert_eq!(find(&server).expect("known"), ANN);
-            let (own, peer) = (server.local_addr().expect("bound"), client.local_addr().expect("bound"));
+            let own = server.local_addr().expect("bound");
+            let peer = client.local_addr().expect("bound");
             let queried = Entry::query(peer, own).expect("the kernel answers");
             assert_eq!(queried.map(|entry| entry.uid), Some(ANN));
             assert_eq!(Entry::read(peer, own).expect("readable"), queried);
@@ -190,7 +192,8 @@ mod tests {
             return;
         }
         let (client, server) = connection("127.0.0.1:0", ANN).await;
-        let (own, peer) = (server.local_addr().expect("bound"), client.local_addr().expect("bound"));
+        let own = server.local_addr().expect("bound");
+        let peer = client.local_addr().expect("bound");
         drop(client);
         assert!(matches!(find(&server), Err(OwnerError::Closed)));
         // The tables, whose cost grows with all sockets of the machine, are not needed for that.

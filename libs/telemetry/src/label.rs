@@ -26,7 +26,8 @@ mod tests {
 
     #[test]
     fn quotes_backslashes_and_line_feeds_are_escaped() {
-        let (mut registry, family) = (Registry::default(), Family::<Vec<(&str, LabelText)>, Gauge>::default());
+        let mut registry = Registry::default();
+        let family = Family::<Vec<(&str, LabelText)>, Gauge>::default();
         family.get_or_create(&vec![("volume", LabelText("a\"b\\c\nd".to_owned()))]).set(1);
         registry.register("size", "", family);
         assert!(crate::text(&registry).contains(r#"size{volume="a\"b\\c\nd"} 1"#));

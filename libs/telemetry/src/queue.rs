@@ -121,7 +121,8 @@ mod tests {
         assert!(queue.age() > Duration::ZERO);
         drop(first);
         assert_eq!(queue.depth(), 1);
-        let (waited, age) = (now() - second.entered, queue.age());
+        let waited = now() - second.entered;
+        let age = queue.age();
         assert!(age >= Duration::from_nanos(waited), "a bound from above: {age:?}, {waited}");
         drop(second);
         assert_eq!((queue.depth(), queue.age()), (0, Duration::ZERO));

@@ -156,7 +156,8 @@ impl ServerCertVerifier for ExpectedKey {
         if name.to_str().parse() == Ok(found) {
             return Ok(ServerCertVerified::assertion());
         }
-        let (expected, presented) = (name.to_owned(), vec![found.to_string()]);
+        let expected = name.to_owned();
+        let presented = vec![found.to_string()];
         Err(CertificateError::NotValidForNameContext { expected, presented }.into())
     }
 

@@ -43,7 +43,8 @@ async fn accept(
         };
         match connection.and_then(|(stream, peer)| stream.set_nodelay(true).map(|()| (stream, peer))) {
             Ok((stream, peer)) => {
-                let (acceptor, ready) = (acceptor.clone(), ready.clone());
+                let acceptor = acceptor.clone();
+                let ready = ready.clone();
                 handshakes.spawn(async move {
                     let accepted = match acceptor {
                         Some(acceptor) => acceptor.accept(stream, peer).await,

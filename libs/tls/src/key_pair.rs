@@ -179,7 +179,8 @@ mod tests {
     #[test]
     fn an_error_says_what_the_text_is_instead() {
         let pem = KeyPair::generate().to_pem();
-        let (begin, end) = ("-----BEGIN ", "-----END ");
+        let begin = "-----BEGIN ";
+        let end = "-----END ";
         let section = |kind: &str, body: &str| format!("{begin}{kind}-----\n{body}\n{end}{kind}-----\n");
         for (text, error) in [
             ("", ParseKeyPairError::Missing),

@@ -28,7 +28,8 @@ impl Listener {
     /// # Panics
     /// If `addresses` is empty.
     pub async fn bind(addresses: &[SocketAddr]) -> Result<Self, (SocketAddr, io::Error)> {
-        let (mut sockets, mut foreign) = (Vec::new(), None);
+        let mut sockets = Vec::new();
+        let mut foreign = None;
         for address in addresses {
             match TcpListener::bind(address).await {
                 Ok(socket) => sockets.push(socket),

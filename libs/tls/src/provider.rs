@@ -10,7 +10,8 @@ use rustls::{DigitallySignedStruct, Error, PeerIncompatible, SignatureScheme};
 
 /// Of TLS 1.3 only. AES-128 is preferred to AES-256, which takes longer.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    let (aes, chacha) = (cipher_suite::TLS13_AES_128_GCM_SHA256, cipher_suite::TLS13_CHACHA20_POLY1305_SHA256);
+    let aes = cipher_suite::TLS13_AES_128_GCM_SHA256;
+    let chacha = cipher_suite::TLS13_CHACHA20_POLY1305_SHA256;
     let cipher_suites = if has_aes() { vec![aes, chacha] } else { vec![chacha, aes] };
     Arc::new(CryptoProvider { cipher_suites, kx_groups: vec![kx_group::X25519], ..ring::default_provider() })
 }

@@ -110,7 +110,9 @@ impl Resolver {
         if !state.send_if_modified(|state| !std::mem::replace(&mut state.is_resolving, true)) {
             return Ok(state.subscribe());
         }
-        let (lookup, name, sender) = (Arc::clone(&self.lookup), name.to_owned(), state.clone());
+        let lookup = Arc::clone(&self.lookup);
+        let name = name.to_owned();
+        let sender = state.clone();
         // Not a blocking task: a runtime waits for those when it shuts down.
         let thread = std::thread::Builder::new().name("resolver".to_owned());
         if let Err(error) = thread.spawn(move || record(&sender, lookup(&name))) {
@@ -187,7 +189,8 @@ mod tests {
     #[test]
     fn forked_child_has_its_own_resolver() {
         let list = OnceLock::new();
-        let (parent, child) = (resolver_of(1, &list), resolver_of(2, &list));
+        let parent = resolver_of(1, &list);
+        let child = resolver_of(2, &list);
         assert!(!std::ptr::eq(parent, child));
         assert!(std::ptr::eq(child, resolver_of(2, &list)));
     }

@@ -24,7 +24,8 @@ pub(crate) async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<Tcp
 
 /// Returns the first success, or the last error. Starts each attempt when another has failed, or after [`ATTEMPT_DELAY`].
 async fn race<T>(mut attempts: impl Iterator<Item = impl Future<Output = io::Result<T>>>) -> io::Result<T> {
-    let (mut running, mut last_error) = (FuturesUnordered::new(), io::ErrorKind::AddrNotAvailable.into());
+    let mut running = FuturesUnordered::new();
+    let mut last_error = io::ErrorKind::AddrNotAvailable.into();
     loop {
         running.extend(attempts.next());
         match tokio::time::timeout(ATTEMPT_DELAY, running.next()).await {

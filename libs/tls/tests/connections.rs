@@ -46,7 +46,8 @@ async fn connect(
 
 #[tokio::test]
 async fn both_sides_prove_their_keys_and_exchange_bytes() {
-    let (server, client) = (KeyPair::generate(), KeyPair::generate());
+    let server = KeyPair::generate();
+    let client = KeyPair::generate();
     let known = client.public();
     let admit = move |key| if key == known { Ok(()) } else { Err(Refusal::Unknown) };
     let (address, served) = serve_one(Acceptor::new(&server, admit)).await;
@@ -87,7 +88,9 @@ async fn a_refused_client_learns_the_reason_and_the_server_the_key() {
 /// Invariant 1.
 #[tokio::test]
 async fn a_server_with_another_key_gets_nothing_but_a_handshake() {
-    let (server, expected, client) = (KeyPair::generate(), KeyPair::generate(), KeyPair::generate());
+    let server = KeyPair::generate();
+    let expected = KeyPair::generate();
+    let client = KeyPair::generate();
     let asked = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let reached = Arc::clone(&asked);
     let admit = move |_| {
@@ -108,7 +111,9 @@ async fn a_server_with_another_key_gets_nothing_but_a_handshake() {
 /// Knowing a public key is not enough: the handshake is signed.
 #[tokio::test]
 async fn a_peer_that_borrows_a_public_key_is_refused() {
-    let (server, client, thief) = (KeyPair::generate(), KeyPair::generate(), KeyPair::generate());
+    let server = KeyPair::generate();
+    let client = KeyPair::generate();
+    let thief = KeyPair::generate();
     let spki = |pair: &KeyPair| {
         let prefix = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
         rustls::pki_types::CertificateDer::from([&prefix[..], pair.public().as_bytes()].concat())
@@ -276,7 +281,8 @@ async fn a_thousand_idle_connections_keep_nobody_out() {
     // Both ends of each connection are files of this process.
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).expect("up to the hard limit");
-    let (server, client) = (KeyPair::generate(), KeyPair::generate());
+    let server = KeyPair::generate();
+    let client = KeyPair::generate();
     let (listener, address) = listen().await;
     let mut incoming = tls::incoming(listener, Acceptor::new(&server, |_| Ok(())));
     let mut idle = Vec::new();

@@ -17,7 +17,8 @@ async fn grpc_status(mut channel: Channel) -> String {
 
 #[tokio::test]
 async fn a_call_goes_over_tls_and_a_refusal_gives_its_reason() {
-    let (server, client) = (KeyPair::generate(), KeyPair::generate());
+    let server = KeyPair::generate();
+    let client = KeyPair::generate();
     let known = client.public();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let endpoint = format!("http://{}", listener.local_addr().expect("bound"));

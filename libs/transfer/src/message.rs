@@ -157,7 +157,8 @@ impl Setup {
             let peer_token = hop.peer_token.as_ref().map(|token| token.only_for(is_below));
             Hop { peer_token, ..hop.clone() }
         };
-        let (downstream, token) = (rest.iter().map(cut).collect(), self.token.only_for(is_below));
+        let downstream = rest.iter().map(cut).collect();
+        let token = self.token.only_for(is_below);
         Some((next, Self { storage: next.storage, downstream, token, ..self.clone() }))
     }
 }

@@ -100,7 +100,8 @@ impl Reader {
     }
 
     fn piece(&mut self, next: u64, end: u64, mut piece: Piece) -> Result<Bytes, ReadError> {
-        let (from, to) = (piece.offset.get(), piece.end());
+        let from = piece.offset.get();
+        let to = piece.end();
         let ends_well = to == end || (to < end && to.is_multiple_of(CHUNK as u64));
         if from != next || from == to || !ends_well {
             return Err(ReadError::Protocol { problem: "a piece is not the next part of the range" });
@@ -140,7 +141,8 @@ mod tests {
     }
 
     fn reply(offset: u64, length: u64, total: u64) -> Frame {
-        let (length, total) = (ByteSize::new(length), ByteSize::new(total));
+        let length = ByteSize::new(length);
+        let total = ByteSize::new(total);
         Frame::Control(Control::ReadReply(ReadReply {
             offset: BlockOffset::new(offset),
             length,

@@ -38,7 +38,8 @@ pub struct WriterOptions {
 impl WriterOptions {
     /// Packets of 1 MiB; a slow hop is left out as long as another one is there.
     pub fn new(block: BlockId, level: Level, max_length: ByteSize) -> Self {
-        let (packet, slow_hop_after) = (MAX_DATA, Duration::from_secs(10));
+        let packet = MAX_DATA;
+        let slow_hop_after = Duration::from_secs(10);
         Self {
             block,
             level,

@@ -46,7 +46,8 @@ impl RecordHeader {
         let rest = bytes.strip_prefix(&MAGIC)?;
         let (length, rest) = rest.split_first_chunk()?;
         let (offset, mtime) = rest.split_first_chunk()?;
-        let (offset, length) = (u64::from_le_bytes(*offset), u32::from_le_bytes(*length));
+        let offset = u64::from_le_bytes(*offset);
+        let length = u32::from_le_bytes(*length);
         let mtime = Timestamp::from_signed_nanos(i64::from_le_bytes(*mtime.first_chunk()?));
         is_valid_range(offset, length).then_some(Self { offset, length, mtime })
     }
@@ -65,7 +66,8 @@ pub fn records<E>(
     length: u64,
     mut read: impl FnMut(u64) -> Result<[u8; RecordHeader::SIZE], E>,
 ) -> Result<Vec<RecordHeader>, E> {
-    let (mut found, mut position) = (Vec::new(), checkpoint);
+    let mut found = Vec::new();
+    let mut position = checkpoint;
     while found.len() < MAX_UNCOMMITTED
         && let Some(room) = length.checked_sub(position.saturating_add(RecordHeader::SIZE as u64))
         && let Some(header) = RecordHeader::decode(&read(position)?)

@@ -126,7 +126,8 @@ fn as_hex(bytes: &[u8]) -> Option<String> {
 /// Appends a line (invariant 3: JSON escapes what would end it).
 pub(super) fn write(entry: &v1::AuditEntry, text: &mut Vec<u8>) {
     let time = UNIX_EPOCH + Duration::from_nanos(entry.time);
-    let (path, to) = (String::from_utf8_lossy(&entry.subject), String::from_utf8_lossy(&entry.other));
+    let path = String::from_utf8_lossy(&entry.subject);
+    let to = String::from_utf8_lossy(&entry.other);
     let line = Line {
         time: humantime::format_rfc3339_micros(time).to_string().into(),
         operation: entry.operation.as_str().into(),

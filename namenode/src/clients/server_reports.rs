@@ -54,7 +54,8 @@ mod tests {
 
     #[test]
     fn warnings_are_bounded_printable_and_expire() {
-        let (warnings, now) = (ServerReports::default(), Instant::now());
+        let warnings = ServerReports::default();
+        let now = Instant::now();
         for server in 0..2 * MAX_SERVERS {
             let problem = "\x1bü".repeat(999);
             let report = v1::ServerReport { server: server.to_string(), remedy: Some(problem.clone()), problem };

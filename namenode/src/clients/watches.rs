@@ -171,7 +171,8 @@ impl Watches {
         let mut registry = self.registry();
         let stream = registry.streams.get_mut(&stream)?;
         if !stream.recalled.is_empty() || !stream.wanted.is_empty() {
-            let (recalled, wanted) = (std::mem::take(&mut stream.recalled), std::mem::take(&mut stream.wanted));
+            let recalled = std::mem::take(&mut stream.recalled);
+            let wanted = std::mem::take(&mut stream.wanted);
             return Some(WatchEvent::Requests { recalled, wanted });
         }
         if std::mem::take(&mut stream.everything) {

@@ -92,7 +92,8 @@ impl Datanodes {
 
     /// Returns the locations for a writer, whose data each of them sends to the next.
     pub(crate) fn for_writer(&self, locations: &[BlockLocation]) -> Vec<v1::Location> {
-        let (known, now) = (self.known(), wall_clock());
+        let known = self.known();
+        let now = wall_clock();
         let targets = locations.iter().filter_map(|location| {
             let target = known.wire(location)?;
             let peer = known.transfer_key(location.node).zip(target.transfer.parse::<SocketAddr>().ok());

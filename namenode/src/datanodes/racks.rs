@@ -67,7 +67,8 @@ impl Racks {
     /// Fails with what is wrong with the map, if there never was a good one.
     pub(crate) fn open(settings: &Settings) -> Result<Self, String> {
         let dir = &settings.member.dir;
-        let (map, script) = (settings.datanodes.rack_map.clone(), settings.datanodes.rack_script.clone());
+        let map = settings.datanodes.rack_map.clone();
+        let script = settings.datanodes.rack_script.clone();
         let racks = Self { map, dir: dir.clone(), script, known: Mutex::default() };
         if let Err(problem) = racks.read_map() {
             let kept = read(&dir.join(LAST_GOOD)).map_err(|_| problem.clone())?;
@@ -207,7 +208,9 @@ impl Racks {
 
 /// The rack of a datanode that registers, which says `own` of itself.
 pub(crate) async fn of_datanode(racks: &Arc<Racks>, host: &str, transfer: &str, own: String) -> String {
-    let (racks, host, ip) = (Arc::clone(racks), host.to_owned(), ip_of(transfer).map(str::to_owned));
+    let racks = Arc::clone(racks);
+    let host = host.to_owned();
+    let ip = ip_of(transfer).map(str::to_owned);
     let found = tokio::task::spawn_blocking(move || racks.find(&host, ip.as_deref())).await;
     found.ok().flatten().unwrap_or(own)
 }

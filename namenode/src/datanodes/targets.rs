@@ -78,7 +78,8 @@ impl Datanodes {
             self.place(&PlacementRequest { block_size: ByteSize::ZERO, ..*request }, Liveness::Held).is_ok();
         // A datanode that restarts will bring its free space back.
         let full = has_hosts && self.place(request, Liveness::Suspect).is_err();
-        let (have, block_size) = (have as u64, block_size.human());
+        let have = have as u64;
+        let block_size = block_size.human();
         let hosts = match full {
             true => format!("{} space for a block of {block_size}", types::count(have, "host has", "hosts have")),
             false => format!("{} take a block", types::count(have, "host can", "hosts can")),

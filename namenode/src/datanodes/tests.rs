@@ -87,7 +87,8 @@ fn targets_are_alive_have_room_and_are_not_excluded() {
 fn nodes_that_leave_or_are_in_maintenance_are_no_targets() {
     let datanodes = datanodes(&Settings::default());
     let set = |node, service| NodeRow { service: Some(service), ..row(node) };
-    let (past, later) = (Timestamp::from_nanos(1), Timestamp::from_nanos(u64::MAX));
+    let past = Timestamp::from_nanos(1);
+    let later = Timestamp::from_nanos(u64::MAX);
     datanodes.load(vec![
         row(1),
         set(2, Service::Decommissioning),

@@ -194,7 +194,8 @@ impl Due {
         let released = (self.retained_from, self.released.saturating_add(RETAINED));
         for (after, until) in shortened.into_iter().chain([released]) {
             if found.len() < limit {
-                let (block, generation) = (BlockId::new(InodeId::new(u64::MAX), u32::MAX), GenStamp::new(u64::MAX));
+                let block = BlockId::new(InodeId::new(u64::MAX), u32::MAX);
+                let generation = GenStamp::new(u64::MAX);
                 let last = DeletedReplica { due: after, block, generation };
                 let later = query::removals(state, storage, Some(&last), limit - found.len())?;
                 found.extend(later.into_iter().take_while(|replica| replica.due <= until));
@@ -266,7 +267,8 @@ mod tests {
 
     #[test]
     fn a_shorter_period_holds_for_what_was_removed_before() {
-        let (grace, start) = (Grace::default(), Instant::now());
+        let grace = Grace::default();
+        let start = Instant::now();
         let due = |period: u32, now: u32| {
             grace.due(SECOND * period, at(now.into()), BackupsRow::default(), start + SECOND * now)
         };
@@ -281,7 +283,9 @@ mod tests {
 
     #[test]
     fn retained_replicas_wait_for_a_newer_backup_a_week_or_a_reclaim() {
-        let (grace, start, period) = (Grace::default(), Instant::now(), SECOND * 10);
+        let grace = Grace::default();
+        let start = Instant::now();
+        let period = SECOND * 10;
         let goes = |now: u32, backup| {
             let backups = BackupsRow { attempted: at(backup), completed: at(backup) };
             let due = grace.due(period, at(now.into()), backups, start + SECOND * now);
@@ -296,7 +300,8 @@ mod tests {
 
     #[test]
     fn reclaiming_lets_all_go_that_was_removed_until_then() {
-        let (grace, start) = (Grace::default(), Instant::now());
+        let grace = Grace::default();
+        let start = Instant::now();
         let due = |now: u32| grace.due(SECOND * 600, at(now.into()), BackupsRow::default(), start + SECOND * now);
         grace.reclaim(SECOND * 600, at(1000));
         for now in 1001..1700 {

@@ -81,8 +81,10 @@ mod tests {
 
     #[test]
     fn a_recall_pauses_its_holder_briefly_and_its_directory_for_longer() {
-        let (recalls, start) = (Recalls::default(), Instant::now());
-        let ([directory, other], [session, another]) = ([7, 8].map(InodeId::new), [1, 2].map(SessionId::new));
+        let recalls = Recalls::default();
+        let start = Instant::now();
+        let [directory, other] = [7, 8].map(InodeId::new);
+        let [session, another] = [1, 2].map(SessionId::new);
         let delegation = Delegation { directory, session };
         recalls.recall(&[delegation], start);
         assert!(recalls.is_contended(other, session, start) && !recalls.is_contended(other, another, start));

@@ -295,7 +295,8 @@ mod tests {
 
     #[test]
     fn a_scan_from_before_a_datanode_was_to_leave_does_not_count_for_it() {
-        let (scanned, node) = (Redundancy::default(), NodeId::new(7));
+        let scanned = Redundancy::default();
+        let node = NodeId::new(7);
         assert_eq!((scanned.tally(node), scanned.drain_tally(node)), (None, None));
         let counts =
             || Counts { tallies: [(node, Tally { replicas: 59, ..Tally::default() })].into(), ..Counts::default() };
@@ -329,7 +330,8 @@ mod tests {
 
     #[test]
     fn drain_of_a_volume_is_complete_after_two_clear_scans_in_a_row() {
-        let (scanned, volume) = (Redundancy::default(), StorageId::from_bytes([1; 16]));
+        let scanned = Redundancy::default();
+        let volume = StorageId::from_bytes([1; 16]);
         let complete_after_scan = |waiting| {
             let counts =
                 Counts { volumes: [(volume, Tally { waiting, ..Tally::default() })].into(), ..Counts::default() };

@@ -113,7 +113,9 @@ pub fn found(dirs: &[PathBuf], cluster: ClusterId) -> Result<(), IdentityError> 
     let disks: Result<Vec<DiskId>, _> = dirs.iter().map(|_| draw()).collect();
     let founders: Vec<Founder> = (1..).zip(disks?).map(|(node, disk)| Founder { node, disk }).collect();
     for (dir, Founder { node, disk }) in dirs.iter().zip(&founders) {
-        let (node, disk, founders) = (*node, Some(*disk), founders.clone());
+        let node = *node;
+        let disk = Some(*disk);
+        let founders = founders.clone();
         write(dir, &Identity { version: VERSION, cluster, node, disk, begun: false, founders })?;
     }
     Ok(())
@@ -196,7 +198,8 @@ pub(crate) fn create_private(dir: &Path) -> io::Result<()> {
 fn restrict(dir: &Path) -> io::Result<()> {
     let directory = File::open(dir)?;
     let found = directory.metadata()?;
-    let (old, new) = (found.mode() & 0o7777, found.mode() & (0o7000 | MODE));
+    let old = found.mode() & 0o7777;
+    let new = found.mode() & (0o7000 | MODE);
     if old & 0o007 != 0 && found.uid() == rustix::process::geteuid().as_raw() {
         directory.set_permissions(Permissions::from_mode(new))?;
         info!(path = %dir.display(), old = format!("{old:04o}"), new = format!("{new:04o}"), "restricted the permissions of a directory");

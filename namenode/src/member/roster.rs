@@ -156,7 +156,8 @@ impl Roster {
 
     /// Judges who calls, and notes what it says of itself. Again with every batch of messages.
     pub(crate) fn admit(&self, greeting: &PeerHello, now: Instant) -> Result<(), Refused> {
-        let (own, node) = (&self.own, greeting.from);
+        let own = &self.own;
+        let node = greeting.from;
         if greeting.cluster != own.cluster.as_bytes() {
             return Err(Refused::Cluster(own.cluster));
         }

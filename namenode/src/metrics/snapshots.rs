@@ -49,7 +49,8 @@ impl SnapshotGauges {
 
     pub(crate) fn observe(&self, state: &impl View, now: Timestamp) -> Result<(), ViewError> {
         let totals = query::snapshot_totals(state)?;
-        let (mut directories, mut after) = (Vec::new(), Some(InodeId::NONE));
+        let mut directories = Vec::new();
+        let mut after = Some(InodeId::NONE);
         while let Some(position) = after {
             let page;
             (page, after) = query::snapshot_directories(state, Caller::SYSTEM, position)?;

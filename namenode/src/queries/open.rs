@@ -22,7 +22,8 @@ impl TryFrom<v1::Open> for Open {
     type Error = WireError;
 
     fn try_from(message: v1::Open) -> Result<Self, WireError> {
-        let (place, reader) = (place(message.place, "Open.place")?, reader(message.reader)?);
+        let place = place(message.place, "Open.place")?;
+        let reader = reader(message.reader)?;
         Ok(Self {
             place,
             offset: message.offset,

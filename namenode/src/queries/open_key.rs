@@ -27,7 +27,8 @@ impl TryFrom<v1::OpenKey> for OpenKey {
 
     fn try_from(message: v1::OpenKey) -> Result<Self, WireError> {
         let v1::OpenKey { bucket, key: name, offset, length, with_parts, reader: at, with_version, version } = message;
-        let (bucket, key) = (label(bucket, "OpenKey.bucket")?, key(name, "OpenKey.key")?);
+        let bucket = label(bucket, "OpenKey.bucket")?;
+        let key = key(name, "OpenKey.key")?;
         Ok(Self {
             bucket,
             key,

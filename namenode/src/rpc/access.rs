@@ -212,9 +212,11 @@ where
         // The one that is ready takes the request; its clone may have to wait first.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
-        let (access, has_leader) = (Arc::clone(&self.access), self.raft.leadership().leader != 0);
+        let access = Arc::clone(&self.access);
+        let has_leader = self.raft.leadership().leader != 0;
         Box::pin(async move {
-            let (method, peer) = (request.uri().path(), request.extensions().get::<Peer>());
+            let method = request.uri().path();
+            let peer = request.extensions().get::<Peer>();
             match access.admit(method, peer, has_leader).await {
                 Ok(requester) => {
                     request.extensions_mut().insert(requester);

@@ -84,7 +84,8 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::AcknowledgeRequest>,
     ) -> Result<Response<v1::AcknowledgeReply>, Status> {
-        let (from, v1::AcknowledgeRequest { until, by }) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let v1::AcknowledgeRequest { until, by } = request.into_inner();
         let done = super::incidents::acknowledge(&self.0, until).await.map(|()| v1::AcknowledgeReply {});
         self.0.audit_operator(from, by, "Acknowledge", "incidents".to_owned(), done).await.map(Response::new)
     }
@@ -100,7 +101,8 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::EndSessionRequest>,
     ) -> Result<Response<v1::EndSessionReply>, Status> {
-        let (from, v1::EndSessionRequest { session, by }) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let v1::EndSessionRequest { session, by } = request.into_inner();
         let done = super::sessions::end(&self.0, SessionId::new(session)).await.map(|()| v1::EndSessionReply {});
         self.0.audit_operator(from, by, "EndSession", format!("session {session}"), done).await.map(Response::new)
     }
@@ -108,7 +110,8 @@ impl v1::admin_server::Admin for Admin {
     type BackupStream = super::backup::Chunks;
 
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        let (from, v1::BackupRequest { by, any_member }) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let v1::BackupRequest { by, any_member } = request.into_inner();
         let done = super::backup::start(&self.0, any_member);
         self.0.audit_operator(from, by, "Backup", "the metadata".to_owned(), done).await.map(Response::new)
     }
@@ -129,15 +132,19 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::RaftTransferRequest>,
     ) -> Result<Response<v1::RaftTransferReply>, Status> {
-        let (from, request) = (Peer::source_of(&request), request.into_inner());
-        let (what, by) = (format!("namenode {}", request.node), String::new());
+        let from = Peer::source_of(&request);
+        let request = request.into_inner();
+        let what = format!("namenode {}", request.node);
+        let by = String::new();
         let done = self.raft_transfer_now(request).await;
         self.0.audit_operator(from, by, "RaftTransfer", what, done).await.map(Response::new)
     }
 
     async fn raft_add(&self, request: Request<v1::RaftAddRequest>) -> Result<Response<v1::RaftAddReply>, Status> {
-        let (from, request) = (Peer::source_of(&request), request.into_inner());
-        let (what, by) = (request.address.clone(), String::new());
+        let from = Peer::source_of(&request);
+        let request = request.into_inner();
+        let what = request.address.clone();
+        let by = String::new();
         let done = self.raft_add_now(request).await;
         self.0.audit_operator(from, by, "RaftAdd", what, done).await.map(Response::new)
     }
@@ -146,8 +153,10 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::RaftRemoveRequest>,
     ) -> Result<Response<v1::RaftRemoveReply>, Status> {
-        let (from, request) = (Peer::source_of(&request), request.into_inner());
-        let (what, by) = (format!("namenode {}", request.node), String::new());
+        let from = Peer::source_of(&request);
+        let request = request.into_inner();
+        let what = format!("namenode {}", request.node);
+        let by = String::new();
         let done = self.raft_remove_now(request).await;
         self.0.audit_operator(from, by, "RaftRemove", what, done).await.map(Response::new)
     }
@@ -161,8 +170,10 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn scrub(&self, request: Request<v1::ScrubRequest>) -> Result<Response<v1::ScrubReply>, Status> {
-        let (from, request) = (Peer::source_of(&request), request.into_inner());
-        let (what, by) = (datanode_or_all(request.node), request.by.clone());
+        let from = Peer::source_of(&request);
+        let request = request.into_inner();
+        let what = datanode_or_all(request.node);
+        let by = request.by.clone();
         let done = self.scrub_now(request).await;
         self.0.audit_operator(from, by, "Scrub", what, done).await.map(Response::new)
     }
@@ -171,7 +182,8 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::ScrubStripesRequest>,
     ) -> Result<Response<v1::ScrubStripesReply>, Status> {
-        let (from, v1::ScrubStripesRequest { token, by }) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let v1::ScrubStripesRequest { token, by } = request.into_inner();
         let done = super::jobs::scrub_stripes(&self.0, token, by.clone()).await;
         self.0.audit_operator(from, by, "ScrubStripes", "all stripes".to_owned(), done).await.map(Response::new)
     }
@@ -181,9 +193,11 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn set_policy(&self, request: Request<v1::SetPolicyRequest>) -> Result<Response<v1::SetPolicyReply>, Status> {
-        let (from, request) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let request = request.into_inner();
         let value = request.value.map_or_else(|| "as configured".to_owned(), |value| value.to_string());
-        let (what, by) = (format!("{}: {value}", request.name), request.by.clone());
+        let what = format!("{}: {value}", request.name);
+        let by = request.by.clone();
         let done = super::policies::set(&self.0, request).await.map(|()| v1::SetPolicyReply {});
         self.0.audit_operator(from, by, "SetPolicy", what, done).await.map(Response::new)
     }
@@ -196,7 +210,8 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::DefineClassRequest>,
     ) -> Result<Response<v1::DefineClassReply>, Status> {
-        let (from, v1::DefineClassRequest { class, by }) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let v1::DefineClassRequest { class, by } = request.into_inner();
         let class = super::classes::definition(class)?;
         let what = super::classes::describe(&class);
         let done = super::classes::define(&self.0, class, by.clone()).await.map(|()| v1::DefineClassReply {});
@@ -207,7 +222,8 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::SetDefaultClassRequest>,
     ) -> Result<Response<v1::SetDefaultClassReply>, Status> {
-        let (from, v1::SetDefaultClassRequest { name, by }) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let v1::SetDefaultClassRequest { name, by } = request.into_inner();
         let name = proto::class_name(&name, "SetDefaultClassRequest.name").map_err(super::classes::invalid)?;
         let done = super::classes::set_default(&self.0, name.as_deref(), by.clone()).await;
         let what = name.unwrap_or_else(|| "STANDARD".to_owned());
@@ -223,7 +239,8 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::FinalizeUpgradeRequest>,
     ) -> Result<Response<v1::FinalizeUpgradeReply>, Status> {
-        let (from, by) = (Peer::source_of(&request), request.into_inner().by);
+        let from = Peer::source_of(&request);
+        let by = request.into_inner().by;
         let done = super::upgrade::finalize(&self.0).await;
         let what = format!("cluster level {}", ClusterLevel::HIGHEST);
         let level = self.0.audit_operator(from, by, "FinalizeUpgrade", what, done).await?;
@@ -277,7 +294,8 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn balance(&self, request: Request<v1::BalanceRequest>) -> Result<Response<v1::BalanceReply>, Status> {
-        let (from, request) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let request = request.into_inner();
         let by = request.by.clone();
         let done = super::balance::start(&self.0, request).await;
         self.0.audit_operator(from, by, "Balance", "all datanodes".to_owned(), done).await.map(Response::new)
@@ -287,15 +305,18 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::ControlJobRequest>,
     ) -> Result<Response<v1::ControlJobReply>, Status> {
-        let (from, request) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let request = request.into_inner();
         let of = if request.task.is_empty() { format!("job {}", request.job) } else { format!("{:?}", request.task) };
-        let (what, by) = (format!("{of}: {}", request.action().as_str_name()), request.by.clone());
+        let what = format!("{of}: {}", request.action().as_str_name());
+        let by = request.by.clone();
         let done = self.control_job_now(request).await;
         self.0.audit_operator(from, by, "ControlJob", what, done).await.map(Response::new)
     }
 
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
-        let (serves, (leaving, _)) = (self.0.state.raft.leadership().serving, self.0.datanodes.services());
+        let serves = self.0.state.raft.leadership().serving;
+        let (leaving, _) = self.0.datanodes.services();
         let scanned = &self.0.leader.redundancy;
         let tally = |node| match leaving.contains(&node) {
             _ if !serves => None,
@@ -306,8 +327,8 @@ impl v1::admin_server::Admin for Admin {
         let removed = if after == 0 { super::space::removed(&self.0).await? } else { None };
         let (mut datanodes, more) = self.0.datanodes.report_page(NodeId::new(after), bytes, tally);
         for datanode in datanodes.iter_mut().filter(|datanode| datanode.liveness() != v1::Liveness::Alive) {
-            let (node, host) =
-                (NodeId::new(datanode.node), datanode.transfer.parse::<SocketAddr>().ok().map(|address| address.ip()));
+            let node = NodeId::new(datanode.node);
+            let host = datanode.transfer.parse::<SocketAddr>().ok().map(|address| address.ip());
             datanode.refusal =
                 self.0.clients.access.refused.of_datanode(node, host, Instant::now()).unwrap_or_default();
         }
@@ -318,7 +339,8 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn reclaim(&self, request: Request<v1::ReclaimRequest>) -> Result<Response<v1::ReclaimReply>, Status> {
-        let (from, v1::ReclaimRequest { until, by }) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let v1::ReclaimRequest { until, by } = request.into_inner();
         let done = super::space::reclaim(&self.0, Timestamp::from_nanos(until)).await;
         // Who asks how many are left changes nothing.
         match until {
@@ -332,15 +354,19 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::InviteNodeRequest>,
     ) -> Result<Response<v1::InviteNodeReply>, Status> {
-        let (from, request) = (Peer::source_of(&request), request.into_inner());
-        let (what, by) = (format!("node {}", request.name), request.by.clone());
+        let from = Peer::source_of(&request);
+        let request = request.into_inner();
+        let what = format!("node {}", request.name);
+        let by = request.by.clone();
         let done = super::identities::invite(&self.0, request).await;
         self.0.audit_operator(from, by, "InviteNode", what, done).await.map(Response::new)
     }
 
     async fn expel_node(&self, request: Request<v1::ExpelNodeRequest>) -> Result<Response<v1::ExpelNodeReply>, Status> {
-        let (from, request) = (Peer::source_of(&request), request.into_inner());
-        let (what, by) = (format!("node {}", request.name), request.by.clone());
+        let from = Peer::source_of(&request);
+        let request = request.into_inner();
+        let what = format!("node {}", request.name);
+        let by = request.by.clone();
         let done = super::identities::expel(&self.0, request).await;
         self.0.audit_operator(from, by, "ExpelNode", what, done).await.map(Response::new)
     }
@@ -349,7 +375,8 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::ForgetDatanodeRequest>,
     ) -> Result<Response<v1::ForgetDatanodeReply>, Status> {
-        let (from, v1::ForgetDatanodeRequest { node, by }) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let v1::ForgetDatanodeRequest { node, by } = request.into_inner();
         let done = self.forget_datanode_now(NodeId::new(node)).await;
         self.0.audit_operator(from, by, "ForgetDatanode", format!("datanode {node}"), done).await.map(Response::new)
     }
@@ -358,7 +385,8 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::DrainVolumeRequest>,
     ) -> Result<Response<v1::DrainVolumeReply>, Status> {
-        let (from, v1::DrainVolumeRequest { storage, drain, by }) = (Peer::source_of(&request), request.into_inner());
+        let from = Peer::source_of(&request);
+        let v1::DrainVolumeRequest { storage, drain, by } = request.into_inner();
         let storage = proto::storage_id(&storage, "DrainVolumeRequest.storage")
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let what = format!("volume {storage}: {}", if drain { "drain" } else { "in service" });
@@ -370,9 +398,10 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::SetServiceRequest>,
     ) -> Result<Response<v1::SetServiceReply>, Status> {
-        let (from, request) = (Peer::source_of(&request), request.into_inner());
-        let (what, by) =
-            (format!("datanode {}: {}", request.node, request.service().as_str_name()), request.by.clone());
+        let from = Peer::source_of(&request);
+        let request = request.into_inner();
+        let what = format!("datanode {}: {}", request.node, request.service().as_str_name());
+        let by = request.by.clone();
         let done = self.set_service_now(request).await;
         self.0.audit_operator(from, by, "SetService", what, done).await.map(Response::new)
     }
@@ -406,7 +435,8 @@ impl Service {
 
 impl Admin {
     async fn raft_transfer_now(&self, request: v1::RaftTransferRequest) -> Result<v1::RaftTransferReply, Status> {
-        let (service, node) = (&self.0, request.node);
+        let service = &self.0;
+        let node = request.node;
         let leadership = service.state.raft.leadership();
         if !leadership.serving {
             return Err(Status::failed_precondition("this member is not the leader"));
@@ -435,7 +465,8 @@ impl Admin {
     }
 
     async fn scrub_now(&self, request: v1::ScrubRequest) -> Result<v1::ScrubReply, Status> {
-        let (service, v1::ScrubRequest { node, pass, by }) = (&self.0, request);
+        let service = &self.0;
+        let v1::ScrubRequest { node, pass, by } = request;
         if pass == 0 {
             return Err(Status::invalid_argument("ScrubRequest.pass is 0"));
         }
@@ -447,7 +478,8 @@ impl Admin {
             }
         }
         let plan = JobPlan::Scrub { node: (node != 0).then(|| NodeId::new(node)), pass };
-        let (owner, reason) = (super::jobs::by(by)?, "verify all replicas".to_owned());
+        let owner = super::jobs::by(by)?;
+        let reason = "verify all replicas".to_owned();
         // The leader's tasks order it from the datanodes.
         super::jobs::order(service, Command::Job(Job { order: JobOrder::Start { plan, owner, reason, token: pass } }))
             .await?;

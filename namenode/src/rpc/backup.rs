@@ -37,7 +37,8 @@ pub(super) fn start(service: &Arc<Service>, any_member: bool) -> Result<Chunks, 
         record(&service, None).await;
         let sent = match tokio::time::timeout(PATIENCE, checkpoint(&service)).await {
             Ok(export) => {
-                let (sending, chunks) = (service.clone(), chunks.clone());
+                let sending = service.clone();
+                let chunks = chunks.clone();
                 let sent = tokio::task::spawn_blocking(move || send_all(&sending, &export, &chunks)).await;
                 sent.unwrap_or_else(|error| Err(error.to_string()))
             }

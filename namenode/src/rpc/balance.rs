@@ -46,7 +46,8 @@ pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Res
         return Ok(v1::BalanceReply { job: 0, outline: Some(outline) });
     }
     let plan = JobPlan::Balance { threshold_permille, bandwidth: ByteSize::new(bandwidth) };
-    let (owner, reason) = (jobs::by(by)?, "even out the usage of volumes".to_owned());
+    let owner = jobs::by(by)?;
+    let reason = "even out the usage of volumes".to_owned();
     match jobs::order(service, Command::Job(Job { order: JobOrder::Start { plan, owner, reason, token } })).await? {
         Reply::Job { job } => Ok(v1::BalanceReply { job: job.get(), outline: None }),
         other => Err(Status::internal(format!("unexpected reply to a balance: {other:?}"))),

@@ -51,7 +51,8 @@ pub(super) fn describe(class: &StorageClass) -> String {
 }
 
 pub(super) async fn define(service: &Service, class: StorageClass, by: String) -> Result<(), Status> {
-    let (definition, by) = (describe(&class), jobs::by(by)?);
+    let definition = describe(&class);
+    let by = jobs::by(by)?;
     jobs::order(service, DefineClass { class }.into()).await?;
     info!(definition, by, "storage class defined");
     Ok(())

@@ -35,7 +35,8 @@ pub(super) struct Datanodes(pub(super) Arc<Service>);
 #[tonic::async_trait]
 impl v1::datanodes_server::Datanodes for Datanodes {
     async fn join(&self, request: Request<v1::JoinNodeRequest>) -> Result<Response<v1::JoinNodeReply>, Status> {
-        let (from, requester) = (Peer::source_of(&request), Requester::of(&request));
+        let from = Peer::source_of(&request);
+        let requester = Requester::of(&request);
         let what =
             if let Requester::Invited { name, .. } = &requester { format!("node {name}") } else { String::new() };
         let joined = super::identities::join(&self.0, &requester, request.get_ref()).await;
@@ -48,7 +49,8 @@ impl v1::datanodes_server::Datanodes for Datanodes {
             Requester::Datanode { node, .. } => Peer::key_of(&request).map(|key| (key, node)),
             _ => None,
         };
-        let (peer, node) = (request.extensions().get::<Peer>().cloned(), NodeId::new(request.get_ref().node));
+        let peer = request.extensions().get::<Peer>().cloned();
+        let node = NodeId::new(request.get_ref().node);
         let result = match self.registered(request.into_inner(), keyed).await {
             Ok(node) => v1::register_reply::Result::Node(node.get()),
             Err(error) => v1::register_reply::Result::Error(self.refuse(peer, node, error)),
@@ -59,10 +61,12 @@ impl v1::datanodes_server::Datanodes for Datanodes {
     async fn heartbeat(&self, request: Request<v1::HeartbeatRequest>) -> Result<Response<v1::HeartbeatReply>, Status> {
         let leadership = self.0.state.raft.leadership();
         let mut reply = v1::HeartbeatReply { term: leadership.term, leader: leadership.serving, ..Default::default() };
-        let (key, requester) = (Peer::key_of(&request), Requester::of(&request));
+        let key = Peer::key_of(&request);
+        let requester = Requester::of(&request);
         let peer = request.extensions().get::<Peer>().cloned();
         let request = request.into_inner();
-        let (node, stopping) = (NodeId::new(request.node), request.stopping);
+        let node = NodeId::new(request.node);
+        let stopping = request.stopping;
         if !requester.is_datanode(node) {
             // It has the number of another one, or none yet.
             reply.unknown = leadership.serving;
@@ -207,7 +211,8 @@ impl Datanodes {
             node.id = registered;
         }
         node.rack = racks::of_datanode(&self.0.datanodes.racks, &node.host, &node.transfer, node.rack).await;
-        let (host, transfer) = (node.host.clone(), node.transfer.clone());
+        let host = node.host.clone();
+        let transfer = node.transfer.clone();
         if let Some((id, address)) = self.0.datanodes.speaks_elsewhere(&node) {
             let reason = format!(
                 "{id} is already active at {address}; is this a copy of its disk or key? If not, it can register \
@@ -251,7 +256,9 @@ impl Datanodes {
         let node = heartbeat.node;
         let clock = (request.clock != 0).then(|| Timestamp::from_nanos(request.clock));
         let level = ClusterLevel::reported(request.level);
-        let (instance, version, unreachable) = (request.instance, &request.version, &request.unreachable);
+        let instance = request.instance;
+        let version = &request.version;
+        let unreachable = &request.unreachable;
         let interval = Duration::from_millis(request.interval_ms);
         let stopping = request.stopping;
         let report = HeartbeatReport { instance, clock, version, level, unreachable, interval, stopping };

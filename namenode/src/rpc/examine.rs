@@ -24,7 +24,8 @@ pub(super) async fn run(service: &Arc<Service>) -> Result<v1::ExamineReply, Stat
     let signs = service.datanodes.signs.read(Instant::now());
     let broken_links = signs.iter().flat_map(|(node, sign)| {
         let link = |(address, reason): &(SocketAddr, String)| {
-            let (address, reason) = (address.to_string(), reason.clone());
+            let address = address.to_string();
+            let reason = reason.clone();
             v1::BrokenLink { node: node.get(), address, reason }
         };
         sign.unreachable.iter().map(link)

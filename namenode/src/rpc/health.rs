@@ -22,7 +22,8 @@ const MAX_STOPPING: usize = 4096;
 fn placement<'a>(service: &Service, replication: Option<u8>, exclude: &'a [u64]) -> PlacementRequest<'a> {
     let settings = service.member.settings.now();
     let replicas = replication.unwrap_or(settings.files.replication);
-    let (least, block_size) = (settings.min_replicas_of(replicas), settings.files.block_size);
+    let least = settings.min_replicas_of(replicas);
+    let block_size = settings.files.block_size;
     PlacementRequest {
         replicas,
         least,

@@ -52,7 +52,8 @@ pub(super) async fn expel(service: &Arc<Service>, request: v1::ExpelNodeRequest)
             .map_err(|error| Status::internal(error.to_string()))?
             .map_err(|error| Status::internal(error.to_string()))?;
         if last > 0 {
-            let (blocks, node) = (types::count(last, "block", "blocks"), datanode.get());
+            let blocks = types::count(last, "block", "blocks");
+            let node = datanode.get();
             let text = format!(
                 "{name} has the only good replica of {blocks}, which would be lost; \
                  copy them with ashlar admin decommission {node}, or add --force"

@@ -50,7 +50,8 @@ pub(super) async fn scrub_stripes(
     token: u64,
     owner: String,
 ) -> Result<v1::ScrubStripesReply, Status> {
-    let (owner, reason) = (by(owner)?, "verify the parity of all stripes".to_owned());
+    let owner = by(owner)?;
+    let reason = "verify the parity of all stripes".to_owned();
     match order(service, Job { order: JobOrder::Start { plan: JobPlan::ScrubStripes, owner, reason, token } }.into())
         .await?
     {
@@ -223,7 +224,8 @@ fn wire(service: &Service, leads: bool, (job, row): Numbered) -> v1::Job {
 
 pub(super) async fn control(service: &Service, request: v1::ControlJobRequest) -> Result<(), Status> {
     let action = request.action();
-    let (job, by) = (JobId::new(request.job), by(request.by)?);
+    let job = JobId::new(request.job);
+    let by = by(request.by)?;
     if !request.task.is_empty() {
         return control_task(service, &request.task, action, by).await;
     }

@@ -40,7 +40,8 @@ pub(super) async fn add(service: &Service, address: &str) -> Result<u64, Status>
             format!("the directory of the namenode at {address} has no disk id; create it with ashlar init --join");
         return Err(Status::invalid_argument(text));
     };
-    let (level, needed) = (ClusterLevel::reported(status.highest_level), service.state.progress.level.get());
+    let level = ClusterLevel::reported(status.highest_level);
+    let needed = service.state.progress.level.get();
     if level < needed {
         let text = format!(
             "the namenode at {address} supports cluster level {level}, but the cluster has {needed}: upgrade its \
@@ -76,7 +77,8 @@ pub(super) async fn remove(service: &Service, node: u64) -> Result<(), Status> {
 
 /// Brings the state to disk and cuts the log: the index that the state on disk is at.
 pub(super) async fn snapshot(service: &Service) -> Result<u64, Status> {
-    let (store, failures) = (service.state.store.clone(), service.lifetime.failures.clone());
+    let store = service.state.store.clone();
+    let failures = service.lifetime.failures.clone();
     let flush = move || match store.flush().and_then(|()| store.persisted()) {
         Ok(index) => index,
         // As when the flush thread does it: a failed sync is not tried again.

@@ -61,7 +61,8 @@ impl metadata_server::Metadata for Metadata {
     ) -> Result<Response<Self::StreamStream>, Status> {
         let (sender, receiver) = mpsc::channel(16);
         let (done, answers) = mpsc::unbounded_channel();
-        let (requester, from) = (Requester::of(&request), Peer::source_of(&request));
+        let requester = Requester::of(&request);
+        let from = Peer::source_of(&request);
         let client = Client {
             service: self.0.clone(),
             identity: StreamIdentity {
@@ -202,7 +203,8 @@ impl Client {
             return Err(End::Status(Status::invalid_argument("the first batch has no hello")));
         };
         if hello.protocol != proto::PROTOCOL {
-            let (theirs, ours) = (hello.protocol, proto::PROTOCOL);
+            let theirs = hello.protocol;
+            let ours = proto::PROTOCOL;
             let message = format!("protocol mismatch: the client uses {theirs}, the namenode {ours}");
             return Err(End::Status(Status::failed_precondition(message)));
         }
@@ -368,8 +370,10 @@ impl Client {
         if queries.is_empty() {
             return;
         }
-        let (done, jobs) = (self.channel.done.clone(), self.service.state.readers.clone());
-        let (stream, session) = (self.number, self.identity.session);
+        let done = self.channel.done.clone();
+        let jobs = self.service.state.readers.clone();
+        let stream = self.number;
+        let session = self.identity.session;
         self.service.state.raft.read(Box::new(move |readable| match readable {
             Ok(_) => {
                 let answered = Box::new(move |results| drop(done.send(Done::Reads(results))));

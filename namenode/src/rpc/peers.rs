@@ -121,7 +121,8 @@ impl Peer {
         let mut messages = Vec::new();
         let mut first = true;
         let _announcer = self.service.lifetime.failures.announcer();
-        let (service, node) = (self.service.clone(), self.node);
+        let service = self.service.clone();
+        let node = self.node;
         let stops = service.lifetime.failures.stop_reason();
         tokio::pin!(stops);
         loop {
@@ -225,7 +226,9 @@ impl Raft {
         };
         let config = &self.0.member.config;
         let address = hello.address.parse().ok().filter(|address| config.check_address(address).is_ok());
-        let (cluster, to, instance) = (cluster.to_vec(), hello.to, hello.instance);
+        let cluster = cluster.to_vec();
+        let to = hello.to;
+        let instance = hello.instance;
         let version = hello.version[..hello.version.floor_char_boundary(crate::MAX_VERSION)].to_owned();
         let program = Program { level: ClusterLevel::reported(hello.level), version };
         Ok(PeerHello { cluster, from, to, disk, instance, address, persisted, program })

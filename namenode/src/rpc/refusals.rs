@@ -32,9 +32,11 @@ impl RefusalLog {
             return;
         }
         info!(%address, reason, "connection rejected");
-        let (operation, refused) = (AuditedOperation::read("Connect").on(reason), Some(Code::NotPermitted));
+        let operation = AuditedOperation::read("Connect").on(reason);
+        let refused = Some(Code::NotPermitted);
         if self.audit.takes(operation.class, refused) {
-            let (at, from) = (SystemTime::now(), AuditSource { address: address.to_string().into(), key: None });
+            let at = SystemTime::now();
+            let from = AuditSource { address: address.to_string().into(), key: None };
             let entry = Entry { at, operation, principal: None, by: String::new(), from, session: None, refused };
             self.audit.write(vec![entry]).await;
         }
@@ -63,7 +65,8 @@ mod tests {
 
     #[test]
     fn few_addresses_are_logged_once_in_each_interval() {
-        let (since, address) = (Instant::now(), |number: u32| IpAddr::from(number.to_be_bytes()));
+        let since = Instant::now();
+        let address = |number: u32| IpAddr::from(number.to_be_bytes());
         let mut limit = RateLimit { since, logged: HashSet::new() };
         assert!(limit.admit(address(1), since) && !limit.admit(address(1), since + INTERVAL / 2));
         let later = since + INTERVAL;

@@ -60,7 +60,8 @@ pub(super) fn send(
     let rate = service.member.config.settings.log.snapshot_rate.get();
     // A slow rate goes in small steps rather than in long pauses.
     let step = usize::try_from(rate / 4).unwrap_or(CHUNK).clamp(1, CHUNK);
-    let (mut due, mut given) = (Instant::now(), 0);
+    let mut due = Instant::now();
+    let mut given = 0;
     while !service.lifetime.stop.is_cancelled() {
         let mut data = Vec::with_capacity(step);
         source.by_ref().take(step as u64).read_to_end(&mut data)?;

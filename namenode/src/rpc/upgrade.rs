@@ -58,7 +58,8 @@ fn nodes(service: &Service) -> Vec<v1::NodeLevel> {
     let signs: BTreeMap<NodeId, DatanodeDiagnostics> = service.datanodes.signs.read(now).into_iter().collect();
     let datanodes = service.datanodes.report(|_| None).into_iter().map(|report| {
         let sign = signs.get(&NodeId::new(report.node));
-        let (level, version) = (sign.map(|sign| sign.level), sign.map(|sign| sign.version.clone()).unwrap_or_default());
+        let level = sign.map(|sign| sign.level);
+        let version = sign.map(|sign| sign.version.clone()).unwrap_or_default();
         // One that returns with an older program is refused until it is upgraded.
         let is_away = report.liveness() == v1::Liveness::Dead || report.service() == v1::Service::Decommissioned;
         let mut node = node(report.node, true, report.host, level, version);

@@ -127,7 +127,9 @@ fn summarize(store: &Store) -> Result<RestoredBackup, QueryError> {
 /// Makes the directory of a namenode, the only one of its cluster, with the state of a backup. All other members that the
 /// cluster had are removed from it; new ones can join. Cut short, it can be repeated.
 pub fn restore(config: &Config, mut backup: impl Read) -> Result<RestoredBackup, RestoreError> {
-    let (dir, cluster, node) = (&*config.settings.member.dir, config.cluster, config.settings.member.node);
+    let dir = &*config.settings.member.dir;
+    let cluster = config.cluster;
+    let node = config.settings.member.node;
     match identity::check(dir, cluster, node) {
         Err(IdentityError::Missing { .. }) => {}
         Ok(_) | Err(_) => return Err(RestoreError::Exists(dir.to_owned())),

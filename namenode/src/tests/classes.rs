@@ -34,7 +34,9 @@ fn layout(class: &str) -> Option<v1::Layout> {
 }
 
 fn create(path: &str, class: &str) -> Kind {
-    let (destination, ownership, layout) = (destination(path), ownership(), layout(class));
+    let destination = destination(path);
+    let ownership = ownership();
+    let layout = layout(class);
     Kind::Create(v1::Create { destination, ownership, layout, with_block: true, ..Default::default() })
 }
 
@@ -70,7 +72,8 @@ impl Writer {
     /// Writes a file of one block of 100 bytes with one replica. Returns the host of the replica.
     pub(super) async fn write(&mut self, path: &str, class: &str) -> String {
         let Answer::Created(created) = self.update(create(path, class)).await else { panic!("not created") };
-        let (inode, new) = (created.attributes.expect("attributes").inode, created.block.expect("a block"));
+        let inode = created.attributes.expect("attributes").inode;
+        let new = created.block.expect("a block");
         let replicas = vec![new.targets[0].storage.clone()];
         let last = Some(v1::BlockDone { block: new.block, generation: new.generation, length: 100, replicas });
         self.update(Kind::Complete(v1::Complete { inode, last, ..Default::default() })).await;
@@ -181,7 +184,8 @@ async fn usage_and_progress_report_the_waiting_bytes() {
     }
     let reply = list(&cluster, 1, true).await;
     let [standard, infrequent, fast, cold, coded] = &reply.classes[..] else { panic!("{reply:?}") };
-    let (empty, one) = (v1::StageUsage::default(), v1::StageUsage { blocks: 1, bytes: 100, ..Default::default() });
+    let empty = v1::StageUsage::default();
+    let one = v1::StageUsage { blocks: 1, bytes: 100, ..Default::default() };
     assert_eq!((&standard.stages[..], &fast.stages[..]), (&[empty][..], &[one, empty][..]));
     assert_eq!((infrequent.young, &infrequent.stages[..]), (Some(one), &[empty][..]));
     assert_eq!(cold.stages, [v1::StageUsage { waiting_bytes: 100, misplaced_bytes: 100, ..one }]);

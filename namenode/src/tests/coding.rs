@@ -41,7 +41,8 @@ impl CodingCluster {
             node.heartbeat(&cluster, Vec::new()).await;
             nodes.push(node);
         }
-        let (mut writer, mut hosts) = (Writer::new(&cluster).await, BTreeSet::new());
+        let mut writer = Writer::new(&cluster).await;
+        let mut hosts = BTreeSet::new();
         for file in 0..100 {
             hosts.insert(writer.write(&format!("/{file}"), "").await);
             if hosts.len() == 2 {

@@ -89,9 +89,11 @@ async fn extents(client: &mut Client) -> Vec<v1::LocatedBlock> {
 async fn a_file_in_short_pieces_becomes_one_of_a_block() {
     let (cluster, nodes, mut client) = in_pieces().await;
     assert_eq!(extents(&mut client).await.len(), PIECES as usize);
-    let (again, all) = (&cluster, &nodes);
+    let again = &cluster;
+    let all = &nodes;
     let seen = tokio::sync::Mutex::new(Vec::new());
-    let (seen_by, reader) = (&seen, &tokio::sync::Mutex::new(client));
+    let seen_by = &seen;
+    let reader = &tokio::sync::Mutex::new(client);
     eventually("the extents are joined", || async move {
         seen_by.lock().await.extend(gather(again, all, 7).await);
         extents(&mut *reader.lock().await).await.len() == 1
@@ -118,7 +120,8 @@ async fn a_file_in_short_pieces_becomes_one_of_a_block() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_that_came_out_differently_are_put_into_no_file() {
     let (cluster, nodes, mut client) = in_pieces().await;
-    let (again, all) = (&cluster, &nodes);
+    let again = &cluster;
+    let all = &nodes;
     let first = tokio::sync::Mutex::new(None);
     let first_seen = &first;
     eventually("another attempt is made", || async move {

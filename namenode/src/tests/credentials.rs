@@ -36,7 +36,8 @@ async fn admitted(channel: &Channel) -> String {
     for method in methods() {
         let mut client = tonic::client::Grpc::new(channel.clone());
         client.ready().await.expect("it is connected");
-        let (path, codec) = (method.parse().expect("a path"), ProstCodec::<(), ()>::default());
+        let path = method.parse().expect("a path");
+        let codec = ProstCodec::<(), ()>::default();
         let reply = client.server_streaming(tonic::Request::new(()), path, codec).await;
         // The handler of `Fsck` checks the owner itself.
         let is_refusal = |status: tonic::Status| {
@@ -73,7 +74,8 @@ async fn cve_2026_72920_no_service_is_open_without_credentials() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cve_2025_68926_credentials_of_one_cluster_open_no_other() {
-    let (keyed, other) = (ClusterWithKeys::start().await, ClusterWithKeys::start().await);
+    let keyed = ClusterWithKeys::start().await;
+    let other = ClusterWithKeys::start().await;
     assert!(keyed.refusal(&other.operator.key_pair).await.contains("does not know the key"));
     eventually("the audit log has the key", async || {
         let log = keyed.admin().await.audit(v1::AuditRequest::default()).await.expect("a reply").into_inner();
@@ -93,7 +95,8 @@ async fn cve_2021_39231_users_and_gateways_call_no_method_of_nodes_or_operators(
     let all = vec![v1::UidRange { first: 0, last: u32::MAX }];
     let of_gateways = OF_USERS.replace("Report ", "Report ReportCertificate ReportGateway ");
     for (sequence, uid, acts_for, expected) in [(1, 1001, Vec::new(), OF_USERS), (3, 0, all, &of_gateways)] {
-        let (pair, id) = (KeyPair::generate(), format!("KEY{uid}"));
+        let pair = KeyPair::generate();
+        let id = format!("KEY{uid}");
         let principal = Some(v1::Principal { uid, gid: uid, groups: Vec::new(), path_checked: false });
         let key =
             v1::AccessKey { id: id.clone(), principal, public_key: public(&pair), acts_for, ..Default::default() };
@@ -112,7 +115,9 @@ async fn cve_2021_39231_users_and_gateways_call_no_method_of_nodes_or_operators(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invitations_and_datanodes_call_their_own_methods_alone() {
     let keyed = ClusterWithKeys::start().await;
-    let (invitation, own, name) = (KeyPair::generate(), KeyPair::generate(), "dn5".to_owned());
+    let invitation = KeyPair::generate();
+    let own = KeyPair::generate();
+    let name = "dn5".to_owned();
     let invite = v1::InviteNodeRequest { name: name.clone(), key: public(&invitation), ..Default::default() };
     keyed.admin().await.invite_node(invite).await.expect("invited");
     let invited = keyed.channel(&invitation).await;

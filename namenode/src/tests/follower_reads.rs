@@ -62,7 +62,8 @@ async fn a_stream_for_reads_is_for_nothing_else() {
 async fn a_member_without_a_leader_answers_nothing_until_there_is_one() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    let (left, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let left = leader % 3 + 1;
+    let other = (leader + 1) % 3 + 1;
     let mut reader = Client::for_reads(&cluster, left).await;
     assert_eq!(code(&reader.read(stat("/")).await), None);
     cluster.stop(other).await;

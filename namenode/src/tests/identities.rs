@@ -75,7 +75,9 @@ fn heartbeat(node: u64) -> v1::HeartbeatRequest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invited_datanode_reports_on_itself_until_it_is_expelled() {
     let keyed = ClusterWithKeys::start().await;
-    let (invitation, own, other) = (KeyPair::generate(), KeyPair::generate(), KeyPair::generate());
+    let invitation = KeyPair::generate();
+    let own = KeyPair::generate();
+    let other = KeyPair::generate();
     let key = |pair: &KeyPair| pair.public().as_bytes().to_vec();
     let invite = v1::InviteNodeRequest { name: "dn5".to_owned(), key: key(&invitation), ..Default::default() };
     keyed.admin().await.invite_node(invite).await.expect("invited");

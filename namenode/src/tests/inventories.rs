@@ -160,7 +160,8 @@ async fn talk_until(
     met: impl Fn(&[Disk], &v1::StatusReply) -> bool,
 ) {
     let disks = tokio::sync::Mutex::new(disks);
-    let (disks, met) = (&disks, &met);
+    let disks = &disks;
+    let met = &met;
     eventually(what, || async move {
         let mut disks = disks.lock().await;
         for disk in disks.iter_mut() {
@@ -255,7 +256,8 @@ async fn a_new_leader_deletes_no_orphan() {
 async fn a_replica_that_a_reader_could_not_use_is_damaged_when_its_datanode_says_so() {
     let (cluster, mut disks, mut client, block) = three(settings()).await;
     let report = |disk: &Disk| {
-        let (storage, block) = (disk.storage(), Some(block.into()));
+        let storage = disk.storage();
+        let block = Some(block.into());
         Kind::ReportBadReplica(v1::ReportBadReplica { block, generation: 1, storage })
     };
     // The bits changed on the way to the reader: all three replicas are good.

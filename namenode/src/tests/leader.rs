@@ -75,7 +75,8 @@ async fn replicas_of_a_removed_file_are_deleted_and_confirmed() {
     let block = write(&mut client, "/file").await;
     assert_eq!(block.targets.len(), 3);
     assert_eq!(client::code(&client.update(3, client::delete("/file")).await), None);
-    let (again, all) = (&cluster, &nodes);
+    let again = &cluster;
+    let all = &nodes;
     let deleted = nonpoison::Mutex::new(std::collections::BTreeSet::new());
     let seen = &deleted;
     eventually("each datanode deletes its replica", || async move {
@@ -150,7 +151,8 @@ async fn the_replicas_of_a_lost_datanode_are_made_anew() {
     let block = write(&mut client, "/file").await;
     nodes.push(NodeClient::register(&cluster, 4).await);
     // The first datanode falls silent.
-    let (again, living) = (&cluster, &nodes[1..]);
+    let again = &cluster;
+    let living = &nodes[1..];
     eventually("the fourth datanode makes a copy", || async move {
         let mut copied = false;
         for node in living {

@@ -9,7 +9,8 @@ use super::client::{Client, code, delete, put, stat};
 use super::cluster::Cluster;
 
 fn wish(owner: u64, (first, last): (u64, u64), kind: v1::LockKind) -> Option<v1::LockWish> {
-    let (family, kind) = (v1::LockFamily::Ranges.into(), kind.into());
+    let family = v1::LockFamily::Ranges.into();
+    let kind = kind.into();
     Some(v1::LockWish { owner, family, first, last, kind, pid: 7 })
 }
 

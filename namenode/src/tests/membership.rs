@@ -75,7 +75,8 @@ async fn members_are_added_and_the_first_leader_is_removed() {
 async fn a_dead_member_is_removed_and_stays_away() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    let (live, dead) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let live = leader % 3 + 1;
+    let dead = (leader + 1) % 3 + 1;
     cluster.stop(dead).await;
     let stranger = cluster.remove(leader, 9).await.expect_err("no member");
     assert_eq!((stranger.code(), stranger.message()), (Code::NotFound, "node 9 is not a member"));

@@ -112,7 +112,8 @@ async fn length_when_closed(client: &mut Client, path: &str) -> u64 {
 async fn a_file_ends_at_the_longest_common_prefix_of_those_that_answer() {
     let cluster = Cluster::with(1, settings()).await;
     let nodes = nodes(&cluster).await;
-    let (mut writer, mut other) = (Client::connect(&cluster, 0).await, Client::connect(&cluster, 0).await);
+    let mut writer = Client::connect(&cluster, 0).await;
+    let mut other = Client::connect(&cluster, 0).await;
     writer.open_session().await;
     other.open_session().await;
     let block = abandoned(&mut writer, "/file", 1000).await;

@@ -43,7 +43,8 @@ async fn writers_and_readers_get_what_datanodes_accept_for_just_that() {
     let mut client = Client::connect(&cluster, 0).await;
     client.open_session().await;
     let Answer::Created(created) = client.update(1, client::create("/file")).await else { panic!("must create") };
-    let (block, inode) = (created.block.expect("asked for"), created.attributes.expect("set").inode);
+    let block = created.block.expect("asked for");
+    let inode = created.attributes.expect("set").inode;
     let of_block = subject(block.block, block.generation);
     let token = proto::token(block.token);
     assert_eq!(keys.check(&token, &of_block, &[Right::Write], now), Ok(()));

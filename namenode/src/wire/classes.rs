@@ -86,7 +86,8 @@ mod tests {
     /// Returns each operation that creates a file or an upload, with this class.
     fn operations(class: &str) -> [Kind; 8] {
         let layout = || Some(v1::Layout { storage_class: class.to_owned(), ..Default::default() });
-        let (place, ownership) = (|| Some(v1::Where::default()), Some(v1::Ownership::default()));
+        let place = || Some(v1::Where::default());
+        let ownership = Some(v1::Ownership::default());
         let destination = || Some(v1::Destination { place: place(), ..Default::default() });
         let put = v1::PutInline { destination: destination(), ownership, layout: layout(), ..Default::default() };
         let copy =

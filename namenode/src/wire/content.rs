@@ -87,12 +87,15 @@ fn edit(wire: v1::Edit) -> Result<Edit, WireError> {
 }
 
 pub(super) fn truncate(truncate: v1::Truncate, settings: &Settings) -> Result<Command, WireError> {
-    let (length, terms) = (truncate.length, terms(truncate.terms, settings));
+    let length = truncate.length;
+    let terms = terms(truncate.terms, settings);
     Ok(Command::Truncate(Truncate { place: place(truncate.place, "Truncate.place")?, length, terms }))
 }
 
 pub(super) fn punch(punch: v1::Punch, settings: &Settings) -> Result<Command, WireError> {
-    let (offset, length, terms) = (punch.offset, punch.length, terms(punch.terms, settings));
+    let offset = punch.offset;
+    let length = punch.length;
+    let terms = terms(punch.terms, settings);
     Ok(Command::Punch(Punch { place: place(punch.place, "Punch.place")?, offset, length, terms }))
 }
 

@@ -322,7 +322,8 @@ mod tests {
         let read = |wanted: i32, for_ms| {
             service(&v1::SetServiceRequest { node: 3, service: wanted, for_ms, by: String::new() }, now).ok()
         };
-        let (leave, away) = (v1::Service::Decommissioning.into(), v1::Service::Maintenance.into());
+        let leave = v1::Service::Decommissioning.into();
+        let away = v1::Service::Maintenance.into();
         let until = Timestamp::from_nanos(2_000_005);
         assert_eq!(read(away, 2), Some((NodeId::new(3), Service::Maintenance { until })));
         assert_eq!(read(leave, 0), Some((NodeId::new(3), Service::Decommissioning)));

@@ -36,14 +36,16 @@ pub(crate) fn commit_deferred(
     // The limit of the grant counts, which the state machine has.
     let mut settings = settings.clone();
     settings.files.inline_max = namespace::MAX_INLINE;
-    let (mut changes, mut audited) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut audited = Vec::new();
     for change in wire.changes {
         let op = change.op.ok_or(wrong("DeferredChange.op", "is missing"))?;
         // A deferred file gets the layout of the grant.
         if op.kind.as_ref().and_then(classes::requested).is_some() {
             return Err(wrong("DeferredChange.op", "cannot name a storage class").into());
         }
-        let (request, principal) = (request(op.kind, &settings)?, authorize(op.principal)?);
+        let request = request(op.kind, &settings)?;
+        let principal = authorize(op.principal)?;
         audited.push((request.audit(), principal.clone()));
         changes.push(DeferredChange {
             directory: inode(change.directory, "DeferredChange.directory")?,

@@ -25,7 +25,8 @@ pub(super) fn inline_content(
     settings: &Settings,
 ) -> Result<Vec<u8>, Refused> {
     if content.as_ref().len() as u64 > settings.files.inline_max.get() {
-        let (length, limit) = (content.as_ref().len(), settings.files.inline_max);
+        let length = content.as_ref().len();
+        let limit = settings.files.inline_max;
         let message = format!("{length} bytes exceed the limit of {limit} for inline content; write blocks");
         return Err(Refused { class: Code::TooLarge.into(), message });
     }

@@ -135,7 +135,8 @@ mod tests {
             etag: "e".to_owned(),
             snapshot: None,
         };
-        let (bucket, key) = ("bucket".to_owned(), b"a/k".to_vec());
+        let bucket = "bucket".to_owned();
+        let key = b"a/k".to_vec();
         let asks = |replication| Some(v1::Layout { replication, ..Default::default() });
         let meant = v1::intended_path::Kind::Object(v1::ObjectName { bucket: bucket.clone(), key: key.clone() });
         let meant_for = Some(v1::IntendedPath { kind: Some(meant) });

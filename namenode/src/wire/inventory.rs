@@ -82,7 +82,8 @@ pub(crate) fn page(wire: v1::BucketPage) -> Result<((StorageId, Bucket), Page), 
         return Err(wrong("BucketPage.replicas", "has too many items"));
     }
     let end = |block: Option<v1::BlockId>, field| block.map(|block| proto::block_id(Some(block), field)).transpose();
-    let (after, until) = (end(wire.after, "BucketPage.after")?, end(wire.until, "BucketPage.until")?);
+    let after = end(wire.after, "BucketPage.after")?;
+    let until = end(wire.until, "BucketPage.until")?;
     let stored: Vec<Stored> = wire.replicas.into_iter().map(stored).collect::<Result<_, _>>()?;
     let within = |block: BlockId| {
         Bucket::of(block) == bucket

@@ -163,7 +163,8 @@ pub(super) fn remove_access_key(wire: v1::RemoveAccessKey) -> Result<Command, Wi
 }
 
 pub(super) fn object(row: &Attributes, etag: String, version: Option<ObjectVersion>, classes: &ClassTable) -> Answer {
-    let (attributes, version) = (Some(attributes(row, classes)), version.map(versions::version));
+    let attributes = Some(attributes(row, classes));
+    let version = version.map(versions::version);
     Answer::Object(Box::new(v1::Object { attributes, etag, version, as_given: true, ..Default::default() }))
 }
 
@@ -276,7 +277,8 @@ mod tests {
         let too_long = v1::DeleteKey { key: vec![b'k'; 2 * MAX_PATH + 1], ..Default::default() };
         assert!(delete_key(too_long, &Settings::default()).is_err());
         let far = v1::RenameKey { to: vec![b'k'; 2 * MAX_PATH + 1], ..Default::default() };
-        let (empty, both) = (v1::Condition { kind: None }, v1::RenameKey::default());
+        let empty = v1::Condition { kind: None };
+        let both = v1::RenameKey::default();
         assert!(rename_key(far).is_err() && rename_key(both.clone()).is_ok());
         assert!(rename_key(v1::RenameKey { to_condition: Some(empty), ..both }).is_err());
         assert!(put_access_key(v1::PutAccessKey { key: Some(v1::AccessKey::default()) }).is_err());

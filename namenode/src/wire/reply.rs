@@ -85,7 +85,8 @@ pub(crate) fn renewed(answer: Answer, block: BlockId, survivors: &[StorageId], d
 /// A refusal, and what its reader needs to go on.
 pub(crate) fn refusal(error: &namespace::Error) -> v1::Error {
     let symlink = if let namespace::Error::SymlinkOnTheWay { place, names, target } = error {
-        let (base, path) = (place.base.get(), place.path.clone());
+        let base = place.base.get();
+        let path = place.path.clone();
         Some(Box::new(v1::Symlink { base, path, names: *names, target: target.clone() }))
     } else {
         None

@@ -18,7 +18,8 @@ const CLOSED: usize = 1000;
 const NOTED: usize = 1000;
 
 pub(super) fn set_lock(set: v1::SetLock) -> Result<ClientRequest, Refused> {
-    let (inode, wish) = (inode(set.inode, "SetLock.inode")?, lock_request(set.wish)?);
+    let inode = inode(set.inode, "SetLock.inode")?;
+    let wish = lock_request(set.wish)?;
     Ok(match wish.kind {
         Some(kind) if set.wait => ClientRequest::WaitForLock { inode, wish, kind },
         _ => ClientRequest::Command(Command::SetLock(SetLock { inode, wish, wait: false }), None),

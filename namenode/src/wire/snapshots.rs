@@ -16,7 +16,8 @@ pub(super) fn allow(wire: v1::AllowSnapshots) -> Result<Command, WireError> {
 }
 
 pub(super) fn create(wire: v1::CreateSnapshot) -> Result<Command, WireError> {
-    let (name, origin) = (name(wire.name), wire.origin.map(origin).transpose()?);
+    let name = name(wire.name);
+    let origin = wire.origin.map(origin).transpose()?;
     Ok(CreateSnapshot { place: place(wire.place, "CreateSnapshot.place")?, name, origin }.into())
 }
 
@@ -30,7 +31,8 @@ pub(super) fn rename(wire: v1::RenameSnapshot) -> Result<Command, WireError> {
 }
 
 pub(super) fn schedule(wire: v1::ScheduleSnapshots) -> Result<Command, WireError> {
-    let (every_nanos, keep) = (wire.every, wire.keep);
+    let every_nanos = wire.every;
+    let keep = wire.keep;
     Ok(ScheduleSnapshots { place: place(wire.place, "ScheduleSnapshots.place")?, every_nanos, keep }.into())
 }
 

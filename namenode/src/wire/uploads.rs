@@ -91,7 +91,9 @@ pub(super) fn begun(id: InodeId, initiated: Timestamp) -> Answer {
 }
 
 pub(super) fn stored(inode: InodeId, length: ByteSize, modified: Timestamp) -> Answer {
-    let (inode, length, modified) = (inode.get(), length.get(), modified.nanos());
+    let inode = inode.get();
+    let length = length.get();
+    let modified = modified.nanos();
     Answer::Part(v1::Part { inode, length, modified, ..Default::default() })
 }
 
@@ -117,7 +119,9 @@ pub(crate) fn uploads(page: UploadPage, classes: &ClassTable) -> Answer {
 pub(crate) fn parts(found: Parts, classes: &ClassTable) -> Answer {
     let part = |part: Part| {
         let Part { number, inode, length, modified, etag, properties } = part;
-        let (inode, length, modified) = (inode.get(), length.get(), modified.nanos());
+        let inode = inode.get();
+        let length = length.get();
+        let modified = modified.nanos();
         v1::Part { number: number.into(), inode, length, modified, etag, properties }
     };
     Answer::FoundUploads(v1::FoundUploads {

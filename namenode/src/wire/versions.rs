@@ -30,7 +30,8 @@ pub(super) fn set_lock(wire: v1::SetObjectLock) -> Result<Command, WireError> {
             LockChange::Retention { retention: retention.map(TryInto::try_into).transpose()?, bypass_governance }
         }
     };
-    let (bucket, key) = (label(wire.bucket, "SetObjectLock.bucket")?, key(wire.key, "SetObjectLock.key")?);
+    let bucket = label(wire.bucket, "SetObjectLock.bucket")?;
+    let key = key(wire.key, "SetObjectLock.key")?;
     Ok(SetObjectLock { bucket, key, version: wire.version.map(VersionId::new), change }.into())
 }
 

@@ -302,7 +302,8 @@ impl Level {
 
     /// Compares what was counted with what the directory says of itself.
     fn finish<V: View, T: FnMut(PathFinding)>(self, check: &mut Check<'_, V, T>) {
-        let (stored, counted) = (self.row.usage, self.counted);
+        let stored = self.row.usage;
+        let counted = self.counted;
         if stored != counted && stored != self.told {
             check.broken(&self.path, self.inode, BrokenInvariant::Sums { stored, counted });
         }
@@ -362,7 +363,9 @@ impl<V: View, T: FnMut(PathFinding)> Check<'_, V, T> {
     /// The content of a file: how many blocks it lies in.
     fn file(&mut self, path: &[u8], inode: InodeId, file: &FileBody) -> Result<u64, ViewError> {
         let mut range = key::extents(inode);
-        let (mut end, mut counted, mut blocks) = (0, 0, 0);
+        let mut end = 0;
+        let mut counted = 0;
+        let mut blocks = 0;
         loop {
             let page = self.view.page(&range, EXTENTS)?;
             self.left = self.left.saturating_sub(page.len());

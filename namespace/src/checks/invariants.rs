@@ -425,7 +425,9 @@ fn check_files(rows: &Rows) {
             written.insert((lease.session, inode));
         }
         let open = lease.and_then(|lease| lease.block).map(|number| BlockId::new(inode, number));
-        let (mut end, mut count, mut held) = (0, 0, 0);
+        let mut end = 0;
+        let mut count = 0;
+        let mut held = 0;
         for ((_, offset), extent) in rows.extents.range((inode, 0)..=(inode, u64::MAX)) {
             assert!(*offset >= end, "extents of {inode} overlap at {offset}");
             let block = &rows.blocks[&extent.block];
@@ -476,7 +478,8 @@ fn check_parts(rows: &Rows) {
     for (inode, part) in &rows.parts {
         let is_file = rows.unnamed.contains_key(inode) || rows.links.contains_key(inode);
         assert!(!is_file && !rows.leases.contains_key(inode), "{inode} is a part and a file");
-        let (mut end, mut count) = (0, 0);
+        let mut end = 0;
+        let mut count = 0;
         for ((_, offset), extent) in rows.extents.range((*inode, 0)..=(*inode, u64::MAX)) {
             let block = &rows.blocks[&extent.block];
             assert!(*offset >= end && extent.length.get() > 0, "extents of the part {inode} at {offset}");

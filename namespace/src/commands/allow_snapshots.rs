@@ -26,7 +26,8 @@ impl Operation for AllowSnapshots {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let (limit, place) = (self.limit, path::show(&self.place));
+        let limit = self.limit;
+        let place = path::show(&self.place);
         let inode = snapshots::find_directory(&txn.rows, txn.caller, &self.place)?.inode;
         txn.caller.check_superuser(|| place.clone())?;
         let settings: SnapshotSettings = txn.rows.row(&key::snapshot_settings(inode))?.unwrap_or_default();

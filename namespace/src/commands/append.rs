@@ -34,7 +34,8 @@ impl Operation for Append {
         if let Data::Inline { content, .. } = &file.data
             && content.len() as u64 > file.block_size.get()
         {
-            let (length, block_size) = (ByteSize::new(content.len() as u64), file.block_size);
+            let length = ByteSize::new(content.len() as u64);
+            let block_size = file.block_size;
             return Err(Error::InlineBeyondBlock { place: shown(), length, block_size }.into());
         }
         let lease = if file.writing { txn.rows.lease(inode)? } else { None };

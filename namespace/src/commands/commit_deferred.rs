@@ -103,7 +103,9 @@ impl Operation for CommitDeferred {
         let session = txn.need_session()?;
         let mut holder = delegations::of_session(&txn.rows, session)?;
         holder.skip_to(self.next_inode);
-        let (mut used, mut applied, mut refusal) = (BTreeMap::new(), 0, None);
+        let mut used = BTreeMap::new();
+        let mut applied = 0;
+        let mut refusal = None;
         let mut walks = SharedWalks::default();
         for change in &self.changes {
             match change.apply(txn, &mut holder, &mut used, &mut walks) {
@@ -187,7 +189,8 @@ impl DeferredChange {
 
 impl Coverage {
     fn contains(&mut self, view: &impl View, inode: InodeId) -> Outcome<bool> {
-        let (mut passed, mut at) = (Vec::new(), inode);
+        let mut passed = Vec::new();
+        let mut at = inode;
         while !self.inside.contains(&at) {
             passed.push(at);
             let parent = match view.link(at)? {

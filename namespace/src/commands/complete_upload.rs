@@ -103,7 +103,8 @@ fn assemble<V: View>(
     if parts.is_empty() || parts.len() > usize::from(MAX_PARTS) || !ascend {
         return Err(Error::BadParts { limit: MAX_PARTS }.into());
     }
-    let (mut length, mut extents) = (0_u64, 0_u64);
+    let mut length = 0_u64;
+    let mut extents = 0_u64;
     for PartName { number, inode } in parts {
         let part_key = key::part(object, *number);
         let part: PartRow = txn

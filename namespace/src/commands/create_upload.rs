@@ -41,11 +41,14 @@ impl Operation for CreateUpload {
         let key = Key::parse(&self.bucket, name)?;
         upload::check_put(&txn.rows, txn.caller, &record, &key)?;
         if self.properties.len() > MAX_XATTR_VALUE {
-            let (place, name, limit) = (key.show(), "properties".to_owned(), MAX_XATTR_VALUE as u64);
+            let place = key.show();
+            let name = "properties".to_owned();
+            let limit = MAX_XATTR_VALUE as u64;
             return Err(Error::XattrTooLarge { place, name, limit }.into());
         }
         classes::check(&txn.rows, self.class)?;
-        let (id, initiated) = (txn.next_inode(), txn.now);
+        let id = txn.next_inode();
+        let initiated = txn.now;
         let (uid, gid) = txn.caller.ids();
         let row = UploadRow { initiated, uid, gid, properties: self.properties.clone(), class: self.class };
         txn.put(key::upload(record.inode, name, id), &row);

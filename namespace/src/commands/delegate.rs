@@ -50,7 +50,8 @@ impl Operation for Delegate {
         let delegation = DelegationRow { session, granted: txn.now, ancestors, layout, inline_max };
         delegations::add(txn, &mut holder, directory, &delegation);
         let reservation = delegations::save(txn, session, holder);
-        let (attributes, (_, gid)) = (row.attributes(txn.rows.directory(directory)?.as_ref()), txn.caller.ids());
+        let attributes = row.attributes(txn.rows.directory(directory)?.as_ref());
+        let (_, gid) = txn.caller.ids();
         Ok(Reply::Granted { grant: Box::new(Grant { attributes, path, layout, inline_max, gid, reservation }) })
     }
 }
@@ -77,7 +78,8 @@ impl Delegate {
     }
 
     fn path(&self, view: &impl View) -> Outcome<Vec<Where>> {
-        let (mut path, mut at) = (Vec::new(), self.directory);
+        let mut path = Vec::new();
+        let mut at = self.directory;
         while at != InodeId::ROOT {
             if path.len() == MAX_DELEGATION_DEPTH {
                 return Err(self.refusal("it lies too deep"));

@@ -29,7 +29,8 @@ impl Operation for ExpireObjects {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let (mut removed, mut refused) = (0, 0);
+        let mut removed = 0;
+        let mut refused = 0;
         let Some(rules) = BucketRules::load_active(&txn.rows, &self.bucket)? else {
             return Ok(Reply::Expired { removed, refused });
         };

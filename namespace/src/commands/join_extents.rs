@@ -51,7 +51,9 @@ impl Operation for JoinExtents {
             return Err(Error::ExtentsReplaced { inode }.into());
         }
         let file = content.file()?;
-        let (wanted, longest, length) = (file.wanted(), file.block_size, file.length.get());
+        let wanted = file.wanted();
+        let longest = file.block_size;
+        let length = file.length.get();
         // A program can set the modification time to the future, and a change of attributes advances the other one.
         let is_in_backup = BackupsRow::load(&txn.rows)?.covers(file.mtime.min(file.ctime), txn.now);
         let terms = pending::CommitTerms { wanted, class: file.class, min_replicas: self.min_replicas, longest };

@@ -38,7 +38,8 @@ impl Operation for Mknod {
         }
         tree::check_mode(ownership.mode)?;
         let ownership = txn.caller.ownership(ownership);
-        let (inode, now) = (txn.next_inode(), txn.now);
+        let inode = txn.next_inode();
+        let now = txn.now;
         let body = Body::Special(SpecialBody { mtime: now, ctime: now, kind, device });
         let mut row = InodeRow::new(inode, ownership, now, body);
         tree::add_one(txn, place, &mut row)?;

@@ -27,7 +27,8 @@ impl Operation for OpenJournal {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let (inode, session) = (self.inode, txn.need_session()?);
+        let inode = self.inode;
+        let session = txn.need_session()?;
         let mut content = Content::to_change(txn, &Where { base: inode, path: Vec::new() })?;
         self.check(txn, &content, session)?;
         writer::check_targets(inode, &self.targets)?;

@@ -53,7 +53,9 @@ impl Operation for Publish {
                     return Err(Error::InlineTooLarge { length, limit: MAX_INLINE }.into());
                 }
                 let data = Data::Inline { content: content.clone(), next_block: None };
-                let (ownership, layout, mtime) = (*ownership, *layout, txn.now);
+                let ownership = *ownership;
+                let layout = *layout;
+                let mtime = txn.now;
                 tree::new_file(txn, NewFile { ownership, layout, mtime, writing: false, length, data })?
             }
             Content::Written { inode, last, min_replicas } => {
@@ -101,7 +103,8 @@ fn copy<V: View>(
         Data::Inline { content, .. } => Data::Inline { content: content.clone(), next_block: None },
         Data::Blocks { .. } => Data::Blocks { next_block: 0, extents: 0 },
     };
-    let (mtime, length) = (txn.now, file.length);
+    let mtime = txn.now;
+    let length = file.length;
     let mut row = tree::new_file(txn, NewFile { ownership, layout, mtime, writing: false, length, data })?;
     if named.is_some() {
         classes::change_blocks(txn, from.extents.iter().map(|(_, extent)| extent.block), named)?;

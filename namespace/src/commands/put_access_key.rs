@@ -37,7 +37,8 @@ impl Operation for PutAccessKey {
         if let Some(name) = &row.user {
             row.principal = users::need(&txn.rows, name)?.principal;
             if txn.rows.page(&key::keys_of_user(name), MAX_USER_KEYS)?.len() >= MAX_USER_KEYS {
-                let (name, limit) = (name.clone(), MAX_USER_KEYS as u32);
+                let name = name.clone();
+                let limit = MAX_USER_KEYS as u32;
                 return Err(Error::TooManyUserKeys { name, limit }.into());
             }
             txn.mark(key::key_of(name, id));

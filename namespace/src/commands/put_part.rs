@@ -40,7 +40,9 @@ impl Operation for PutPart {
             return Err(Error::BadPartNumber { number, limit: MAX_PARTS }.into());
         }
         if part.properties.len() > MAX_XATTR_VALUE {
-            let (place, name, limit) = (key.show(), "properties".to_owned(), MAX_XATTR_VALUE as u64);
+            let place = key.show();
+            let name = "properties".to_owned();
+            let limit = MAX_XATTR_VALUE as u64;
             return Err(Error::XattrTooLarge { place, name, limit }.into());
         }
         let held = match &part.content {
@@ -56,7 +58,9 @@ impl Operation for PutPart {
         }
         let Held { inode, length, extents, wanted } = held;
         let BlockRequirements { replicas: replication, spread } = wanted;
-        let (modified, etag, properties) = (txn.now, part.etag.clone(), part.properties.clone());
+        let modified = txn.now;
+        let etag = part.etag.clone();
+        let properties = part.properties.clone();
         txn.put(part_key, &PartRow { inode, length, extents, replication, modified, etag, properties, spread });
         upload::check_quota(txn, bucket.inode)?;
         Ok(Reply::Part { inode, length, modified })

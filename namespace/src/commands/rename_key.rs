@@ -30,7 +30,8 @@ impl Operation for RenameKey {
         if changes::versioning_of(txn, &bucket)?.is_some() {
             return Err(VersionError::CannotRename { bucket: name.clone() }.into());
         }
-        let (from, to) = (Key::parse(name, from)?, Key::parse(name, to)?);
+        let from = Key::parse(name, from)?;
+        let to = Key::parse(name, to)?;
         for key in [&from, &to] {
             if key.is_directory {
                 return Err(Error::IsDirectory { place: key.show() }.into());
@@ -50,7 +51,8 @@ impl Operation for RenameKey {
         if txn.rows.entry(target.directory, &target.name)?.is_some_and(is_directory) {
             return Err(Error::IsDirectory { place: to.show() }.into());
         }
-        let (source, destination) = (from.place(&bucket), to.place(&bucket));
+        let source = from.place(&bucket);
+        let destination = to.place(&bucket);
         if there.is_some_and(|there| there.inode == row.inode) {
             // Two names of one inode: what rename(2) leaves as it is, has one key less here.
             tree::check_remove(txn, &source, &slot, &row)?;

@@ -63,7 +63,8 @@ impl ReplayJournal {
         let BlockDone { block, length: available, .. } = self.recovered;
         let mut end = checkpoint;
         let extent = |record: &JournalRecord| {
-            let (start, length) = (end + RecordHeader::SIZE as u64, u64::from(record.length));
+            let start = end + RecordHeader::SIZE as u64;
+            let length = u64::from(record.length);
             end = start + length;
             let extent = ExtentRow { block, length: ByteSize::new(length), block_offset: BlockOffset::new(start) };
             (is_valid_range(record.offset, record.length) && end <= available.get()).then_some((record.offset, extent))
@@ -92,7 +93,8 @@ impl ReplayJournal {
         mut content: Content,
         extents: &[(u64, ExtentRow)],
     ) -> Outcome<()> {
-        let (wanted, mut length) = (content.file()?.wanted(), content.file()?.length.get());
+        let wanted = content.file()?.wanted();
+        let mut length = content.file()?.length.get();
         let mut splice = content.splice_after(txn, Duration::from_nanos(self.grace_nanos))?.without_limit();
         for (offset, extent) in extents {
             // First: a record may replace all earlier ones, which would drop the block.

@@ -27,7 +27,8 @@ impl Operation for ScheduleSnapshots {
         let Self { every_nanos, keep, .. } = *self;
         let mut directory = SnapshotDirectory::of_owner(&txn.rows, txn.caller, &self.place)?;
         let invalid = |reason: String| SnapshotError::InvalidSchedule { place: directory.place.clone(), reason };
-        let (limit, schedules) = (directory.settings.limit, &mut directory.settings.schedules);
+        let limit = directory.settings.limit;
+        let schedules = &mut directory.settings.schedules;
         let old = schedules.iter().position(|other| other.every_nanos == every_nanos).map(|at| schedules.remove(at));
         if old.is_some_and(|old| old.by_superuser) {
             txn.caller.check_superuser(|| format!("the schedule of {}", directory.place))?;

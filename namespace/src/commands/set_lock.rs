@@ -52,7 +52,8 @@ impl Operation for SetLock {
             return Err(Error::LockConflict { inode, held }.into());
         }
         let of_owner = |table: &LockTable| table.row_of(owner).map_or(0, |row| row.held.len());
-        let (had, before) = (of_owner(&table), table.len());
+        let had = of_owner(&table);
+        let before = table.len();
         let weaker = table.set(owner, &wish);
         let has = of_owner(&table);
         if has > had {

@@ -34,7 +34,8 @@ impl Operation for Symlink {
             return Err(Error::BadTarget { length: target.len() as u64, limit: MAX_TARGET as u64 }.into());
         }
         let ownership = txn.caller.ownership(Ownership { mode: MODE, umask: None, ..ownership });
-        let (inode, now) = (txn.next_inode(), txn.now);
+        let inode = txn.next_inode();
+        let now = txn.now;
         let body = Body::Symlink(SymlinkBody { mtime: now, ctime: now, target: target.to_vec() });
         let mut row = InodeRow::new(inode, ownership, now, body);
         tree::add_one(txn, place, &mut row)?;

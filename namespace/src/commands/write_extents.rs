@@ -46,7 +46,8 @@ impl Operation for WriteExtents {
         let base = if self.append { length } else { 0 };
         let ranges = self.ranges(&content, base)?;
         let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else { return Err(bad(&content).into()) };
-        let (start, end) = (first.0, length.max(last.1));
+        let start = first.0;
+        let end = length.max(last.1);
         if self.blocks.is_empty() {
             self.put_bytes(&mut content, &ranges, end)?;
         } else {
@@ -98,7 +99,10 @@ impl WriteExtents {
         length: u64,
     ) -> Outcome<()> {
         let file = content.file()?;
-        let (wanted, class, min_replicas, longest) = (file.wanted(), file.class, self.min_replicas, file.block_size);
+        let wanted = file.wanted();
+        let class = file.class;
+        let min_replicas = self.min_replicas;
+        let longest = file.block_size;
         content.check_can_hold_extents(covered(ranges))?;
         for done in &self.blocks {
             pending::commit(txn, done, &pending::CommitTerms { wanted, class, min_replicas, longest })?;

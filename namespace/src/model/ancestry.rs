@@ -59,7 +59,8 @@ pub(crate) fn holds_for_ancestry<E>(
         });
         &mut all[index].1
     });
-    let (mut passed, mut at) = (Vec::new(), directory);
+    let mut passed = Vec::new();
+    let mut at = directory;
     while at != InodeId::NONE && !known.as_ref().is_some_and(|known| known.contains(&at)) {
         let Some(parent) = check(at)? else { return Ok(false) };
         passed.extend(known.is_some().then_some(at));

@@ -24,9 +24,11 @@ impl Erasures {
 
     /// Returns the blocks that have no source.
     pub fn unless(stripe: &Stripe, has_source: impl Fn(&BlockRow) -> bool) -> Self {
-        let (mut blocks, mut columns) = (BTreeMap::new(), 0);
+        let mut blocks = BTreeMap::new();
+        let mut columns = 0;
         for column in &stripe.columns {
-            let (before, mut start) = (blocks.len(), 0);
+            let before = blocks.len();
+            let mut start = 0;
             for (block, row) in &column.blocks {
                 let end = (start + padded(row.length)).min(stripe.column_length.get());
                 if !has_source(row) {

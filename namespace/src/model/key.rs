@@ -251,7 +251,9 @@ pub(crate) fn open_files(session: SessionId) -> Range {
 }
 
 pub(crate) fn lock(inode: InodeId, family: LockFamily, owner: LockOwner) -> Vec<u8> {
-    let (inode, session, number) = (inode.get().to_be_bytes(), owner.session.get().to_be_bytes(), [family.number()]);
+    let inode = inode.get().to_be_bytes();
+    let session = owner.session.get().to_be_bytes();
+    let number = [family.number()];
     tagged(b'k', &[&inode, &session, &number, &owner.owner.to_be_bytes()])
 }
 

@@ -35,7 +35,8 @@ impl<'a, V: View> Overlay<'a, V> {
 
     /// Returns the writes to the keys with a tag, in key order.
     pub(crate) fn writes_of(&self, tag: u8) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        let (from, to) = ([tag], [tag + 1]);
+        let from = [tag];
+        let to = [tag + 1];
         let range = (Bound::Included(&from[..]), Bound::Excluded(&to[..]));
         self.writes.range::<[u8], _>(range).map(|(key, value)| (key.as_slice(), value.as_deref()))
     }

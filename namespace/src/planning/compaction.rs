@@ -145,7 +145,9 @@ mod tests {
 
     /// Offsets and lengths of what is joined in a file of such extents and holes (negative).
     fn plan(extents: &[i64]) -> Vec<(u64, usize)> {
-        let (mut planner, mut at, mut runs) = (Planner::default(), 0, Vec::new());
+        let mut planner = Planner::default();
+        let mut at = 0;
+        let mut runs = Vec::new();
         for length in extents {
             if *length > 0 {
                 runs.extend(planner.next(FILE, extent(at, *length as u64)));
@@ -171,7 +173,8 @@ mod tests {
     #[test]
     fn a_run_is_bounded_in_pieces_and_bytes_and_ends_with_its_file() {
         assert_eq!(plan(&[10; MAX_JOINED + 20]), [(0, MAX_JOINED), (10 * MAX_JOINED as u64, 20)]);
-        let (length, most) = (200 << 10, (LONGEST.get() / (200 << 10)) as usize);
+        let length = 200 << 10;
+        let most = (LONGEST.get() / (200 << 10)) as usize;
         assert_eq!(plan(&vec![length; most + 16]), [(0, most), (most as u64 * length as u64, 16)]);
         let mut planner = Planner::default();
         for (inode, at) in (0..16).flat_map(|at| [(1, at), (2, at)]) {

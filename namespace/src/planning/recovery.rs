@@ -133,7 +133,8 @@ mod tests {
         let length = |offers: &[Offer], accepts_loss| {
             journal_ending(offers, bounds(0), accepts_loss).map(|ending| ending.length.get())
         };
-        let (damaged, restarted) = (offer(1, 4, false), Offer { reaches_sync_mark: true, ..offer(2, 8, false) });
+        let damaged = offer(1, 4, false);
+        let restarted = Offer { reaches_sync_mark: true, ..offer(2, 8, false) };
         assert_eq!([length(&[], false), length(&[damaged], false)], [None, None]);
         assert_eq!(length(&[damaged, offer(2, 101, true)], false), None, "an impossible offer does not count");
         assert_eq!(length(&[damaged, restarted], false), Some(8));

@@ -85,7 +85,8 @@ impl Health {
 pub fn health(row: &BlockRow, facts: &Facts) -> Health {
     let live = row.replicas.iter().filter(|location| facts.live(location).is_some()).count();
     let counted = hosts(row.replicas.iter().filter_map(|location| facts.counted(location)));
-    let (wanted, unreachable) = (facts.copies(row), row.replicas.len() - live);
+    let wanted = facts.copies(row);
+    let unreachable = row.replicas.len() - live;
     Health { wanted, live, counted, unreachable, bad: row.bad.len() }
 }
 

@@ -118,7 +118,8 @@ mod tests {
     proptest! {
         #[test]
         fn placement_stores_what_is_announced(sizes in prop::collection::vec(0_u64..120, 1..=7), replicas in 1_u8..=4, seed: u64) {
-            let (announced, stored) = (writable(&volumes(&sizes, None), replicas, replicas).get(), fill(&sizes, replicas, seed));
+            let announced = writable(&volumes(&sizes, None), replicas, replicas).get();
+            let stored = fill(&sizes, replicas, seed);
             prop_assert!(stored <= announced && announced <= stored + sizes.len() as u64, "{stored} of {announced}");
         }
     }

@@ -24,7 +24,8 @@ pub fn protected_data(
     limit: usize,
 ) -> Result<(Vec<ProtectedData>, Option<BlockId>), ViewError> {
     let page = blocks(view, after, limit)?;
-    let (mut found, mut rows) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut rows = 0;
     for (block, row) in page {
         rows += 1;
         match row.stripe {

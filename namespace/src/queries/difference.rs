@@ -111,7 +111,8 @@ fn compare(
     };
     let to = to.unwrap_or(PRESENT);
     let keys = changed_keys(view, directory, (from, to), &TAGS, &comparison.position(after)?)?;
-    let (mut page, mut bytes) = (DifferencePage { changes: Vec::new(), resume: None }, 0);
+    let mut page = DifferencePage { changes: Vec::new(), resume: None };
+    let mut bytes = 0;
     for (count, key) in (1..).zip(keys) {
         let position = comparison.position(&key)?;
         if let Some(change) = comparison.change(&key)? {

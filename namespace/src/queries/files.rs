@@ -263,7 +263,8 @@ fn located(
     if let Some((key, _)) = view.last(&key::extent(inode, 0), &range.from)? {
         range.from = key;
     }
-    let (mut found, mut decoders) = (Vec::new(), BTreeMap::new());
+    let mut found = Vec::new();
+    let mut decoders = BTreeMap::new();
     // Two more than the limit: the extent before the range, and the one that shows where the result ends.
     let rows = limit.saturating_add(2).min(EXTENT_PAGE);
     loop {

@@ -87,7 +87,8 @@ pub fn open_version(
     range: (u64, u64),
     with_parts: bool,
 ) -> Result<OpenedVersion, QueryError> {
-    let (record, key) = (bucket::open(view, caller, bucket)?, Key::parse(bucket, key)?);
+    let record = bucket::open(view, caller, bucket)?;
+    let key = Key::parse(bucket, key)?;
     let is_versioned = versions::versioning(view, record.inode)?.is_some();
     let all = match is_versioned {
         true => KeyVersions::load(view, caller, &record, &key)?,
@@ -126,8 +127,10 @@ fn open_row(
         Body::File(file) => (files::content(view, row.inode, file, (offset, length))?, file.changes),
     };
     let opened = OpenedFile { attributes, content, changes, rewrites: None };
-    let (etag, as_given) = (bucket::etag(row)?, bucket::is_as_given(row)?);
-    let (properties, tags) = (bucket::properties(view, row)?, xattr::stored(view, row, bucket::TAGS)?);
+    let etag = bucket::etag(row)?;
+    let as_given = bucket::is_as_given(row)?;
+    let properties = bucket::properties(view, row)?;
+    let tags = xattr::stored(view, row, bucket::TAGS)?;
     let part_list = if with_parts && as_given { upload::part_list(view, row)? } else { Vec::new() };
     Ok(OpenedObject { opened, etag, as_given, properties, tags: tags.unwrap_or_default(), part_list })
 }
@@ -168,7 +171,8 @@ pub fn buckets(view: &impl View, after: &str, limit: usize) -> Result<Vec<Bucket
 fn described(view: &impl View, name: String, row: BucketRow) -> Result<Bucket, ViewError> {
     let directory: DirectoryRow = view.need(&key::directory(row.inode))?;
     let (entry, _) = access::directory_entry(view, row.inode)?;
-    let (attributes, versioning) = (entry.attributes(Some(&directory)), directory.protection().versioning);
+    let attributes = entry.attributes(Some(&directory));
+    let versioning = directory.protection().versioning;
     Ok(Bucket { name, created: row.created, attributes, settings: Vec::new(), versioning, lifecycle: Vec::new() })
 }
 

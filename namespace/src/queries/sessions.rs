@@ -126,7 +126,8 @@ pub fn recovering(view: &impl View, after: Option<InodeId>, limit: usize) -> Res
 /// Returns at most `limit` files whose write journals wait for recovery.
 pub fn recovering_journals(view: &impl View, limit: usize) -> Result<Vec<UnclosedFile>, ViewError> {
     let unclosed = |journal: JournalRow| {
-        let (block, kept_inline) = (journal.block, ByteSize::new(journal.checkpoint));
+        let block = journal.block;
+        let kept_inline = ByteSize::new(journal.checkpoint);
         let row = view.need(&key::block(block))?;
         Ok(UnclosedFile { block, row, block_size: types::journal::MAX_LENGTH, kept_inline, journal: Some(journal) })
     };

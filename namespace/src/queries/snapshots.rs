@@ -46,7 +46,8 @@ pub fn snapshot_directory(
         Some(name) => snapshots::named(view, row.inode, name)?.into_iter().collect(),
         None => snapshots::all(view, row.inode)?,
     };
-    let (attributes, path) = (files::attributes(view, &row)?, resolve::path_to(view, row.inode)?.unwrap_or_default());
+    let attributes = files::attributes(view, &row)?;
+    let path = resolve::path_to(view, row.inode)?.unwrap_or_default();
     Ok(Some(SnapshotDirectory {
         attributes,
         path,
@@ -63,7 +64,8 @@ pub fn snapshot_directories(
     after: InodeId,
 ) -> Result<(Vec<SnapshotDirectory>, Option<InodeId>), ViewError> {
     let page = view.page(&key::all_snapshot_settings().after(key::snapshot_settings(after)), DIRECTORY_PAGE)?;
-    let (mut found, mut last) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut last = None;
     for (key, value) in &page {
         let place = Where { base: *last.insert(key::owner_of(key)?), path: Vec::new() };
         let name = codec::decode::<SnapshotSettings>(key, value)?.mirrored.unwrap_or_default();
@@ -115,7 +117,8 @@ pub fn snapshot_space(
 ) -> Result<SnapshotSpace, QueryError> {
     SnapshotView::open(view, caller, directory, snapshot)?;
     let range = key::snapshot_index_with(snapshot, b"e").after(key::snapshot_index(snapshot, after));
-    let (mut space, mut heirs) = (SnapshotSpace::default(), HeirFinder::new(directory, snapshot));
+    let mut space = SnapshotSpace::default();
+    let mut heirs = HeirFinder::new(directory, snapshot);
     for (read, (index_key, _)) in (1..).zip(view.page(&range, SPACE_PAGE)?) {
         let key = key::indexed_key(&index_key)?;
         let row: PreservedRow = view.need(&key::preserved(directory, key, snapshot))?;

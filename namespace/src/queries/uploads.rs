@@ -210,7 +210,8 @@ pub fn abandoned_uploads(
     }
     let rows = view.page(&range, limit)?;
     let full = rows.len() == limit;
-    let (mut found, mut last) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut last = None;
     for (row_key, value) in rows {
         let (directory, name, id) = key::upload_of(&row_key)?;
         let upload = AbandonedUpload { directory, key: name.to_vec(), id };

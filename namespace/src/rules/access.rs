@@ -218,7 +218,8 @@ impl<'a> Caller<'a> {
         place: impl Fn() -> String,
     ) -> Result<(), Error> {
         let Some(principal) = self.limited() else { return Ok(()) };
-        let (uid, is_owner) = (principal.uid, principal.uid == row.uid);
+        let uid = principal.uid;
+        let is_owner = principal.uid == row.uid;
         let keeps_owner = change.uid.is_none_or(|uid| uid == row.uid);
         let own_group = change.gid.is_none_or(|gid| gid == row.gid || principal.is_in(gid));
         if (change.uid.is_some() || change.gid.is_some()) && !(is_owner && keeps_owner && own_group) {

@@ -30,7 +30,8 @@ impl EntryCountChange {
     }
 
     pub(crate) fn exchanged(old: &Body, new: &Body) -> Self {
-        let (old, new) = (Self::removed(old), Self::added(new));
+        let old = Self::removed(old);
+        let new = Self::added(new);
         Self { touched: true, number: 0, subdirectories: old.subdirectories + new.subdirectories }
     }
 }
@@ -81,7 +82,8 @@ pub(crate) fn settle<V: View>(
     let mut totals: BTreeMap<InodeId, UsageChange> = BTreeMap::new();
     let mut parents_first = Vec::new();
     for (directory, delta) in unsettled {
-        let (first, mut at) = (parents_first.len(), directory);
+        let first = parents_first.len();
+        let mut at = directory;
         while !totals.contains_key(&at)
             && let Some(row) = txn.rows.directory(at)?
         {

@@ -200,7 +200,8 @@ pub(crate) fn describe<V: View>(
         xattr::put(txn, row, ETAG, &given);
     }
     if properties.len() > MAX_XATTR_VALUE {
-        let (name, limit) = (String::from_utf8_lossy(PROPERTIES).into_owned(), MAX_XATTR_VALUE as u64);
+        let name = String::from_utf8_lossy(PROPERTIES).into_owned();
+        let limit = MAX_XATTR_VALUE as u64;
         return Err(Error::XattrTooLarge { place: place(), name, limit }.into());
     }
     if !properties.is_empty() {
@@ -283,7 +284,8 @@ pub(crate) fn unlisted_tree(view: &impl View, top: &InodeRow) -> Result<Option<V
     if top.body != Body::Directory || !has_keys_as_listed(view)? {
         return Ok(None);
     }
-    let (mut tree, mut next) = (vec![top.inode], 0);
+    let mut tree = vec![top.inode];
+    let mut next = 0;
     while let Some(&directory) = tree.get(next) {
         if !view.need::<DirectoryRow>(&key::directory(directory))?.is_disposable() {
             return Ok(None);
@@ -310,8 +312,8 @@ impl DirectoryRow {
 fn remove_directory<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Outcome<()> {
     let row: DirectoryRow = txn.rows.need(&key::directory(directory))?;
     let (entry, _) = access::directory_entry(&txn.rows, directory)?;
-    let (place, slot) =
-        (Where { base: directory, path: Vec::new() }, EntryRef { directory: row.parent, name: row.name });
+    let place = Where { base: directory, path: Vec::new() };
+    let slot = EntryRef { directory: row.parent, name: row.name };
     tree::check_remove(txn, &place, &slot, &entry)?;
     tree::detach(txn, &place, &slot, &entry, false)
 }

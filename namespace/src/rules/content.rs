@@ -61,7 +61,8 @@ impl Content {
         match content.lease(txn)? {
             Some(lease) if lease.is_recovering() => Err(Error::BeingRecovered { place: path::show(place) }.into()),
             Some(lease) if Some(lease.owner()) != txn.session => {
-                let (place, holder) = (path::show(place), lease.owner());
+                let place = path::show(place);
+                let holder = lease.owner();
                 Err(Error::LeaseHeld { place, holder, soft_limit: None }.into())
             }
             lease => content.check_no_open_block(lease),

@@ -85,7 +85,9 @@ pub fn list(view: &impl View, caller: Caller<'_>, bucket: &str, query: &KeyQuery
     if max == 0 {
         return Ok(nothing);
     }
-    let (path, frames, position) = (Vec::new(), Vec::new(), query.after.to_vec());
+    let path = Vec::new();
+    let frames = Vec::new();
+    let position = query.after.to_vec();
     let mut walk = Walk { view, caller, query, path, frames, read: 0, position };
     if !walk.start(bucket.inode)? {
         return Ok(nothing);
@@ -161,7 +163,9 @@ impl<V: View> Walk<'_, V> {
                 Some(row) => {
                     let name = self.leave_name();
                     let range = Range { from: Vec::new(), to: Vec::new() };
-                    let (path, page, pending) = (self.path.len(), VecDeque::new(), vec![(name, row)]);
+                    let path = self.path.len();
+                    let page = VecDeque::new();
+                    let pending = vec![(name, row)];
                     self.frames.push(Frame { path, range, page, more: false, pending });
                 }
                 None => self.enter(directory, name_prefix, None)?,
@@ -194,14 +198,18 @@ impl<V: View> Walk<'_, V> {
         if let Some(after) = after {
             range = range.after(key::entry(directory, after));
         }
-        let (path, page, pending) = (self.path.len(), VecDeque::new(), Vec::new());
+        let path = self.path.len();
+        let page = VecDeque::new();
+        let pending = Vec::new();
         self.frames.push(Frame { path, range, page, more: true, pending });
         Ok(())
     }
 
     /// Begins behind a key of the directory whose path is the present one.
     fn seek(&mut self, directory: InodeId, prefix: &[u8], after: &[u8]) -> Outcome<()> {
-        let (mut directory, mut prefix, mut after) = (directory, prefix, after);
+        let mut directory = directory;
+        let mut prefix = prefix;
+        let mut after = after;
         loop {
             // No name is longer, so no entry is asked for that cannot be there.
             let slash = after.iter().position(|byte| *byte == SLASH);

@@ -108,7 +108,8 @@ pub(crate) fn put<V: View>(
     owner: LockOwner,
     row: &LocksRow,
 ) -> Result<(), ViewError> {
-    let (key, mark) = (key::lock(inode, family, owner), key::locked_inode(owner.session, inode));
+    let key = key::lock(inode, family, owner);
+    let mark = key::locked_inode(owner.session, inode);
     if row.held.is_empty() {
         txn.remove(key);
         if txn.rows.page(&key::locks_of_session(inode, owner.session), 1)?.is_empty() {

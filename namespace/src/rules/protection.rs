@@ -38,7 +38,8 @@ pub(crate) fn check_writes<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
         }
     }
     for (key, _) in txn.rows.writes_of(b'x') {
-        let (inode, is_mutable) = (key::owner_of(key)?, MUTABLE_XATTRS.contains(&key::name_of(key)?));
+        let inode = key::owner_of(key)?;
+        let is_mutable = MUTABLE_XATTRS.contains(&key::name_of(key)?);
         if !is_mutable
             && matches!(InodeLocation::of(before, inode)?, Some((InodeLocation::Entry(_), row)) if row.version.is_some())
         {

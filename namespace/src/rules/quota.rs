@@ -25,7 +25,8 @@ fn check(before: &impl View, after: &impl View, directory: InodeId, (files, raw_
     old.files = old.files.saturating_add_signed(files.max(0));
     old.raw_bytes = old.raw_bytes.saturating_add_signed(raw_bytes.max(0));
     for (counted, limit) in [(QuotaKind::RawBytes, quota.raw_bytes), (QuotaKind::Inodes, quota.inodes)] {
-        let (had, needed) = (counted.of(&old), counted.of(&row.usage));
+        let had = counted.of(&old);
+        let needed = counted.of(&row.usage);
         if let Some(limit) = limit
             && needed > limit
             && needed > had
@@ -46,7 +47,8 @@ pub(crate) fn check_room(view: &impl View, directory: InodeId, raw_bytes: u64) -
         if let Some(limit) = row.quota.and_then(|quota| quota.raw_bytes).filter(|limit| needed > *limit)
             && !standby::suspends_quota(view, at)?
         {
-            let (place, counted) = (resolve::path_of(view, at)?, QuotaKind::RawBytes);
+            let place = resolve::path_of(view, at)?;
+            let counted = QuotaKind::RawBytes;
             return Err(Error::QuotaExceeded { place, counted, limit, needed }.into());
         }
         at = row.parent;

@@ -164,7 +164,8 @@ pub(crate) fn path_to(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>
         Err(QueryError::Refused(_)) => return Ok(None),
         Err(QueryError::View(error)) => return Err(error),
     };
-    let (mut names, mut at) = (vec![slot.name], slot.directory);
+    let mut names = vec![slot.name];
+    let mut at = slot.directory;
     while at != InodeId::ROOT && at != InodeId::NONE {
         let Some(row) = view.directory(at)? else { return Ok(None) };
         names.push(row.name);

@@ -54,7 +54,8 @@ pub(crate) fn find_directory(view: &impl View, caller: Caller<'_>, place: &Where
 impl SnapshotDirectory {
     /// Finds a directory whose snapshots the caller manages: its own, or any for the superuser.
     pub(crate) fn of_owner(view: &impl View, caller: Caller<'_>, place: &Where) -> Outcome<Self> {
-        let (row, place) = (find_directory(view, caller, place)?, path::show(place));
+        let row = find_directory(view, caller, place)?;
+        let place = path::show(place);
         let Some(settings) = view.row(&key::snapshot_settings(row.inode))? else {
             return Err(SnapshotError::NotAllowed { place }.into());
         };
@@ -91,7 +92,8 @@ impl SnapshotDirectory {
         name: &str,
         cause: SnapshotCause,
     ) -> Outcome<TreeSnapshot> {
-        let (directory, place) = (self.row.inode, self.place.clone());
+        let directory = self.row.inode;
+        let place = self.place.clone();
         self.check_new_name(&txn.rows, name)?;
         if self.settings.count >= self.settings.limit {
             return Err(SnapshotError::LimitReached { place, limit: self.settings.limit }.into());
@@ -130,7 +132,8 @@ impl SnapshotDirectory {
         mut row: SnapshotRow,
         name: &str,
     ) -> Outcome<()> {
-        let (directory, id) = (self.row.inode, row.snapshot.id);
+        let directory = self.row.inode;
+        let id = row.snapshot.id;
         self.check_new_name(&txn.rows, name)?;
         txn.remove(key::snapshot_name(directory, &row.snapshot.name));
         txn.put(key::snapshot_name(directory, name), &id);
@@ -145,7 +148,8 @@ impl SnapshotDirectory {
 
     /// Hides a snapshot and leaves its rows to garbage collection.
     pub(crate) fn delete<V: View>(&mut self, txn: &mut Transaction<'_, V>, row: SnapshotRow) -> Result<(), ViewError> {
-        let (directory, id) = (self.row.inode, row.snapshot.id);
+        let directory = self.row.inode;
+        let id = row.snapshot.id;
         txn.remove(key::snapshot_name(directory, &row.snapshot.name));
         // Without its recovery point, the directory is no longer the target of a mirror.
         if self.settings.mirrored.take_if(|name| *name == row.snapshot.name).is_some() {
@@ -203,7 +207,8 @@ pub(crate) fn need(view: &impl View, directory: InodeId, id: SnapshotId) -> Outc
 
 /// Returns the snapshots of a directory that have not been deleted, oldest first.
 pub(crate) fn all(view: &impl View, directory: InodeId) -> Result<Vec<SnapshotRow>, ViewError> {
-    let (mut range, mut found) = (key::snapshots(directory), Vec::new());
+    let mut range = key::snapshots(directory);
+    let mut found = Vec::new();
     loop {
         let page = view.page(&range, MAX_SNAPSHOTS as usize)?;
         for (key, value) in &page {

@@ -168,7 +168,8 @@ pub(crate) fn check_remove<V: View>(
     slot: &EntryRef,
     row: &InodeRow,
 ) -> Outcome<()> {
-    let (parent, shown) = (|| resolve::show_parent(place, slot), || path::show(place));
+    let parent = || resolve::show_parent(place, slot);
+    let shown = || path::show(place);
     txn.caller.check_remove(&txn.rows, slot.directory, row, parent, shown)
 }
 
@@ -180,7 +181,8 @@ fn check_not_written_by_another<V: View>(txn: &Transaction<'_, V>, place: &Where
         Some(lease) if lease.writer.is_some() => Ok(()),
         Some(lease) if lease.is_recovering() => Err(Error::BeingRecovered { place: path::show(place) }.into()),
         Some(lease) if Some(lease.session) != txn.session => {
-            let (place, holder) = (path::show(place), lease.session);
+            let place = path::show(place);
+            let holder = lease.session;
             Err(Error::LeaseHeld { place, holder, soft_limit: None }.into())
         }
         _ => Ok(()),
@@ -305,9 +307,10 @@ pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &Where, sec
     if same_directory {
         return Ok(accounting::account(txn, first_slot.directory, EntryCountChange::TOUCHED, UsageChange::default())?);
     }
-    let (first, second) = (&first_row.body, &second_row.body);
-    let (first_entries, second_entries) =
-        (EntryCountChange::exchanged(first, second), EntryCountChange::exchanged(second, first));
+    let first = &first_row.body;
+    let second = &second_row.body;
+    let first_entries = EntryCountChange::exchanged(first, second);
+    let second_entries = EntryCountChange::exchanged(second, first);
     accounting::account(txn, first_slot.directory, first_entries, UsageChange::between(first_delta, second_delta))?;
     accounting::account(txn, second_slot.directory, second_entries, UsageChange::between(second_delta, first_delta))?;
     Ok(())

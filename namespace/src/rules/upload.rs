@@ -85,7 +85,8 @@ pub(crate) fn check_quota<V: View>(txn: &Transaction<'_, V>, bucket: InodeId) ->
     if txn.level() < PARTS_IN_QUOTA {
         return Ok(());
     }
-    let (mut at, mut parts) = (bucket, None);
+    let mut at = bucket;
+    let mut parts = None;
     while let Some(row) = txn.rows.directory(at)? {
         if let Some(limit) = row.quota.and_then(|quota| quota.raw_bytes) {
             let bytes = parts.map_or_else(|| raw_bytes_of_bucket(&txn.rows, bucket), Ok)?;
@@ -177,7 +178,8 @@ pub(crate) fn put_part_list<V: View>(
     key: &Key,
 ) -> Outcome<()> {
     if list.len() > MAX_PART_LIST {
-        let (name, limit) = (PART_LIST.to_owned(), MAX_PART_LIST as u64);
+        let name = PART_LIST.to_owned();
+        let limit = MAX_PART_LIST as u64;
         return Err(Error::XattrTooLarge { place: key.show(), name, limit }.into());
     }
     for (at, chunk) in list.chunks(MAX_XATTR_VALUE).enumerate() {

@@ -123,7 +123,9 @@ fn from_history(
     is_latest: bool,
 ) -> Result<StoredVersion, ViewError> {
     if history.inode.is_none() {
-        let (lock, modified, uid) = (ObjectLock::default(), history.since, history.uid);
+        let lock = ObjectLock::default();
+        let modified = history.since;
+        let uid = history.uid;
         let version = ObjectVersion { id: shown, is_marker: true, is_latest, lock, modified, uid };
         return Ok(StoredVersion { version, file: None, history: Some((id, history)) });
     }

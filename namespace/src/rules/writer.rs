@@ -170,7 +170,8 @@ impl OpenFile {
             // It may have been overwritten since.
             let Some(row) = txn.rows.block(block)? else { continue };
             if row.replicas.len() < usize::from(*needed).min(row.copies()) {
-                let (finished, needed) = (count(row.replicas.len()), u32::from(*needed));
+                let finished = count(row.replicas.len());
+                let needed = u32::from(*needed);
                 return Err(Error::NotEnoughReplicas { block, finished, needed }.into());
             }
         }
@@ -365,7 +366,9 @@ impl OpenFile {
         let inode = self.inode();
         let file = self.row.need_file_mut()?;
         if written.length > file.block_size {
-            let (block, length, limit) = (written.block, written.length, file.block_size);
+            let block = written.block;
+            let length = written.length;
+            let limit = file.block_size;
             return Err(Error::BlockLength { block, length, limit }.into());
         }
         let start = match &file.data {
@@ -420,7 +423,8 @@ pub(crate) fn check_targets(inode: InodeId, targets: &[BlockLocation]) -> Outcom
 pub(crate) fn check_finished(block: BlockId, finished: usize, min_replicas: u8, wanted: u8) -> Outcome<()> {
     let needed = usize::from(min_replicas.min(wanted).max(1));
     if finished < needed {
-        let (finished, needed) = (count(finished), count(needed));
+        let finished = count(finished);
+        let needed = count(needed);
         return Err(Error::NotEnoughReplicas { block, finished, needed }.into());
     }
     Ok(())

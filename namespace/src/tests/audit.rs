@@ -40,7 +40,9 @@ fn upload() -> UploadName {
 }
 
 fn delete_version() -> DeleteVersion {
-    let (bucket, key, version) = (text("b"), b"k".to_vec(), VersionId::new(7));
+    let bucket = text("b");
+    let key = b"k".to_vec();
+    let version = VersionId::new(7);
     DeleteVersion { bucket, key, version, condition: None, bypass_governance: false, keep_nanos: 0 }
 }
 
@@ -255,7 +257,8 @@ fn changes() -> Vec<(Command, &'static str)> {
 
 fn steps() -> Vec<(Command, &'static str)> {
     let stripe = types::StripeId::new(9);
-    let (block, generation) = (BLOCK, GENERATION);
+    let block = BLOCK;
+    let generation = GENERATION;
     let lock = LockRequest { owner: 5, family: LockFamily::Whole, range: LockRange::ALL, kind: None, pid: 9 };
     let write = WriteExtents {
         place: at("/f"),

@@ -32,7 +32,8 @@ fn main() -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout();
     let started = Instant::now();
     sim::keep_panics();
-    let (mut failed, mut runs) = (0, 0);
+    let mut failed = 0;
+    let mut runs = 0;
     let mut sum = sim::Seen::default();
     for seed in arguments.seeds {
         runs += 1;

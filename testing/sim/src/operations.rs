@@ -89,7 +89,8 @@ pub(crate) fn next(dice: &mut SeededRng, open: &[Open]) -> Command {
         11..14 => Command::Rename(Rename { from: path(dice), to: path(dice), overwrite: dice.happens(500_000) }),
         14 => Command::Exchange(Exchange { first: path(dice), second: path(dice) }),
         15..17 => {
-            let (place, recursive) = (path(dice), dice.happens(600_000));
+            let place = path(dice);
+            let recursive = dice.happens(600_000);
             match place.path.ends_with(b"a") || place.path.ends_with(b"b") {
                 true => Command::Trash(Trash { place, recursive, keep_nanos: KEEP_NANOS }),
                 false => Command::Delete(Delete { place, recursive }),

@@ -165,7 +165,8 @@ pub(crate) struct StateStore {
 impl StateStore {
     pub(crate) fn new(voters: &[u64]) -> Self {
         let applied = AppliedState::new(Group::of(voters));
-        let (state, disk) = (HashedState::default(), HashedState::default());
+        let state = HashedState::default();
+        let disk = HashedState::default();
         Self { state, applied: applied.clone(), disk, disk_applied: applied, unflushed: VecDeque::new() }
     }
 

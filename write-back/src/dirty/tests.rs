@@ -152,7 +152,8 @@ fn sequential_writes_make_one_run_up_to_its_longest() {
 
 #[test]
 fn adopted_writes_are_frozen_together_without_a_copy() {
-    let (mut dirty, data) = (Dirty::default(), Bytes::from(vec![7; 10]));
+    let mut dirty = Dirty::default();
+    let data = Bytes::from(vec![7; 10]);
     for at in 0..5 {
         assert!(dirty.freeze(LONGEST).is_none());
         dirty.adopt(at * 10, data.clone());

@@ -40,7 +40,8 @@ impl BufferedFile {
     /// Makes all earlier writes durable, like [`Self::make_durable`]. Frequent small syncs open a write journal.
     pub async fn sync(self: &Arc<Self>) -> Result<(), Error> {
         let wants_journal = {
-            let (mut state, inline_max) = (self.lock(), self.context.client.defaults().inline_max);
+            let mut state = self.lock();
+            let inline_max = self.context.client.defaults().inline_max;
             state.sync_rate.record_sync(Instant::now()) && state.attributes.length > inline_max
         };
         if wants_journal && self.context.add_journal(self) {

@@ -41,7 +41,8 @@ impl BufferedFile {
             flushed => flushed.map(|_| false)?,
         };
         let (pieces, is_covered, dirty_end) = {
-            let (state, length) = (self.lock(), length.into());
+            let state = self.lock();
+            let length = length.into();
             let mut pieces = state.dirty.pieces(offset, length);
             let mut dirty_end = state.dirty.end();
             if has_blocked_appends {
@@ -97,7 +98,8 @@ impl BufferedFile {
     /// Returns the block map. With `refresh`, the cached one is discarded first.
     async fn block_map(&self, refresh: bool) -> Result<BlockMap, Error> {
         let (version, ticket, outdated) = {
-            let (mut state, ticket) = (self.lock(), self.context.cache.ticket());
+            let mut state = self.lock();
+            let ticket = self.context.cache.ticket();
             if refresh && state.block_map.is_some() {
                 state.invalidate_block_map();
             }

@@ -134,7 +134,8 @@ proptest! {
 
 #[test]
 fn remainder_omits_durable_records_and_separates_appends() {
-    let (mut dirty, mut ledger) = (Dirty::default(), JournalLedger::new(0));
+    let mut dirty = Dirty::default();
+    let mut ledger = JournalLedger::new(0);
     for (offset, data, is_append, synced) in
         [(10, "aa", true, Some(1)), (12, "bb", true, Some(2)), (11, "c", false, None), (14, "dd", true, None)]
     {
@@ -178,7 +179,8 @@ fn no_record_is_appended_before_a_hole_is_committed() {
 
 #[test]
 fn uncommitted_records_are_limited() {
-    let (mut ledger, mut batches) = (JournalLedger::new(0), 0);
+    let mut ledger = JournalLedger::new(0);
+    let mut batches = 0;
     for length in 1..=MAX_UNCOMMITTED as u64 {
         ledger.record_write(0..1, false);
         assert!(matches!(ledger.plan_sync(0), SyncPlan::Append(ranges) if ranges.len() == 1));

@@ -78,8 +78,10 @@ mod tests {
     #[test]
     fn the_file_of_a_user_is_private_and_has_what_its_clients_need() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (own, path) = (dir.path().join("client.toml"), dir.path().join("ann's.toml"));
-        let (cluster, pair) = (KeyPair::generate().public(), KeyPair::generate());
+        let own = dir.path().join("client.toml");
+        let path = dir.path().join("ann's.toml");
+        let cluster = KeyPair::generate().public();
+        let pair = KeyPair::generate();
         let user = User { uid: 1001, gid: 100, groups: vec![4, 27] };
         let write = || ClientFile::write(&path, Some(&own), &pair, "AKIA", &user);
         std::fs::write(&own, "namenodes = [\"10.0.0.1:8020\"]\n").expect("written");

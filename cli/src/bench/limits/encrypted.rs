@@ -20,7 +20,8 @@ pub(super) fn tls(ground: &BenchTarget) -> anyhow::Result<Sample> {
     client.set_buffer_limit(Some(::tls::SEND_BUFFER));
     let server = ServerConnection::new(Acceptor::for_anyone(&pair).config())?;
     let (sender, receiver) = connected_pair()?;
-    let (mut sender, receiver) = (StreamOwned::new(client, sender), StreamOwned::new(server, receiver));
+    let mut sender = StreamOwned::new(client, sender);
+    let receiver = StreamOwned::new(server, receiver);
     let piece = vec![7_u8; PIECE];
     let meter = Meter::start();
     thread::scope(|scope| {

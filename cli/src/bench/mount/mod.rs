@@ -144,7 +144,9 @@ impl MountArgs {
             std::fs::create_dir(&path)?;
             Ok(path)
         };
-        let (point, source, beside) = (make("mounted")?, make("source")?, make("passthrough")?);
+        let point = make("mounted")?;
+        let source = make("source")?;
+        let beside = make("passthrough")?;
         let program = std::env::current_exe()?;
         let mut ours = Command::new(&program);
         ours.arg("mount").arg(&point).args(["--foreground", "--subdir", &testbed.base().to_string()]);

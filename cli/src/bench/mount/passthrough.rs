@@ -60,7 +60,9 @@ struct KernelInode {
 
 impl Passthrough {
     fn new(root: &Path) -> Self {
-        let (known, files, directories) = (Mutex::default(), Mutex::default(), Mutex::default());
+        let known = Mutex::default();
+        let files = Mutex::default();
+        let directories = Mutex::default();
         Self { root: root.to_owned(), known, files, directories, next: AtomicU64::new(1) }
     }
 

@@ -205,7 +205,8 @@ fn random(ground: &WorkTarget) -> anyhow::Result<Done> {
                 let file = File::open(ground.large())?;
                 // Nothing is read that was not asked for.
                 fadvise(&file, 0, None, Advice::Random)?;
-                let (mut buffer, mut latencies) = (vec![0; SMALL], latencies());
+                let mut buffer = vec![0; SMALL];
+                let mut latencies = latencies();
                 let mut at = thread.wrapping_mul(0x9e37_79b9_7f4a_7c15);
                 for _ in 0..READS / READERS {
                     at = at.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -231,7 +232,8 @@ fn create(ground: &WorkTarget) -> anyhow::Result<Done> {
     let found: anyhow::Result<Vec<_>> = std::thread::scope(|scope| {
         let maker = |thread: u32| {
             move || {
-                let (content, mut latencies) = (vec![7; SMALL], latencies());
+                let content = vec![7; SMALL];
+                let mut latencies = latencies();
                 for number in (thread..ground.files).step_by(MAKERS as usize) {
                     let began = Instant::now();
                     fs::write(ground.small(number), &content)?;

@@ -29,7 +29,8 @@ impl BareServer {
     /// Every object has `size` bytes.
     pub(super) async fn start(size: ByteSize) -> anyhow::Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
-        let (address, stop) = (listener.local_addr()?, CancellationToken::new());
+        let address = listener.local_addr()?;
+        let stop = CancellationToken::new();
         let accepting = tokio::spawn(accept(listener, size.get(), stop.clone()));
         Ok(Self { address, stop, accepting })
     }
@@ -45,14 +46,16 @@ impl BareServer {
 }
 
 async fn accept(listener: TcpListener, size: u64, stop: CancellationToken) -> anyhow::Result<()> {
-    let (piece, tracker) = (Bytes::from(vec![7; PIECE]), TaskTracker::new());
+    let piece = Bytes::from(vec![7; PIECE]);
+    let tracker = TaskTracker::new();
     loop {
         let (stream, _) = tokio::select! {
             () = stop.cancelled() => break,
             accepted = listener.accept() => accepted?,
         };
         stream.set_nodelay(true)?;
-        let (piece, stop) = (piece.clone(), stop.clone());
+        let piece = piece.clone();
+        let stop = stop.clone();
         tracker.spawn(async move {
             let service = service_fn(move |request| answer(request, piece.clone(), size));
             tokio::select! {

@@ -55,7 +55,9 @@ pub(super) async fn until_converted(
 ) -> Result<(), Failure> {
     let mut conversion = Conversion { waiting: files, finished: ClassProgress::default() };
     let started = Instant::now();
-    let (mut least, mut progressed, mut is_explained) = (u64::MAX, Instant::now(), false);
+    let mut least = u64::MAX;
+    let mut progressed = Instant::now();
+    let mut is_explained = false;
     loop {
         let polled = Instant::now();
         let total = conversion.poll(client).await?;

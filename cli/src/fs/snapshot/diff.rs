@@ -41,7 +41,8 @@ pub(super) async fn run(client: &Client, args: DiffArgs) -> Result<(), Failure> 
         None => None,
     };
     let mut difference = client.snapshot_difference(&from, to.as_ref());
-    let (mut out, mut json) = (Output::stdout(), JsonArray::default());
+    let mut out = Output::stdout();
+    let mut json = JsonArray::default();
     while let Some(changes) = difference.next_page().await? {
         for change in &changes {
             match args.json {

@@ -71,7 +71,8 @@ pub(super) async fn of_directory(client: &Client, path: &Path) -> Result<Snapsho
 
 async fn list_snapshots(client: &Client, path: &Path, args: &LsArgs) -> Result<(), Failure> {
     let sizes = Sizes::exact(args.bytes);
-    let (mut lines, mut rows) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut rows = Vec::new();
     let directory = of_directory(client, path).await?;
     if directory.standby.is_some() && !args.json {
         to_stderr(&format!(
@@ -83,8 +84,10 @@ async fn list_snapshots(client: &Client, path: &Path, args: &LsArgs) -> Result<(
             Err(error) if remote::is_absent(&error) => continue,
             space => space?,
         };
-        let (held_bytes, exclusive_bytes) = (space.held.get(), space.exclusive.get());
-        let (name, uid) = (snapshot.name, snapshot.creator);
+        let held_bytes = space.held.get();
+        let exclusive_bytes = space.exclusive.get();
+        let name = snapshot.name;
+        let uid = snapshot.creator;
         rows.push([
             local_minutes(snapshot.created),
             user(uid),

@@ -177,9 +177,11 @@ mod tests {
     #[test]
     fn no_more_is_ahead_than_allowed_and_everything_is_asked_for_once() {
         for read_ahead in [0, 400 << 10, MIB, 3 * MIB, 8 * MIB, 100 * MIB] {
-            let (begin, end) = (12_345, 50 * MIB + 678);
+            let begin = 12_345;
+            let end = 50 * MIB + 678;
             let mut plan = Plan::new(begin, end, read_ahead);
-            let (mut waiting, mut position) = (VecDeque::new(), begin);
+            let mut waiting = VecDeque::new();
+            let mut position = begin;
             loop {
                 waiting.extend(std::iter::from_fn(|| plan.next()));
                 let ahead: u64 = waiting.iter().map(|(from, to)| to - from).sum();

@@ -55,7 +55,8 @@ pub(super) struct ReadRange {
 /// Reads a whole replica over the network. Returns the reason of a failure.
 #[boxed(Sync)]
 pub(crate) async fn read_replica(client: &Client, block: LocatedBlock, replica: Replica) -> Result<Vec<u8>, String> {
-    let (pool, range) = (Arc::clone(&client.0.datanodes), ReadRange { offset: 0, length: block.length });
+    let pool = Arc::clone(&client.0.datanodes);
+    let range = ReadRange { offset: 0, length: block.length };
     let content = async {
         let (mut read, first) =
             BlockRead::start(pool, (Arc::new(block), replica), range, client.0.config.op_timeout).await?;
@@ -74,7 +75,8 @@ pub(super) async fn replica_length(
     block: &LocatedBlock,
     replica: &Replica,
 ) -> Result<u64, ReplicaError> {
-    let (pool, patience) = (&client.0.datanodes, Patience { timeout: client.0.config.read_timeout, watched: None });
+    let pool = &client.0.datanodes;
+    let patience = Patience { timeout: client.0.config.read_timeout, watched: None };
     let request = request(block, replica, ReadRange { offset: 0, length: 0 });
     let (connection, reader) = ask(pool, replica, request, patience).await?;
     if !reader.is_done() {

@@ -161,7 +161,8 @@ impl OpenFile {
     async fn fetch(&self, offset: u64, length: u64) -> Result<MapPage, Fault> {
         // The namenode returns the open block only for a range with committed bytes.
         let from = self.committed.map_or(offset, |committed| offset.min(committed - 1));
-        let (inode, range) = (wire::inode(self.attributes.inode), from..offset.saturating_add(length));
+        let inode = wire::inode(self.attributes.inode);
+        let range = from..offset.saturating_add(length);
         let mut opened = ask(&self.client, inode, range, self.pin.is_some()).await?;
         if self.pin.is_some_and(|pin| !pin.is_readable_in(&ContentPin::of(&opened))) {
             return Err(Fault::Changed);
@@ -208,7 +209,8 @@ pub(crate) async fn ask(
     range: Range<u64>,
     even_if_removed: bool,
 ) -> Result<v1::Opened, Fault> {
-    let (reader, length) = (Some(client.0.config.reader()), range.end.saturating_sub(range.start));
+    let reader = Some(client.0.config.reader());
+    let length = range.end.saturating_sub(range.start);
     let open = v1::Open { place: Some(place), offset: range.start, length, reader, even_if_removed };
     match client.0.metadata.call(v1::op::Kind::Open(open), Scope::Read).await?.0 {
         v1::reply::Result::Opened(opened) => Ok(opened),

@@ -97,7 +97,8 @@ mod tests {
     fn decoder_ranks_between_working_and_failed_replicas() {
         let well = DatanodeEstimate { suspect: false, late: false, wait: Duration::ZERO };
         let slow = DatanodeEstimate { wait: Duration::from_millis(100), ..well };
-        let (failed, late) = (DatanodeEstimate { suspect: true, ..well }, DatanodeEstimate { late: true, ..well });
+        let failed = DatanodeEstimate { suspect: true, ..well };
+        let late = DatanodeEstimate { late: true, ..well };
         let decoder = Replica { decodes: true, ..replica(NEAR, true) };
         let order_with = |replica: Replica, node| order(&[(&replica, node), (&decoder, failed), (&decoder, slow)]);
         assert_eq!(order_with(replica(AWAY, false), slow), [0, 2, 1]);

@@ -47,7 +47,8 @@ async fn longest_replica(client: &Client, block: &LocatedBlock) -> Result<u64, S
         .replicas
         .iter()
         .map(|replica| async move { (replica.hop.storage, replica_length(client, block, replica).await) });
-    let (mut requests, mut failures) = (requests.collect::<FuturesUnordered<_>>(), Vec::new());
+    let mut requests = requests.collect::<FuturesUnordered<_>>();
+    let mut failures = Vec::new();
     while let Some((storage, reply)) = requests.next().await {
         match reply {
             Ok(mut longest) => {

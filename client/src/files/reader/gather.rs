@@ -42,7 +42,8 @@ impl Segment<'_> {
     /// Copies its share of `bytes`, which begin at `position` of the block.
     fn fill(&mut self, position: u64, bytes: &[u8]) {
         let start = self.block_start();
-        let (from, to) = (start.max(position), self.block_end().min(position + bytes.len() as u64));
+        let from = start.max(position);
+        let to = self.block_end().min(position + bytes.len() as u64);
         if from < to {
             let source = &bytes[(from - position) as usize..(to - position) as usize];
             self.buffer[(from - start) as usize..(to - start) as usize].copy_from_slice(source);
@@ -195,7 +196,8 @@ fn merge(mut segments: Vec<Segment<'_>>) -> Vec<MergedRead<'_>> {
     segments.sort_by_key(|segment| (block_of(segment), segment.block_start()));
     let mut reads: Vec<MergedRead<'_>> = Vec::new();
     for segment in segments {
-        let (start, end) = (segment.block_start(), segment.block_end());
+        let start = segment.block_start();
+        let end = segment.block_end();
         match reads.last_mut() {
             Some(read) if block_of(&read.segments[0]) == block_of(&segment) && start < read.end + MAX_GAP => {
                 // Cloned extents may overlap in their block.

@@ -110,7 +110,8 @@ impl Range {
                 Some(Current::Far(read)) => match read.next().await {
                     Ok(bytes) => bytes,
                     Err(error) => {
-                        let (block, replica) = (Arc::clone(&read.block), read.replica.clone());
+                        let block = Arc::clone(&read.block);
+                        let replica = read.replica.clone();
                         self.current = None;
                         self.leave(&block, &replica, error).await;
                         None
@@ -119,7 +120,8 @@ impl Range {
                 Some(Current::LocalReplicas(read)) => match read.next(&self.file.client, self.local_piece).await {
                     Ok(bytes) => Some(bytes),
                     Err(error) => {
-                        let (block, replica) = (Arc::clone(&read.block), read.replica.clone());
+                        let block = Arc::clone(&read.block);
+                        let replica = read.replica.clone();
                         self.current = None;
                         self.leave_near(&block, &replica, error).await;
                         None
@@ -237,7 +239,8 @@ impl Range {
         replicas: Vec<Replica>,
         wanted: ReadRange,
     ) -> (Option<(BlockRead, Bytes)>, Failures) {
-        let (pool, patience) = (&self.file.client.0.datanodes, self.file.client.0.config.read_timeout);
+        let pool = &self.file.client.0.datanodes;
+        let patience = self.file.client.0.config.read_timeout;
         let class = Class::of(wanted.length);
         let addresses: Vec<_> = replicas.iter().map(|replica| replica.hop.address).collect();
         let (outlook, late_after) = pool.outlook(&addresses, class);
@@ -303,7 +306,8 @@ impl Range {
             if tried.is_empty() {
                 tried.push("the namenode lists no replicas".to_owned());
             }
-            let (damaged, tried) = (self.damaged, tried.join("; "));
+            let damaged = self.damaged;
+            let tried = tried.join("; ");
             return Err(Fault::NoReplica { block: block.block, offset: self.position, damaged, tried });
         };
         self.refreshed += 1;
@@ -319,7 +323,9 @@ impl Range {
 
     /// Goes on without a replica.
     async fn leave(&mut self, block: &LocatedBlock, replica: &Replica, error: ReplicaError) {
-        let (id, storage, address) = (block.block, replica.hop.storage, replica.hop.address);
+        let id = block.block;
+        let storage = replica.hop.storage;
+        let address = replica.hop.address;
         self.tried.retain(|(tried, _)| *tried != storage);
         self.tried.push((storage, error.to_string()));
         self.damage.take_if(|(damaged, _)| *damaged != id);

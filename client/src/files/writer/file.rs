@@ -83,7 +83,8 @@ pub struct StoredPart {
 
 impl StoredPart {
     pub(crate) fn of(wire: &v1::Part) -> Self {
-        let (inode, modified) = (InodeId::new(wire.inode), Timestamp::from_nanos(wire.modified));
+        let inode = InodeId::new(wire.inode);
+        let modified = Timestamp::from_nanos(wire.modified);
         Self { inode, length: wire.length, modified }
     }
 }
@@ -160,7 +161,8 @@ impl FileTask {
         mtime: Option<Timestamp>,
         first: Option<NewBlock>,
     ) -> Self {
-        let (pipeline, previous) = (None, None);
+        let pipeline = None;
+        let previous = None;
         Self {
             client,
             facts,
@@ -239,7 +241,8 @@ impl FileTask {
     async fn next(&mut self, commands: &mut mpsc::Receiver<Command>) -> Result<Option<Command>, Fault> {
         loop {
             let Some(pipeline) = &mut self.pipeline else { return Ok(commands.recv().await) };
-            let (has_room, due) = (pipeline.has_room(), self.deferral.as_ref().and_then(|deferral| deferral.due));
+            let has_room = pipeline.has_room();
+            let due = self.deferral.as_ref().and_then(|deferral| deferral.due);
             tokio::select! {
                 turned = pipeline.turn() => turned.map_err(fault)?,
                 command = commands.recv(), if has_room => return Ok(command),

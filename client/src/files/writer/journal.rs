@@ -116,7 +116,9 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
         }
         (other, _) => return Err(Metadata::unexpected(&other).into()),
     };
-    let (block, capacity, start) = (new.block, file.block_size.min(MAX_LENGTH), PREAMBLE.len() as u64);
+    let block = new.block;
+    let capacity = file.block_size.min(MAX_LENGTH);
+    let start = PREAMBLE.len() as u64;
     let facts = FileFacts {
         inode,
         session,
@@ -148,7 +150,8 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
         }
     };
     debug!(%block, "write journal opened");
-    let ((queue, records), (report, durable)) = (mpsc::unbounded_channel(), watch::channel(start));
+    let (queue, records) = mpsc::unbounded_channel();
+    let (report, durable) = watch::channel(start);
     let task = tokio::spawn(async move {
         if let Err(error) = send_records(pipeline, records, &report).await {
             info!(%block, ?error, "a write journal lost its pipeline");

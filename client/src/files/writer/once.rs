@@ -62,7 +62,8 @@ pub(crate) async fn store(
     }
     let min_replicas = usize::from(client.defaults().min_replicas.min(copies.replication).max(1));
     let mut excluded: Vec<NodeId> = Vec::new();
-    let (mut chains, mut began) = (0, None);
+    let mut chains = 0;
+    let mut began = None;
     loop {
         let taken = client.0.spares.take(client, copies, &excluded).await?;
         let facts = FileFacts {
@@ -75,7 +76,8 @@ pub(crate) async fn store(
             once: true,
             slow_hop: None,
         };
-        let (block, targets) = (taken.new.block, taken.new.targets.len());
+        let block = taken.new.block;
+        let targets = taken.new.targets.len();
         match write(Pipeline::start(client.clone(), facts, taken.new.clone()), data.clone()).await {
             Ok(finished) => return Ok(StoredBlock { taken, finished }),
             Err(PipelineError::Fault(fault)) => return Err(fault),
@@ -106,7 +108,8 @@ pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> R
         Err(fault) if fault.code() != Code::NoDatanodes => return Err(Rejection::new(fault.code(), fault)),
         Ok(_) | Err(_) => return Ok(()),
     };
-    let (inode, session) = (taken.new.block.inode(), taken.session);
+    let inode = taken.new.block.inode();
+    let session = taken.session;
     let facts = FileFacts {
         inode,
         session,
@@ -135,7 +138,9 @@ pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> R
 async fn read_back(client: &Client, written: &wire::NewBlock) -> Result<(), String> {
     let (Some(token), [hop]) = (written.read_token.clone(), &written.targets[..]) else { return Ok(()) };
     let replica = wire::Replica { hop: hop.clone(), distance: 0, silent: false, socket: None, decodes: false };
-    let (block, generation, length) = (written.block, written.generation, PROBE_LENGTH as u64);
+    let block = written.block;
+    let generation = written.generation;
+    let length = PROBE_LENGTH as u64;
     let block = wire::LocatedBlock {
         block,
         generation,

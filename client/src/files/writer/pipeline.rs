@@ -116,13 +116,15 @@ impl Pipeline {
         let NewBlock { block, generation, targets, token, .. } = new;
         let memory = client.0.write_memory.join();
         let packet = memory.piece();
-        let (wanted, least) = (facts.replicas, facts.min_replicas);
+        let wanted = facts.replicas;
+        let least = facts.min_replicas;
         if targets.len() < wanted {
             warn!(%block, replicas = targets.len(), wanted, "starting a block on fewer datanodes than the file's replication");
         }
         let slow_hop_after = client.0.config.slow_hop_after;
         let defaults = WriterOptions::new(block, facts.level, facts.block_size);
-        let (slow_before, early_packet) = (facts.slow_hop, facts.once);
+        let slow_before = facts.slow_hop;
+        let early_packet = facts.once;
         let options = WriterOptions {
             packet,
             least,
@@ -467,7 +469,8 @@ impl Pipeline {
     }
 
     fn too_few(&self, left: usize, failed: &Failed) -> Fault {
-        let (block, wanted) = (self.block, self.facts.min_replicas);
+        let block = self.block;
+        let wanted = self.facts.min_replicas;
         Fault::PipelineLost { block, left, wanted, failed: Box::new(failed.clone()) }
     }
 

@@ -66,7 +66,9 @@ impl Drop for AllocatedBlock {
         if self.used || tokio::runtime::Handle::try_current().is_err() {
             return;
         }
-        let (client, block, session) = (self.client.clone(), self.new.block, self.session);
+        let client = self.client.clone();
+        let block = self.new.block;
+        let session = self.session;
         let release = Op::ReleaseBlocks(v1::ReleaseBlocks { blocks: vec![block.into()] });
         self.client.0.tasks.spawn(async move {
             if let Err(fault) = client.0.metadata.call(release, Scope::Lease(session)).await {
@@ -100,7 +102,8 @@ impl Spares {
             state.batch
         };
         let (sender, first) = oneshot::channel();
-        let (client, exclude) = (client.clone(), exclude.to_vec());
+        let client = client.clone();
+        let exclude = exclude.to_vec();
         // In a task of its own: blocks that come when nobody waits any more are kept, not lost.
         client.0.tasks.spawn({
             let client = client.clone();

@@ -65,7 +65,9 @@ impl Assessment {
             return found.push(finding);
         }
         for duplicate in self.duplicates.iter().filter(|duplicate| duplicate.node == datanode.node) {
-            let (name, address, transfer) = (name(datanode), &duplicate.address, &datanode.transfer);
+            let name = name(datanode);
+            let address = &duplicate.address;
+            let transfer = &datanode.transfer;
             let what = format!("the process at {address} has the identity of {name}, which runs at {transfer}");
             let way_out = "one of the two has a copy of the other's disk or key: stop that one, and give it its own";
             found.push(HealthFinding::notice(Cause::CopiedDatanode, what, way_out));
@@ -84,7 +86,8 @@ impl Assessment {
         if datanode.liveness == Liveness::Alive || self.is_blocked(datanode.node) {
             return None;
         }
-        let (name, silent) = (name(datanode), seconds(datanode.last_heartbeat));
+        let name = name(datanode);
+        let silent = seconds(datanode.last_heartbeat);
         let state = if datanode.liveness == Liveness::Dead { "is dead" } else { "is silent" };
         let what = match self.absences.get(&datanode.node) {
             Some(Absence::Refused(reason)) => {
@@ -104,7 +107,8 @@ impl Assessment {
     }
 
     fn instability(&self, datanode: &DatanodeReport) -> Option<HealthFinding> {
-        let (name, signs) = (name(datanode), self.signs(datanode.node));
+        let name = name(datanode);
+        let signs = self.signs(datanode.node);
         let way_out = "check its log for the reason; take it out of service until that is fixed";
         let flapping = if let Some(Held { left, returns }) = datanode.held {
             let what = format!(

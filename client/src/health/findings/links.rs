@@ -56,7 +56,8 @@ impl Assessment {
                     .map_or_else(|| format!("datanode {}", node.get()), name),
             };
             let from = list(&links.iter().map(sender).collect::<Vec<_>>());
-            let (who, reason) = (name(datanode), &links[0].reason);
+            let who = name(datanode);
+            let reason = &links[0].reason;
             let what = format!("{who} is alive, but {address} does not answer {from}: {reason}");
             let way_out = "open that port in the firewalls between them; if it is not the address of the datanode on this network, \
                            set `advertise` in its configuration and restart it";

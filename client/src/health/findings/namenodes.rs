@@ -11,7 +11,8 @@ const MAX_LAG: u64 = 10_000;
 
 impl Assessment {
     pub(super) fn check_namenodes(&self, found: &mut Vec<HealthFinding>) {
-        let (all, answering) = (self.facts.namenodes.len(), self.members().count());
+        let all = self.facts.namenodes.len();
+        let answering = self.members().count();
         if answering == 0 {
             return found.push(self.no_answer());
         }
@@ -34,7 +35,8 @@ impl Assessment {
             found.push(HealthFinding::unavailable(Cause::NoAnswer, what, "try again, and read the log of the leader"));
         }
         for (address, details) in &self.namenodes {
-            let (free, capacity) = (details.free, details.capacity);
+            let free = details.free;
+            let capacity = details.capacity;
             if free.get() < capacity.get() / 100 * LOW_PERCENT {
                 let what = format!("the disk of namenode {address} has {} of {} left", free.human(), capacity.human());
                 let way_out =

@@ -358,7 +358,8 @@ proptest! {
     fn health_is_the_worst_finding_and_no_reason_is_dropped(faults in prop::collection::vec((0_u8..8, 0_usize..3), 0..6)) {
         let mut cluster = Assessment::from(healthy());
         let harmful = faults.into_iter().filter(|(fault, at)| inject(&mut cluster, *fault, *at)).count();
-        let ((health, reasons), findings) = (cluster.health(), cluster.findings());
+        let (health, reasons) = cluster.health();
+        let findings = cluster.findings();
         prop_assert_eq!(health == Health::Healthy, harmful == 0);
         prop_assert_eq!(health, findings.iter().map(|finding| finding.severity.into()).max().unwrap_or(Health::Healthy));
         for reason in reasons {

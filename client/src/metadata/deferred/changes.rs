@@ -103,7 +103,8 @@ impl LocalChange<'_> {
             let new = self.new_inode(&entry, v1::Kind::File, create.ownership)?;
             let grant = &self.delegation().grant;
             let &v1::Layout { replication, block_size, .. } = grant.layout.as_ref().ok_or(Miss::Unsupported)?;
-            let (spread, storage_class) = (grant.spread, grant.storage_class.clone());
+            let spread = grant.spread;
+            let storage_class = grant.storage_class.clone();
             let new = v1::Attributes { replication, block_size, spread, storage_class, ..new };
             self.create(&entry, new, Body::Inline(Vec::new()))
         } else {
@@ -117,7 +118,8 @@ impl LocalChange<'_> {
     }
 
     fn link(&mut self, op: &v1::Link) -> Result<InodeId, Miss> {
-        let ((inode, found), to) = (self.existing(op.from.as_ref())?, self.entry(op.to.as_ref())?);
+        let (inode, found) = self.existing(op.from.as_ref())?;
+        let to = self.entry(op.to.as_ref())?;
         require(found.kind() != v1::Kind::Directory && found.links < WATCHED_NAMES && to.inode.is_none())?;
         self.change(inode).links += 1;
         self.attach(&to, inode);
@@ -125,7 +127,8 @@ impl LocalChange<'_> {
     }
 
     fn rename(&mut self, op: &v1::Rename) -> Result<InodeId, Miss> {
-        let (to, from) = (self.entry(op.to.as_ref())?, self.entry(op.from.as_ref())?);
+        let to = self.entry(op.to.as_ref())?;
+        let from = self.entry(op.from.as_ref())?;
         let inode = from.inode.ok_or(Miss::Unsupported)?;
         if self.is_directory(inode) {
             let mut above = std::iter::successors(Some(to.directory), |at| self.cache.directory(*at)?.parent);

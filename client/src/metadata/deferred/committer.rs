@@ -46,7 +46,8 @@ impl Deferral {
             let now = clock::now();
             let (batch, next) = {
                 let mut state = self.state();
-                let (expiry, due) = (state.expire(now), state.queue.due());
+                let expiry = state.expire(now);
+                let due = state.queue.due();
                 let batch = due.filter(|due| *due <= now).and_then(|_| state.queue.batch(state.reservation.unused()));
                 (batch, expiry.into_iter().chain(due).min())
             };
@@ -59,7 +60,8 @@ impl Deferral {
     }
 
     async fn commit(&self, metadata: &Metadata, Batch { session, commit, items }: Batch) {
-        let (sent, changes) = (clock::now(), commit.changes.len());
+        let sent = clock::now();
+        let changes = commit.changes.len();
         let answer = if changes == 0 && commit.returned.is_empty() {
             Ok((Reply::Committed(v1::Committed::default()), session))
         } else {

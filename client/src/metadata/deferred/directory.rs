@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn a_trimmed_name_is_unknown_and_a_new_one_is_still_absent() {
-        let (mut directory, [file, subdirectory]) = (Directory::new(None, Some(0)), [5, 6].map(InodeId::new));
+        let mut directory = Directory::new(None, Some(0));
+        let [file, subdirectory] = [5, 6].map(InodeId::new);
         directory.set(b"file", Dentry::Inode(file));
         directory.set(b"kept", Dentry::Inode(subdirectory));
         assert_eq!(directory.trim(&[subdirectory].into()), ENTRY_BYTES + HASH_BYTES);

@@ -142,7 +142,8 @@ impl CommandLog {
     }
 
     pub(super) fn end(&mut self, began: Ticket) {
-        let (ticket, touched) = (self.ticket(), self.running.remove(&began).expect("a command ends once"));
+        let ticket = self.ticket();
+        let touched = self.running.remove(&began).expect("a command ends once");
         self.ended.push_back((ticket, touched));
         if self.ended.len() > REMEMBERED {
             (self.forgotten, _) = self.ended.pop_front().expect("there are many");

@@ -118,7 +118,9 @@ impl Queue {
         let session = self.items.front()?.session;
         let next_inode = self.items.iter().find_map(|queued| queued.change()?.0.inode).unwrap_or(unused);
         let mut commit = v1::CommitDeferred { next_inode, ..Default::default() };
-        let (mut items, mut bytes, mut has_watches) = (0, 0, false);
+        let mut items = 0;
+        let mut bytes = 0;
+        let mut has_watches = false;
         for queued in self.items.iter().take(BATCH_CHANGES).take_while(|queued| queued.session == session) {
             match &queued.item {
                 // A refusal would also undo the return.
@@ -156,7 +158,8 @@ impl Queue {
         // Opening a file changes nothing that programs could miss.
         let changed =
             lost.iter().filter_map(|queued| Some(&queued.change()?.1.changed)).filter(|inodes| !inodes.is_empty());
-        let (count, fault) = (changed.clone().count(), Arc::new(fault));
+        let count = changed.clone().count();
+        let fault = Arc::new(fault);
         while self.losses.len() > LOSSES {
             self.losses.pop_first();
         }

@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn a_wrong_clock_is_corrected_and_time_does_not_run_backwards() {
-        let (mut reservation, start) = (Reservation::default(), Instant::now());
+        let mut reservation = Reservation::default();
+        let start = Instant::now();
         let at = |nanos| start + Duration::from_nanos(nanos);
         reservation.update(reply(5000, &[]), at(0)..at(10));
         let times = [0, 5095, 9999, 0].map(|local| reservation.time((at(100), Timestamp::from_nanos(local))));
@@ -85,7 +86,8 @@ mod tests {
 
     #[test]
     fn no_number_comes_twice_whatever_the_order_of_replies() {
-        let (mut reservation, now) = (Reservation::default(), Instant::now());
+        let mut reservation = Reservation::default();
+        let now = Instant::now();
         let mut taken = Vec::new();
         for ranges in [&[(5, 7)][..], &[(5, 7), (20, 21)], &[(5, 7)], &[]] {
             reservation.update(reply(0, ranges), now..now);

@@ -100,15 +100,19 @@ impl State {
         principal: &v1::Principal,
         now: (Instant, Timestamp),
     ) -> Result<Reply, Miss> {
-        let (time, next_inode) = (self.reservation.time(now), self.reservation.next_inode());
-        let (cache, caller) = (&mut self.cache, Caller(principal.uid));
+        let time = self.reservation.time(now);
+        let next_inode = self.reservation.next_inode();
+        let cache = &mut self.cache;
+        let caller = Caller(principal.uid);
         let mut local = LocalChange { cache, root, caller, time, next_inode, effects: Effects::default() };
-        let (reply, mut effects) = (local.apply(op)?, local.effects);
+        let reply = local.apply(op)?;
+        let mut effects = local.effects;
         let inode = effects.created.inspect(|inode| self.reservation.take(*inode)).map(InodeId::get);
         let kind = effects.instead.take().or_else(|| Some(op.clone()));
         let op = Some(v1::Op { principal: Some(principal.clone()), kind, ..Default::default() });
         let change = v1::DeferredChange { directory: root.get(), time, inode, op };
-        let (moved, number) = (effects.moved_directory, self.queue.last() + 1);
+        let moved = effects.moved_directory;
+        let number = self.queue.last() + 1;
         for inode in &effects.changed {
             self.cache.nodes.entry(*inode).and_modify(|node| node.last_change = number);
         }
@@ -159,7 +163,8 @@ impl State {
     }
 
     fn sees_queue(&self, query: &Op, target: &Target) -> bool {
-        let (base, is_listing) = (target.base(), matches!(query, Op::List(_)));
+        let base = target.base();
+        let is_listing = matches!(query, Op::List(_));
         let shows = |entry: &v1::Where| match target {
             Target::Inode(_) => is_listing && entry.base == base.get(),
             Target::Name(_, name) => is_listing || entry.base == base.get() && entry.path == *name,

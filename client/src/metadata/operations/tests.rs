@@ -148,7 +148,8 @@ fn a_refusal_from_before_what_was_seen_is_not_believed() {
 #[test]
 fn what_was_seen_on_one_stream_is_not_unseen_on_another() {
     let newest = Arc::<LatestIndex>::default();
-    let (mut leader, mut any) = (Operations::new(newest.clone()), Operations::new(newest));
+    let mut leader = Operations::new(newest.clone());
+    let mut any = Operations::new(newest);
     let mut before = ask(&mut any, Scope::Read, 60);
     let [(early, _)] = send(&mut any)[..] else { panic!("one read") };
     let mut update = ask(&mut leader, Scope::Update, 60);

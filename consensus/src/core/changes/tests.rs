@@ -202,7 +202,8 @@ fn a_dead_member_is_removed_and_its_number_is_not_used_again() {
 fn a_change_that_would_lose_the_quorum_is_refused() {
     let mut net = Net::start(&[1, 2, 3]);
     let leader = net.leader().expect("a leader");
-    let (live, dead) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let live = leader % 3 + 1;
+    let dead = (leader + 1) % 3 + 1;
     net.cut_off = vec![dead];
     (0..2 * ALIVE_TICKS).for_each(|_| net.tick());
     let mut voters = vec![leader, dead];
@@ -222,7 +223,8 @@ fn a_second_change_is_refused_while_one_is_under_way() {
     let core = &mut net.nodes.get_mut(&1).expect("it is one").core;
     let second = Group::of(&[1]).propose(1, &Change::Add(member(3))).expect("legal by itself");
     core.node.propose_conf_change(Vec::new(), second).expect("taken");
-    let (index, term) = (core.node.raft.raft_log.last_index(), core.node.raft.term);
+    let index = core.node.raft.raft_log.last_index();
+    let term = core.node.raft.term;
     let waiters = vec![Waiter { requests: 0, ticket: 8 }];
     core.waiting.push_back(Waiting { index, term, waiters, requests: 0, change: true });
     net.kinds.clear();

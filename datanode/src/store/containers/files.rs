@@ -112,7 +112,8 @@ fn punch(file: &File, offset: u64, length: u64) -> io::Result<()> {
 /// Leaves out the records that begin in a hole. Reads no data.
 fn without_holes(file: &File, mut entries: Vec<IndexEntry>) -> io::Result<Vec<IndexEntry>> {
     entries.sort_unstable_by_key(|entry| entry.place.offset);
-    let (mut live, mut data) = (Vec::new(), 0..0);
+    let mut live = Vec::new();
+    let mut data = 0..0;
     for entry in entries {
         let offset = entry.place.offset.into();
         if offset >= data.end {

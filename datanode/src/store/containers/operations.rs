@@ -40,7 +40,8 @@ impl Volume {
     }
 
     fn reserve_record(&self, length: u32) -> Result<RecordPlace, StoreError> {
-        let (files, mut table) = (&self.containers.files, self.containers.table());
+        let files = &self.containers.files;
+        let mut table = self.containers.table();
         if let Some(place) = table.reserve(length) {
             return Ok(place);
         }
@@ -57,7 +58,8 @@ impl Volume {
     pub(in crate::store) fn unpack_record(&self, entry: IndexEntry) -> Result<(), StoreError> {
         let found = self.containers.read(entry, entry.place.size() as usize)?;
         let (header, record) = found.ok_or(StoreError::NoSuchReplica { reason: "its record is missing" })?;
-        let (layout, [words, data]) = (Layout::new(header.max_length), entry.place.parts());
+        let layout = Layout::new(header.max_length);
+        let [words, data] = entry.place.parts();
         let failed = |error| self.write_failed("reopening a replica", error);
         let file = File::create(writing_path(&self.root, entry.block, entry.generation)).map_err(failed)?;
         file.write_all_at(&record[data], layout.data(0)).map_err(failed)?;

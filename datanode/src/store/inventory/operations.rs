@@ -162,7 +162,9 @@ impl Volume {
         &self,
         bucket: Bucket,
     ) -> Result<(Sum, Vec<(BlockId, GenStamp, String)>, Vec<(BlockId, GenStamp)>), StoreError> {
-        let (mut sum, mut bad, mut outdated) = (Sum::default(), Vec::new(), Vec::new());
+        let mut sum = Sum::default();
+        let mut bad = Vec::new();
+        let mut outdated = Vec::new();
         let mut last: Option<(BlockId, GenStamp)> = None;
         for (block, generation) in self.names(bucket)? {
             let (digest, bytes) = match self.look(block, generation) {

@@ -26,7 +26,9 @@ impl Bench {
     }
 
     fn store(&self, number: u32, length: usize) {
-        let (block, data, mut words) = (numbered(number), vec![7; length], Vec::new());
+        let block = numbered(number);
+        let data = vec![7; length];
+        let mut words = Vec::new();
         append_words(block, 0, &data, &mut words);
         let whole = Packet { words: words.into(), ..packet(0, &data, Flags::FINISH) };
         self.volume
@@ -155,7 +157,8 @@ fn damage_and_loss_are_found_as_in_files() {
 
 #[test]
 fn a_record_is_recovered_wherever_a_crash_interrupts_its_reopening() {
-    let (recovery, length) = (GenStamp::new(2), ByteSize::new(4500));
+    let recovery = GenStamp::new(2);
+    let length = ByteSize::new(4500);
     for steps in 0..4 {
         let bench = Bench::with_records(2);
         if steps > 0 {

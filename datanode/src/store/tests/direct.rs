@@ -17,7 +17,8 @@ fn aligned(from: usize, to: usize, flags: Flags) -> Packet {
 
 fn begin(volume: &Volume) {
     volume.allow_direct_writes();
-    let (generation, resume) = (GenStamp::FIRST, None);
+    let generation = GenStamp::FIRST;
+    let resume = None;
     volume.begin(&Begin { block: block(), generation, level: Level::Close, max_length: MAX, resume }).expect("begins");
 }
 

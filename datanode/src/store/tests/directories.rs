@@ -34,7 +34,8 @@ impl Watched {
     }
 
     fn open(directory: tempfile::TempDir) -> Self {
-        let (synced, failed) = (Recorded::default(), Arc::new(Notify::new()));
+        let synced = Recorded::default();
+        let failed = Arc::new(Notify::new());
         let sync = Box::new(synced.clone());
         let volume = Volume::open_with(directory.path(), CLUSTER, 1, ByteSize::ZERO, failed, sync).expect("opens");
         Self { directory, volume, synced }

@@ -77,7 +77,8 @@ fn what_is_told_is_told_again_until_it_was_heard() {
     bench.volume.delete(block_of(1), GenStamp::FIRST).expect("deletes");
     bench.volume.note_bad(block_of(2), GenStamp::FIRST);
     bench.volume.note_bad(block_of(2), GenStamp::FIRST);
-    let (block, generation) = (block_of(1), GenStamp::FIRST);
+    let block = block_of(1);
+    let generation = GenStamp::FIRST;
     let bad = ReplicaChange::Bad { block: block_of(2), generation };
     assert_eq!(bench.volume.deltas(9), (1, vec![changes[1], ReplicaChange::Deleted { block, generation }, bad]));
     assert_eq!(bench.volume.deltas(1), (1, vec![changes[1]]));

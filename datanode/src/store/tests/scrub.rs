@@ -9,7 +9,8 @@ const LENGTH: usize = (1 << 20) + 5;
 fn complete() -> Bench {
     let bench = Bench::new();
     let max_length = ByteSize::mib(2);
-    let (block, generation) = (block(), GenStamp::FIRST);
+    let block = block();
+    let generation = GenStamp::FIRST;
     bench.volume.begin(&Begin { block, generation, level: Level::Close, max_length, resume: None }).expect("begins");
     let bytes = content(LENGTH);
     bench.append(1, packet(0, &bytes[..1 << 20], Flags::NONE)).expect("stores");
@@ -19,7 +20,8 @@ fn complete() -> Bench {
 
 /// Where the first error is, if there is one and it is no illusion.
 fn damage(volume: &Volume) -> Option<u64> {
-    let (mut good, generation) = (0, GenStamp::FIRST);
+    let mut good = 0;
+    let generation = GenStamp::FIRST;
     match volume.begin_verify(block(), generation) {
         Ok(None) => return None,
         Ok(Some(mut verifying)) => loop {

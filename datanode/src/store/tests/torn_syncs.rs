@@ -42,13 +42,16 @@ fn synced_replica(length: usize, syncs: u32) -> Bench {
 /// Returns every file that a power cut can leave on the way from `old` to `new`.
 fn crash_states(old: &[u8], new: &[u8]) -> Vec<Vec<u8>> {
     let layout = Layout::new(MAX);
-    let (table, data) = (layout.word(0) as usize, layout.data(CHUNK as u64) as usize);
+    let table = layout.word(0) as usize;
+    let data = layout.data(CHUNK as u64) as usize;
     let units: [Range<usize>; 5] =
         [0..512, 512..1024, table..table + 512, data..data + CHUNK, data + CHUNK..data + 2 * CHUNK];
     // More zeros change nothing, and would only slow the test down.
-    let (old, new) = (&old[..old.len().min(data + 4 * CHUNK)], &new[..new.len().min(data + 4 * CHUNK)]);
+    let old = &old[..old.len().min(data + 4 * CHUNK)];
+    let new = &new[..new.len().min(data + 4 * CHUNK)];
     let padded = |file: &[u8]| [file, &vec![0; data + 4 * CHUNK - file.len()]].concat();
-    let (before, after) = (padded(old), padded(new));
+    let before = padded(old);
+    let after = padded(new);
     let mut states = Vec::new();
     for written in 0..1_u32 << units.len() {
         let mut state = before.clone();

@@ -56,10 +56,12 @@ fn no_zeros_for_large_syncs() {
 #[test]
 fn file_grows_once_for_each_mebibyte() {
     let bench = Bench::with_zeros_ahead();
-    let (generation, max_length) = (GenStamp::FIRST, ByteSize::mib(8));
+    let generation = GenStamp::FIRST;
+    let max_length = ByteSize::mib(8);
     let begin = Begin { block: block(), generation, level: Level::Close, max_length, resume: None };
     bench.volume.begin(&begin).expect("begins");
-    let (step, bytes) = (60_000, content(48 * 60_000));
+    let step = 60_000;
+    let bytes = content(48 * 60_000);
     let mut sizes = Vec::new();
     for end in (step..=bytes.len()).step_by(step) {
         let start = (end - step) / CHUNK * CHUNK;
@@ -159,7 +161,8 @@ fn syncs_succeed_without_space_for_zeros() {
     crate::format(disk.0.path(), CLUSTER).expect("formats");
     let volume = open(disk.0.path(), ByteSize::ZERO);
     volume.allow_zeros_ahead();
-    let (block, generation) = (block(), GenStamp::FIRST);
+    let block = block();
+    let generation = GenStamp::FIRST;
     volume.begin(&Begin { block, generation, level: Level::Close, max_length: MAX, resume: None }).expect("begins");
     sync_in_steps(&volume, LENGTH);
     assert_eq!(data_size(&writing_path(disk.0.path(), block, generation)), LENGTH as u64);

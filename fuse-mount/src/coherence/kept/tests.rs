@@ -187,7 +187,8 @@ fn a_directory_that_is_given_up_takes_along_what_is_in_it() {
 /// Invariant 2, for names that nothing has.
 #[test]
 fn that_a_name_is_absent_is_kept_until_somebody_makes_it() {
-    let (mut state, start) = (watched(&[]), Instant::now());
+    let mut state = watched(&[]);
+    let start = Instant::now();
     let until = start + Duration::from_secs(60);
     let early = now(&state);
     assert!(!state.grant_absence(early, &slot("f"), start, until), "nobody watches");
@@ -239,7 +240,8 @@ fn what_has_no_extended_attributes_is_known_until_somebody_may_have_set_one() {
 /// `ls -l` of a directory with more names than are noted costs no request to the cluster for each of them.
 #[test]
 fn what_is_not_noted_is_known_for_a_moment_to_have_no_extended_attributes() {
-    let (start, lifetime) = (Instant::now(), Duration::from_secs(1));
+    let start = Instant::now();
+    let lifetime = Duration::from_secs(1);
     let mut state = watched(&[DIRECTORY]);
     state.kept = KEPT;
     let asked = now(&state);
@@ -310,7 +312,8 @@ fn a_directory_that_was_made_here_is_known_until_others_change_it() {
 #[test]
 fn a_list_is_kept_until_there_is_news_of_its_directory_and_not_for_long() {
     let mut state = watched(&[DIRECTORY]);
-    let (early, start) = (now(&state), Instant::now());
+    let early = now(&state);
+    let start = Instant::now();
     let later = start + Duration::from_secs(5);
     assert!(!state.is_listed(DIRECTORY, start), "nothing was told");
     state.listed(DIRECTORY, early, start, 1);

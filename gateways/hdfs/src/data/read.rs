@@ -32,7 +32,8 @@ pub(super) struct OpenBlock {
 impl OpenBlock {
     /// Returns the range of the file for a range of the block, which the file must still have.
     fn range(&self, offset: u64, end: u64) -> Result<Range<u64>> {
-        let (start, length) = (self.claims.start, self.file.attributes().length.get());
+        let start = self.claims.start;
+        let length = self.file.attributes().length.get();
         if offset > end || end > self.claims.length || start + end > length {
             return Err(ExceptionClass::Io
                 .with(format!("the range {offset}..{end} exceeds the block, or the file was truncated")));
@@ -156,7 +157,8 @@ impl PacketSender {
     }
 
     fn packet(&mut self, data: Bytes) -> (Vec<u8>, Bytes) {
-        let (offset, length) = (self.offset as i64, data.len() as i32);
+        let offset = self.offset as i64;
+        let length = data.len() as i32;
         let header = PacketHeader { offset, sequence: self.sequence, is_last: data.is_empty(), length, sync: None };
         let checksums: Vec<u8> = checksum::of_chunks(self.kind, CHUNK, &data).flatten().collect();
         (self.offset, self.sequence) = (self.offset + data.len() as u64, self.sequence + 1);

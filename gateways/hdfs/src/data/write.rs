@@ -87,7 +87,8 @@ struct PendingAcks {
 
 impl DataConnection<'_> {
     pub(super) async fn write_block(&mut self, request: WriteBlock) -> Result<()> {
-        let (state, (claims, relay)) = (self.state, self.authorize(&request.header.base).await?);
+        let state = self.state;
+        let (claims, relay) = self.authorize(&request.header.base).await?;
         let name = claims
             .writer
             .as_deref()
@@ -109,7 +110,8 @@ impl DataConnection<'_> {
         let mut tail = FileTail { writer, inode, end: claims.start, inline_max, stream: None };
         let turn = state.streams.take_over(inode, claims.grant).await;
         state.metrics.streams.inc();
-        let (mut waiting, locations) = (PendingAcks::default(), request.targets.len() + 1);
+        let mut waiting = PendingAcks::default();
+        let locations = request.targets.len() + 1;
         let received = self.receive(&request, &claims, &mut tail, &mut waiting, &turn).await;
         if received.is_err() && self.has_responded {
             // The client removes the first location, and continues at the next one.
@@ -142,7 +144,8 @@ impl DataConnection<'_> {
         }
         self.respond(Status::Success, BlockResponse::default()).await?;
         self.reader.read_size = READ_SIZE;
-        let (stop, locations) = (&self.state.stop, request.targets.len() + 1);
+        let stop = &self.state.stop;
+        let locations = request.targets.len() + 1;
         let mut interrupted = std::pin::pin!(stop.run_until_cancelled(turn.replaced.cancelled()));
         loop {
             let timeout = if waiting.sequences.is_empty() { self.state.settings().idle_timeout } else { BATCH_DELAY };
@@ -166,7 +169,8 @@ impl DataConnection<'_> {
                     continue;
                 }
             };
-            let (is_last, is_full) = (packet.header.is_last, packet.data.len() >= FULL_PACKET);
+            let is_last = packet.header.is_last;
+            let is_full = packet.data.len() >= FULL_PACKET;
             self.store(packet, request.checksum, claims, tail, waiting).await?;
             if is_last {
                 if waiting.sync {

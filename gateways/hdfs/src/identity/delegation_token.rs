@@ -42,9 +42,12 @@ impl TokenIdentifier {
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let input = &mut bytes.strip_prefix(&[0])?;
-        let (owner, renewer, proxy) = (writable::text(input)?, writable::text(input)?, writable::text(input)?);
-        let (issued_ms, expires_ms, sequence) =
-            (writable::number(input)?, writable::number(input)?, writable::number(input)?);
+        let owner = writable::text(input)?;
+        let renewer = writable::text(input)?;
+        let proxy = writable::text(input)?;
+        let issued_ms = writable::number(input)?;
+        let expires_ms = writable::number(input)?;
+        let sequence = writable::number(input)?;
         Some(Self { owner, renewer, proxy, issued_ms, expires_ms, sequence })
     }
 

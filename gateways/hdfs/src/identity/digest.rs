@@ -58,7 +58,9 @@ impl DigestExchange {
     fn digest(&self, fields: &BTreeMap<&str, &str>, password: &str, method: &str) -> Option<String> {
         let Self { realm, nonce } = self;
         let [user, client_nonce, uri] = ["username", "cnonce", "digest-uri"].map(|name| fields.get(name));
-        let (user, client_nonce, uri) = (user?, client_nonce?, uri?);
+        let user = user?;
+        let client_nonce = client_nonce?;
+        let uri = uri?;
         let authorization = fields.get("authzid").map(|name| format!(":{name}")).unwrap_or_default();
         let secret = Md5::digest(format!("{user}:{realm}:{password}"));
         let first = hex::encode(

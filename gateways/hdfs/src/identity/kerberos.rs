@@ -82,7 +82,8 @@ functions! {
 impl Gss {
     /// Calls a function that may fill a buffer, and returns the content.
     fn call(&self, function: impl FnOnce(*mut u32, *mut Buffer) -> u32) -> Result<Vec<u8>, String> {
-        let (mut minor, mut output) = (0, Buffer::EMPTY);
+        let mut minor = 0;
+        let mut output = Buffer::EMPTY;
         let major = function(&raw mut minor, &raw mut output);
         let bytes = self.take(output);
         match (major, minor) {
@@ -143,8 +144,8 @@ impl Kerberos {
         let mut context =
             SecurityContext { gss: &self.gss, credential: null_mut(), context: null_mut(), client: null_mut() };
         let pair = [c"keytab".as_ptr(), self.keytab.as_ptr()];
-        let (store, credential) =
-            (CredentialStore { count: 1, elements: &raw const pair }, &raw mut context.credential);
+        let store = CredentialStore { count: 1, elements: &raw const pair };
+        let credential = &raw mut context.credential;
         // SAFETY: the store and its strings outlive the call, and the context releases the credential.
         self.gss.call(|minor, _| unsafe {
             let no = null::<c_void>().cast_mut();
@@ -166,8 +167,12 @@ impl Kerberos {
     /// Verifies the first token of a client, of GSSAPI or SPNEGO. Returns the client, the reply, and the established context.
     pub(crate) fn accept(&self, token: &[u8]) -> Result<(Login, Vec<u8>, SecurityContext<'_>)> {
         let mut accepted = self.context().map_err(failure)?;
-        let (gss, input, no) = (&self.gss, Buffer::input(token), null_mut());
-        let (credential, context, client) = (accepted.credential, &raw mut accepted.context, &raw mut accepted.client);
+        let gss = &self.gss;
+        let input = Buffer::input(token);
+        let no = null_mut();
+        let credential = accepted.credential;
+        let context = &raw mut accepted.context;
+        let client = &raw mut accepted.client;
         // SAFETY: the input outlives the call, and `accepted` releases the handles.
         let reply = gss.call(|minor, output| unsafe {
             (gss.gss_accept_sec_context)(
@@ -219,7 +224,8 @@ unsafe impl Send for SecurityContext<'_> {}
 impl SecurityContext<'_> {
     /// Signs a message.
     pub(crate) fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>> {
-        let (gss, input) = (self.gss, Buffer::input(message));
+        let gss = self.gss;
+        let input = Buffer::input(message);
         // SAFETY: the context is established, and the input outlives the call.
         gss.call(|minor, output| unsafe {
             (gss.gss_wrap)(minor, self.context, 0, 0, &raw const input, null_mut(), output)
@@ -229,7 +235,8 @@ impl SecurityContext<'_> {
 
     /// Verifies a message of the client.
     pub(crate) fn verify(&mut self, message: &[u8]) -> Result<Vec<u8>> {
-        let (gss, input) = (self.gss, Buffer::input(message));
+        let gss = self.gss;
+        let input = Buffer::input(message);
         // SAFETY: as in `wrap`.
         gss.call(|minor, output| unsafe {
             (gss.gss_unwrap)(minor, self.context, &raw const input, output, null_mut(), null_mut())

@@ -55,8 +55,11 @@ fn edit(mut list: Entries, how: AclEdit, request: &Entries, fallback: Option<&Ac
         of_kind.filter_map(|((_, id), permissions)| Some(Named { id: (*id)?, permissions: *permissions })).collect()
     };
     let base = |key, of: fn(&Acl) -> Permissions| list.get(&key).copied().or(fallback.map(of));
-    let (owner, group, others) = (base(OWNER, Acl::owner), base(GROUP, Acl::group), base(OTHER, Acl::others));
-    let (users, groups) = (named(AclKind::User), named(AclKind::Group));
+    let owner = base(OWNER, Acl::owner);
+    let group = base(GROUP, Acl::group);
+    let others = base(OTHER, Acl::others);
+    let users = named(AclKind::User);
+    let groups = named(AclKind::Group);
     let mask = if request.contains_key(&MASK) {
         list.get(&MASK).copied()
     } else {
@@ -172,7 +175,8 @@ impl Call {
                 entries.push(AclEntry { kind: kind.into(), is_default, permissions: permissions.bits(), name });
             }
         }
-        let (owner, group) = (self.accounts().user_name(file.uid).await?, self.accounts().group_name(file.gid).await?);
+        let owner = self.accounts().user_name(file.uid).await?;
+        let group = self.accounts().group_name(file.gid).await?;
         let permission = Some(Permission { mode: file.mode & MODE_BITS });
         Ok(AclResponse { status: AclStatus { owner, group, sticky: file.mode & STICKY != 0, entries, permission } })
     }

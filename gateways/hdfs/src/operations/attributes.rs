@@ -90,7 +90,8 @@ impl Call {
             Some(usage) => (usage.bytes, usage.files, usage.directories + 1, usage.raw_bytes),
             None => (found.length.get(), 1, 0, found.length.get() * u64::from(found.replication)),
         };
-        let (quota, space_quota) = (limit(inodes.map(|inodes| inodes.saturating_add(1))), limit(raw_bytes));
+        let quota = limit(inodes.map(|inodes| inodes.saturating_add(1)));
+        let space_quota = limit(raw_bytes);
         Ok(ContentSummaryResponse { summary: ContentSummary { length, files, directories, quota, space, space_quota } })
     }
 

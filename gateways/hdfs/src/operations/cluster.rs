@@ -51,7 +51,9 @@ impl Call {
             .collect();
         let sum = |of: fn(&Node) -> u64| nodes.iter().map(of).sum();
         let (under_replicated, corrupt, missing) = self.redundancy().await;
-        let (capacity, used, remaining) = (sum(Node::capacity), sum(Node::used), sum(Node::remaining));
+        let capacity = sum(Node::capacity);
+        let used = sum(Node::used);
+        let remaining = sum(Node::remaining);
         Ok(ClusterStatistics { capacity, used, remaining, under_replicated, corrupt, missing })
     }
 
@@ -133,12 +135,14 @@ impl Call {
 
 fn describe(report: &DatanodeReport) -> Node {
     let (ip, port) = report.transfer.rsplit_once(':').unwrap_or((&report.transfer, ""));
-    let (uuid, data_port) = (report.node.get().to_string(), port.parse().unwrap_or(0));
+    let uuid = report.node.get().to_string();
+    let data_port = port.parse().unwrap_or(0);
     let sum = |of: fn(&client::StorageReport) -> u64| {
         report.storages.iter().filter(|storage| !storage.failed).map(of).sum::<u64>()
     };
-    let (capacity, used, remaining) =
-        (sum(|storage| storage.capacity.get()), sum(|storage| storage.used.get()), sum(|storage| storage.free.get()));
+    let capacity = sum(|storage| storage.capacity.get());
+    let used = sum(|storage| storage.used.get());
+    let remaining = sum(|storage| storage.free.get());
     Node {
         address: NodeAddress {
             ip: ip.to_owned(),

@@ -72,7 +72,8 @@ fn file_status(name: &[u8], attributes: &Attributes, allows_snapshots: bool, own
 
 impl Call {
     async fn owner_names(&self, &Attributes { uid, gid, .. }: &Attributes) -> Result<OwnerNames> {
-        let (user, group) = (self.accounts().user_name(uid).await?, self.accounts().group_name(gid).await?);
+        let user = self.accounts().user_name(uid).await?;
+        let group = self.accounts().group_name(gid).await?;
         Ok(OwnerNames { ids: (uid, gid), user, group })
     }
 
@@ -165,7 +166,8 @@ impl Call {
 
     /// Converts entries that need no further query. Neighbors usually have the same owner.
     async fn plain_statuses(&self, entries: &[(Name, InodeStatus)]) -> Result<Vec<FileStatus>> {
-        let (mut statuses, mut last) = (Vec::with_capacity(entries.len()), None::<OwnerNames>);
+        let mut statuses = Vec::with_capacity(entries.len());
+        let mut last = None::<OwnerNames>;
         for (name, found @ InodeStatus { attributes, allows_snapshots, .. }) in entries {
             let owner = match last.take().filter(|last| last.ids == (attributes.uid, attributes.gid)) {
                 Some(owner) => owner,
@@ -184,11 +186,13 @@ impl Call {
             );
         }
         let mut cursor = BatchedListingCursor::decode(&request.cursor[..])?;
-        let (mut listings, mut count) = (Vec::new(), 0);
+        let mut listings = Vec::new();
+        let mut count = 0;
         while count < BATCH_ENTRIES
             && let Some(path) = request.paths.get(cursor.index as usize)
         {
-            let (index, after) = (cursor.index, std::mem::take(&mut cursor.after));
+            let index = cursor.index;
+            let after = std::mem::take(&mut cursor.after);
             let page = self
                 .listing(ListingRequest { path: path.clone(), after, with_locations: request.with_locations })
                 .await;

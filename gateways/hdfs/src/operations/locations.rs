@@ -25,7 +25,8 @@ const TOKEN_MAP: usize = 2048;
 
 /// Returns a gateway as a DataNode. `host` is for schedulers.
 pub(super) fn node(gateway: &GatewayAddress, host: &str) -> Node {
-    let (ip, port) = (gateway.address.ip().to_string(), gateway.address.port().into());
+    let ip = gateway.address.ip().to_string();
+    let port = gateway.address.port().into();
     let uuid = format!("{host}@{}", gateway.address);
     let address = NodeAddress { ip, host: host.to_owned(), uuid, data_port: port, http_port: port, rpc_port: port };
     Node { address, rack: Some("/default-rack".to_owned()), ..Node::default() }
@@ -107,7 +108,9 @@ impl Call {
         // Older gateways ignore the content of a token, and would read the present file of this number.
         let snapshot_path = client::is_in_snapshot(file.inode).then_some(path);
         let map_limit = map_limit.saturating_sub(snapshot_path.map_or(0, str::len));
-        let (length, size, gateways) = (file.length.get(), file.block_size.get().max(1), self.gateways());
+        let length = file.length.get();
+        let size = file.block_size.get().max(1);
+        let gateways = self.gateways();
         let block = |index: u64, map_limit: usize| {
             let range = index * size..length.min((index + 1) * size);
             let mut nodes = nodes_for(&hosts_of(extents, &range), &gateways);
@@ -156,7 +159,8 @@ impl Call {
     pub(super) async fn locations_in_listing(&self, path: &str, file: &Attributes) -> Result<LocatedBlocks> {
         // One unavailable block must not fail a listing, whose lengths may lag.
         let length = self.relay.flushed_length(file).await.map_or(file.length, ByteSize::new);
-        let (file, range) = (&Attributes { length, ..file.clone() }, 0..length.get());
+        let file = &Attributes { length, ..file.clone() };
+        let range = 0..length.get();
         let located = match file.kind == Kind::File && !range.is_empty() {
             false => None,
             true => match self.client().locate_content(file.inode, range.clone()).await {

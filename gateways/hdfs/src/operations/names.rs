@@ -38,7 +38,8 @@ impl Call {
     }
 
     pub(crate) async fn mkdirs(&self, request: MkdirsRequest) -> Result<BoolResponse> {
-        let (path, (mode, umask)) = (paths::path(&request.path)?, mode_and_umask(request.masked, request.unmasked));
+        let path = paths::path(&request.path)?;
+        let (mode, umask) = mode_and_umask(request.masked, request.unmasked);
         // Jobs create their directories again and again, and a query is cheaper than a change.
         if request.parents && self.is_directory(&path).await? {
             return Ok(BoolResponse { result: true });
@@ -66,7 +67,8 @@ impl Call {
 
     /// Moves into a destination that is a directory, and reports most failures as `false`.
     pub(crate) async fn rename(&self, request: RenameRequest) -> Result<BoolResponse> {
-        let (from, to) = (paths::path(&request.from)?, paths::path(&request.to)?);
+        let from = paths::path(&request.from)?;
+        let to = paths::path(&request.to)?;
         let Some(name) = from.last() else { return Ok(BoolResponse { result: false }) };
         if from == to {
             return Ok(BoolResponse { result: self.examine(&from, &to).await?.0 == Some(false) });
@@ -87,7 +89,8 @@ impl Call {
     }
 
     pub(crate) async fn rename2(&self, request: RenameRequest) -> Result<Empty> {
-        let (from, to) = (paths::path(&request.from)?, paths::path(&request.to)?);
+        let from = paths::path(&request.from)?;
+        let to = paths::path(&request.to)?;
         if from == to {
             self.client().lstat(&from).await?;
             return Err(

@@ -172,7 +172,8 @@ impl Call {
 
     /// Changes the files first, so that a repeated call still finds the class that they have inherited.
     async fn change_directory(&self, found: &InodeStatus, own: Option<String>, new: Option<String>) -> Result<()> {
-        let (directory, client) = (found.attributes.inode, self.client());
+        let directory = found.attributes.inode;
+        let client = self.client();
         // Setting the present value again checks the rights and the cluster level before any file changes.
         client.set_directory_class(directory, found.storage_class.as_deref()).await?;
         self.change_tree(Inheritance { directory, old: self.class_in_force(found).await?, new }, false).await?;
@@ -183,7 +184,8 @@ impl Call {
     async fn change_tree(&self, top: Inheritance, enters_all: bool) -> Result<()> {
         let mut pending = vec![top];
         while let Some(Inheritance { directory, old, new }) = pending.pop() {
-            let (mut after, mut more) = (Vec::new(), true);
+            let mut after = Vec::new();
+            let mut more = true;
             while more {
                 let entries;
                 (entries, more) = match self.client().status_page(directory, &after).await {

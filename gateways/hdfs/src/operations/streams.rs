@@ -49,7 +49,8 @@ impl Streams {
 
     /// Asks the present stream of a file to end, and waits until it has.
     pub(crate) async fn take_over(&self, inode: InodeId, grant: Option<u64>) -> StreamTurn<'_> {
-        let (replaced, commit_requested) = (CancellationToken::new(), Arc::default());
+        let replaced = CancellationToken::new();
+        let commit_requested = Arc::default();
         let mut turn = StreamTurn { streams: self, inode, guard: None, replaced, commit_requested };
         let lock = {
             let mut entries = self.entries();
@@ -89,7 +90,8 @@ mod tests {
 
     #[tokio::test]
     async fn newer_stream_waits_for_the_one_that_it_replaces() {
-        let (streams, inode) = (Streams::default(), InodeId::new(7));
+        let streams = Streams::default();
+        let inode = InodeId::new(7);
         let first = streams.take_over(inode, None).await;
         let mut second = Box::pin(streams.take_over(inode, None));
         assert!((&mut second).now_or_never().is_none() && first.replaced.is_cancelled());

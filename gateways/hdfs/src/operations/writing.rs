@@ -120,8 +120,10 @@ impl Call {
         block: &Block,
         nodes: Vec<Node>,
     ) -> BlockLocationResponse {
-        let (inode, length) = (file.inode.get(), file.block_size.get());
-        let (writer, grant) = (Some(writer), grant.map(|grant| grant.number));
+        let inode = file.inode.get();
+        let length = file.block_size.get();
+        let writer = Some(writer);
+        let grant = grant.map(|grant| grant.number);
         let claims = BlockClaims { inode, start: block.id, length, writer, grant, ..BlockClaims::default() };
         BlockLocationResponse { block: self.located(claims, (block.generation, block.length()), 0, nodes) }
     }
@@ -181,13 +183,15 @@ impl Call {
 
     /// For `UPDATE_LENGTH`, waits until the stream has committed the flushed length. The stream may be at another gateway.
     pub(crate) async fn fsync(&self, request: FsyncRequest) -> Result<Empty> {
-        let (writer, inode) = (self.writer(&request.writer), self.inode(&request.path, request.id).await?);
+        let writer = self.writer(&request.writer);
+        let inode = self.inode(&request.path, request.id).await?;
         let about_path = |error: client::Error| error.about(&request.path);
         let mut file = writer.file(inode, false).await.map_err(about_path)?;
         if request.last_block_length() < 0 {
             return Ok(Empty {});
         }
-        let (flushed, started) = (self.relay.flushed_length(&file).await.map_err(about_path)?, Instant::now());
+        let flushed = self.relay.flushed_length(&file).await.map_err(about_path)?;
+        let started = Instant::now();
         if file.length.get() < flushed {
             self.state.streams.request_commit(inode);
         }
@@ -260,7 +264,8 @@ impl Call {
 
     /// Needs no recovery of a last block, so the result is always `true`.
     pub(crate) async fn truncate(&self, request: PathAndNumber) -> Result<BoolResponse> {
-        let (file, length) = (self.file(&request.path).await?, request.number);
+        let file = self.file(&request.path).await?;
+        let length = request.number;
         if length > file.length.get() {
             let message = format!(
                 "Cannot truncate to a larger file size. Current size: {}, truncate size: {length}.",
@@ -297,7 +302,8 @@ impl Call {
                 ExceptionClass::Unsupported.with("`ashlar admin job ls` shows the files that block a decommission")
             );
         }
-        let (mut after, mut files) = (InodeId::new(request.after), Vec::new());
+        let mut after = InodeId::new(request.after);
+        let mut files = Vec::new();
         while files.is_empty() {
             let page = self.client().leased_files(after).await?;
             let Some(last) = page.last() else { break };

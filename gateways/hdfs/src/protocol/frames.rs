@@ -115,7 +115,8 @@ pub(crate) struct Packet {
 
 pub(crate) fn packet(input: &mut BytesMut) -> Result<Option<Packet>> {
     let Some(mut lengths) = input.get(..6) else { return Ok(None) };
-    let (payload, header) = (lengths.get_u32() as usize, usize::from(lengths.get_u16()));
+    let payload = lengths.get_u32() as usize;
+    let header = usize::from(lengths.get_u16());
     check_length("packet", payload, MAX_PACKET)?;
     let inconsistent = || ExceptionClass::Protocol.with("the lengths of a packet are inconsistent");
     // The first length includes itself.

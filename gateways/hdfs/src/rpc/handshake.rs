@@ -55,7 +55,8 @@ impl Exchange<'_> {
     }
 
     async fn send(&mut self, state: SaslState, token: Option<Vec<u8>>, methods: Vec<SaslMethod>) -> Result<()> {
-        let (status, version) = (ReplyStatus::Success.into(), Some(RPC_VERSION.into()));
+        let status = ReplyStatus::Success.into();
+        let version = Some(RPC_VERSION.into());
         let header =
             ReplyHeader { call: SASL_CALL as u32, status, version, client: Some(Vec::new()), ..ReplyHeader::default() };
         let message = SaslMessage { state: state.into(), token, methods }.encode_length_delimited_to_vec();

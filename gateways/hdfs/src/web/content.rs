@@ -20,7 +20,8 @@ const FILE_MODE: Permission = Permission { mode: 0o644 };
 
 pub(super) async fn open(call: &Call, query: &Query) -> Result<Response<Body>> {
     let mut file = call.open(&query.path).await?;
-    let (offset, size) = (query.value("offset")?.unwrap_or(0), file.attributes().length.get());
+    let offset = query.value("offset")?.unwrap_or(0);
+    let size = file.attributes().length.get();
     if offset > size {
         return Err(
             ExceptionClass::Io.with(format!("Offset={offset} out of the range [0, {size}); OPEN, path={}", query.path))
@@ -42,7 +43,8 @@ pub(super) async fn open(call: &Call, query: &Query) -> Result<Response<Body>> {
 
 pub(super) async fn checksum(call: &Call, query: &Query) -> Result<Value> {
     let mut file = call.open(&query.path).await?;
-    let (length, block_size) = (file.attributes().length.get(), file.attributes().block_size.get().max(1));
+    let length = file.attributes().length.get();
+    let block_size = file.attributes().block_size.get().max(1);
     let mut blocks = Vec::new();
     for start in (0..length).step_by(block_size as usize) {
         blocks.extend(digest(&mut file, start..length.min(start + block_size), BlockChecksumType::Md5OfCrcs).await?);
@@ -96,7 +98,8 @@ fn redirect(query: &Query, request: &Request<Incoming>) -> Result<Response<Body>
 
 /// The file appears when it is complete, so an upload that breaks leaves nothing.
 async fn create(call: &Call, query: &Query) -> Result<FileWriter> {
-    let (at, defaults) = (place(&query.path)?, call.client().defaults());
+    let at = place(&query.path)?;
+    let defaults = call.client().defaults();
     let overwrite = query.flag("overwrite")?
         || query.get("createflag").is_some_and(|flags| flags.to_uppercase().contains("OVERWRITE"));
     let options = Call::create_options(&CreateRequest {

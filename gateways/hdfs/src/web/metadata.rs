@@ -22,15 +22,16 @@ pub(super) async fn run(call: &Call, method: &str, query: &Query) -> Result<Opti
     if method == "GET" {
         return get(call, query).await.map(|result| Some(result).filter(|result| !result.is_null()));
     }
-    let (path, done) = (query.path.clone(), |Empty {}| None);
+    let path = query.path.clone();
+    let done = |Empty {}| None;
     let boolean = |BoolResponse { result }| Some(json!({"boolean": result}));
     let acl = || query.acl().map(|entries| AclRequest { path: query.path.clone(), entries });
     let snapshot = PathAndName { path: path.clone(), name: query.text("snapshotname") };
     let token = || query.token("token").map(|token| TokenMessage { token: Some(token) });
     Ok(match (method, query.operation.as_str()) {
         ("PUT", "MKDIRS") => {
-            let (masked, unmasked) =
-                (query.permission("permission")?.unwrap_or(DIRECTORY_MODE), query.permission("unmaskedpermission")?);
+            let masked = query.permission("permission")?.unwrap_or(DIRECTORY_MODE);
+            let unmasked = query.permission("unmaskedpermission")?;
             boolean(call.mkdirs(MkdirsRequest { path, masked, parents: true, unmasked }).await?)
         }
         ("PUT", "RENAME") => {
@@ -42,7 +43,8 @@ pub(super) async fn run(call: &Call, method: &str, query: &Query) -> Result<Opti
             boolean(call.delete(DeleteRequest { path, recursive: query.flag("recursive")? }).await?)
         }
         ("PUT", "CREATESYMLINK") => {
-            let (target, parents) = (query.required("destination")?, query.flag("createparent")?);
+            let target = query.required("destination")?;
+            let parents = query.flag("createparent")?;
             done(call.create_symlink(SymlinkRequest { target, path, parents }).await?)
         }
         ("PUT", "SETOWNER") => {
@@ -57,13 +59,14 @@ pub(super) async fn run(call: &Call, method: &str, query: &Query) -> Result<Opti
             boolean(call.set_replication(PathAndNumber { path, number }).await?)
         }
         ("PUT", "SETTIMES") => {
-            let (modified, accessed) =
-                (query.value("modificationtime")?.unwrap_or(-1), query.value("accesstime")?.unwrap_or(-1));
+            let modified = query.value("modificationtime")?.unwrap_or(-1);
+            let accessed = query.value("accesstime")?.unwrap_or(-1);
             done(call.set_times(SetTimesRequest { path, modified, accessed }).await?)
         }
         ("PUT", "SETQUOTA") => {
             let limit = |name| query.value(name).map(|limit| limit.unwrap_or(i64::MAX));
-            let (quota, space_quota) = (limit("namespacequota")?, limit("storagespacequota")?);
+            let quota = limit("namespacequota")?;
+            let space_quota = limit("storagespacequota")?;
             done(call.set_quota(SetQuotaRequest { path, quota, space_quota, storage_type: None }).await?)
         }
         ("POST", "TRUNCATE") => {
@@ -114,7 +117,9 @@ fn unknown(method: &str, query: &Query) -> Exception {
 }
 
 async fn get(call: &Call, query: &Query) -> Result<Value> {
-    let (path, request, home) = (query.path.clone(), query.path_request(), format!("/user/{}", call.login.name));
+    let path = query.path.clone();
+    let request = query.path_request();
+    let home = format!("/user/{}", call.login.name);
     Ok(match query.operation.as_str() {
         "GETFILESTATUS" => {
             json!({"FileStatus": results::status(&call.file_info(request).await?.status.ok_or_else(|| missing(query))?)})
@@ -144,7 +149,8 @@ async fn get(call: &Call, query: &Query) -> Result<Value> {
             .await
             .map(|_| Value::Null)?,
         "GETFILEBLOCKLOCATIONS" => {
-            let (offset, length) = (query.value("offset")?.unwrap_or(0), query.value("length")?.unwrap_or(u64::MAX));
+            let offset = query.value("offset")?.unwrap_or(0);
+            let length = query.value("length")?.unwrap_or(u64::MAX);
             let blocks = call
                 .block_locations(LocationsRequest { path, offset, length })
                 .await?
@@ -170,7 +176,8 @@ async fn get(call: &Call, query: &Query) -> Result<Value> {
         }
         "GETSNAPSHOTTABLEDIRECTORYLIST" => {
             let directories = call.snapshot_directories(Empty {}).await?.list.unwrap_or_default().directories.into_iter().map(|found| {
-                let (status, parent) = (results::status(&found.status), results::text(&found.parent));
+                let status = results::status(&found.status);
+                let parent = results::text(&found.parent);
                 json!({"dirStatus": status, "parentFullPath": parent, "snapshotNumber": found.count, "snapshotQuota": found.limit})
             });
             json!({"SnapshottableDirectoryList": directories.collect::<Value>()})

@@ -109,7 +109,8 @@ impl Query {
     pub(super) fn token(&self, name: &'static str) -> Result<Token> {
         let decode = |bytes: Vec<u8>| {
             let input = &mut &bytes[..];
-            let (identifier, password) = (writable::bytes(input)?.to_vec(), writable::bytes(input)?.to_vec());
+            let identifier = writable::bytes(input)?.to_vec();
+            let password = writable::bytes(input)?.to_vec();
             Some(Token { identifier, password, ..Token::default() })
         };
         let token = URL_SAFE_NO_PAD.decode(self.required(name)?.trim_end_matches('=')).ok().and_then(decode);

@@ -69,7 +69,8 @@ pub(super) fn summary(summary: &ContentSummary) -> Value {
 
 pub(super) fn acl(status: &AclStatus) -> Value {
     let entry = |entry: &AclEntry| {
-        let (scope, kind) = (if entry.is_default { "default:" } else { "" }, entry.kind().as_str_name());
+        let scope = if entry.is_default { "default:" } else { "" };
+        let kind = entry.kind().as_str_name();
         let rights = types::acl::Permissions::of_bits(entry.permissions);
         format!("{scope}{}:{}:{rights}", kind.trim_start_matches("ACL_KIND_").to_lowercase(), entry.name())
     };

@@ -207,7 +207,9 @@ impl AccessRequest {
             Decision::Denied => false,
             Decision::Unsaid => asked.may_list(bucket, &listing),
         };
-        let (user, objects, asked) = (bucket.owner.clone(), bucket.objects.clone(), Arc::clone(asked));
+        let user = bucket.owner.clone();
+        let objects = bucket.objects.clone();
+        let asked = Arc::clone(asked);
         Ok(Caller { user, objects, sees_absence, only: object, asked })
     }
 
@@ -286,8 +288,8 @@ impl S3Access for Access {
                 "the key contains characters that cannot be represented in the XML response; request status 204",
             ));
         }
-        let (retention, legal_hold) =
-            (request.input.object_lock_mode.is_some(), request.input.object_lock_legal_hold_status.is_some());
+        let retention = request.input.object_lock_mode.is_some();
+        let legal_hold = request.input.object_lock_legal_hold_status.is_some();
         let extras = Extras { tags: tagging.is_some(), acl: acl.is_some(), retention, legal_hold, ..Extras::default() };
         let tags = tagging::new_tags(tagging.as_deref())?;
         let caller = caller_of(request)?.with_facts(|facts| {

@@ -130,7 +130,8 @@ impl Buckets {
 
     /// A bucket as it is now.
     pub(crate) async fn look_up(&self, name: &str) -> S3Result<Arc<Bucket>> {
-        let (since, changes) = (Instant::now(), self.known().changes);
+        let since = Instant::now();
+        let changes = self.known().changes;
         let superuser = self.0.client.objects();
         let BucketDetails { bucket: found, versioning, lifecycle, .. } =
             superuser.bucket_details(name).await.map_err(failure::of)?;

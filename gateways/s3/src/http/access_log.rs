@@ -242,7 +242,8 @@ mod tests {
     #[test]
     fn a_log_that_was_moved_away_goes_on_in_a_new_file() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (path, moved) = (dir.path().join("access.log"), dir.path().join("access.log.1"));
+        let path = dir.path().join("access.log");
+        let moved = dir.path().join("access.log.1");
         let log = AccessLog::open(path.clone()).expect("opened");
         assert!(log.write(&entry()));
         drop(log);

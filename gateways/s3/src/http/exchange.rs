@@ -85,7 +85,8 @@ impl Exchange {
         }
         // The library's own lines tell refusals and failures alike, and are off.
         if response.status().is_server_error() && response.status() != StatusCode::NOT_IMPLEMENTED {
-            let (request_id, error) = (&self.entry.request_id, &self.entry.error);
+            let request_id = &self.entry.request_id;
+            let error = &self.entry.error;
             tracing::warn!(request_id, error, status = self.entry.status, "request failed");
         }
         response.map(|body| Sent { body, exchange: self })

@@ -78,7 +78,8 @@ impl<B: Body<Data = Bytes> + Unpin> Leftover<B> {
         if broken || body.is_end_stream() || (self.waits && !asked) {
             return !broken && body.is_end_stream();
         }
-        let (mut taken, started) = (0, Instant::now());
+        let mut taken = 0;
+        let started = Instant::now();
         while taken < DRAINED {
             match timeout_at(started + DRAIN_TIME + Duration::from_secs(taken / DRAIN_RATE), body.frame()).await {
                 Ok(None) => return true,
@@ -197,7 +198,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn stalled_body_does_not_delay_the_answer() {
         let stalled = stream::pending::<Result<Frame<Bytes>, Infallible>>();
-        let ((request, leftover), started) = (lend(Request::new(StreamBody::new(stalled))), Instant::now());
+        let (request, leftover) = lend(Request::new(StreamBody::new(stalled)));
+        let started = Instant::now();
         drop(request);
         assert!(!leftover.drain().await);
         assert_eq!(started.elapsed(), DRAIN_TIME);

@@ -59,7 +59,8 @@ impl Server {
         certificate: Option<ServerCertificate>,
         stop: CancellationToken,
     ) {
-        let (limits, counted) = (self.settings.limits(), self.books.metrics.connections.clone());
+        let limits = self.settings.limits();
+        let counted = self.books.metrics.connections.clone();
         let server = Arc::new(self);
         let answer = move |request, peer| {
             let server = Arc::clone(&server);

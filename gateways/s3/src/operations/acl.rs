@@ -24,7 +24,8 @@ pub(crate) async fn of_object(caller: &Caller, name: RequestedObject<'_>) -> S3R
     let bucket = caller.buckets().find(name.bucket).await?;
     let objects = caller.buckets().superuser().objects();
     let readers = if bucket.has_lists() { Readers::load(&objects, found.inode).await? } else { Readers::Owner };
-    let (grants, owner) = (Some(readers.grants(found.uid)), Some(owner(found.uid)));
+    let grants = Some(readers.grants(found.uid));
+    let owner = Some(owner(found.uid));
     Ok(GetObjectAclOutput { grants, owner, ..Default::default() })
 }
 

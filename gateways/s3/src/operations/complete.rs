@@ -116,7 +116,10 @@ async fn again(
     upload: &UploadName,
     etag: String,
 ) -> S3Result<CompleteMultipartUploadOutput> {
-    let (parts, properties, attributes, part_list) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let parts = Vec::new();
+    let properties = Vec::new();
+    let attributes = Vec::new();
+    let part_list = Vec::new();
     let completion = Completion { parts, etag, properties, attributes, condition: None, part_list };
     let stored =
         caller.objects.complete_version(upload, completion, ObjectLock::default()).await.map_err(failure::of)?;

@@ -59,7 +59,8 @@ async fn look(reader: &Caller, from: RequestedObject<'_>, wanted: &Wanted<'_>) -
         Verdict::Holds => {}
         Verdict::Failed | Verdict::NotModified => return Err(S3Error::new(S3ErrorCode::PreconditionFailed)),
     }
-    let (bucket, key) = (from.bucket.to_owned(), from.key.as_bytes().to_vec());
+    let bucket = from.bucket.to_owned();
+    let key = from.key.as_bytes().to_vec();
     let object = Source { bucket, key, inode: found.attributes.inode, etag: found.etag.clone() };
     Ok((found, ChosenSource { object, requested: from.version, version_id: version::header(version) }))
 }
@@ -361,7 +362,8 @@ async fn write(
         }
     }
     let digested = digester.finish().await.map_err(S3Error::internal_error)?;
-    let (etag, checksum) = (digested.md5_digits(), Some(digested.checksum));
+    let etag = digested.md5_digits();
+    let checksum = Some(digested.checksum);
     let notes = PartNotes { checksum: checksum.clone() }.to_bytes();
     let stored = writer.finish(etag.clone(), notes).await.map_err(failure::of)?;
     Ok(Some((etag, checksum, stored.modified)))

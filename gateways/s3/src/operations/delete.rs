@@ -39,7 +39,8 @@ async fn delete(
     condition: Option<Condition>,
     bypass_governance: bool,
 ) -> S3Result<DeleteObjectOutput> {
-    let (bucket, key) = (name.bucket, name.key.as_bytes());
+    let bucket = name.bucket;
+    let key = name.key.as_bytes();
     let version = match name.version {
         // This also works at a cluster level without versions.
         Some(VersionId::NULL) if !versioning::is_configured(caller, bucket).await? => None,
@@ -85,7 +86,8 @@ pub(crate) async fn many(caller: &Caller, input: DeleteObjectsInput) -> S3Result
     let done =
         stream::iter(objects).map(|object| async move { (remove(caller, bucket, &object, bypass).await, object) });
     let done: Vec<_> = done.buffered(AT_ONCE).collect().await;
-    let (mut deleted, mut errors) = (Vec::new(), Vec::new());
+    let mut deleted = Vec::new();
+    let mut errors = Vec::new();
     for (result, object) in done {
         let ObjectIdentifier { key, version_id, .. } = object;
         match result {

@@ -316,7 +316,10 @@ mod tests {
     }
 
     fn found(length: u64) -> Found {
-        let (etag, properties, tags, part_list) = ("e".to_owned(), Vec::new(), Vec::new(), Vec::new());
+        let etag = "e".to_owned();
+        let properties = Vec::new();
+        let tags = Vec::new();
+        let part_list = Vec::new();
         let mtime = types::Timestamp::from_nanos(7_000_000_000);
         let attributes = Attributes {
             inode: types::InodeId::new(42),

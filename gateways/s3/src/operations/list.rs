@@ -178,7 +178,8 @@ fn split(
     encoding: Encoding,
     with_owner: bool,
 ) -> (Vec<Object>, Vec<CommonPrefix>) {
-    let (mut contents, mut prefixes) = (Vec::new(), Vec::new());
+    let mut contents = Vec::new();
+    let mut prefixes = Vec::new();
     for (item, class) in page.items {
         match item {
             KeyItem::Prefix(prefix) => prefixes.push(CommonPrefix { prefix: Some(encoding.key(&prefix)) }),

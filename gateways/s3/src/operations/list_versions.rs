@@ -44,7 +44,8 @@ struct ListedVersion {
 
 pub(crate) async fn list(caller: &Caller, input: ListObjectVersionsInput) -> S3Result<VersionListing> {
     let ListObjectVersionsInput { bucket, prefix, delimiter, key_marker, version_id_marker, encoding_type, .. } = input;
-    let (encoding, max) = (Encoding::of(encoding_type.as_ref())?, list::max(input.max_keys)?);
+    let encoding = Encoding::of(encoding_type.as_ref())?;
+    let max = list::max(input.max_keys)?;
     let [prefix, delimiter, after] = [prefix, delimiter, key_marker].map(|text| text.unwrap_or_default().into_bytes());
     let after_version = version::parse(version_id_marker.as_deref())?;
     if after_version.is_some() && after.is_empty() {
@@ -103,7 +104,9 @@ async fn objects(caller: &Caller, bucket: &str, query: ListKeys) -> Result<(Vec<
     let items = page.items.into_iter().map(|(item, storage_class)| match item {
         KeyItem::Prefix(key) => ListedItem { key, version: None },
         KeyItem::Object { key, attributes, etag } => {
-            let (modified, uid, content) = (attributes.mtime, attributes.uid, Some((attributes.length, etag)));
+            let modified = attributes.mtime;
+            let uid = attributes.uid;
+            let content = Some((attributes.length, etag));
             ListedItem {
                 key,
                 version: Some(ListedVersion {
@@ -137,8 +140,11 @@ impl Serialize for VersionListing {
 
 impl ListedVersion {
     fn write<W: Write>(&self, key: String, classes: &ClassNames, out: &mut Serializer<W>) -> SerResult {
-        let (key, version_id, is_latest) = (Some(key), Some(version::format(self.id)), Some(self.is_latest));
-        let (last_modified, owner) = (Some(timestamp(self.modified)), Some(owner(self.uid)));
+        let key = Some(key);
+        let version_id = Some(version::format(self.id));
+        let is_latest = Some(self.is_latest);
+        let last_modified = Some(timestamp(self.modified));
+        let owner = Some(owner(self.uid));
         let Some((length, etag)) = &self.content else {
             return out
                 .content("DeleteMarker", &DeleteMarkerEntry { is_latest, key, last_modified, owner, version_id });

@@ -218,7 +218,8 @@ mod tests {
     async fn without_an_md5_no_two_objects_have_one_etag() {
         let wanted = Wanted { algorithm: Algorithm::Crc32, md5: false };
         let digested = Digester::new(wanted).finish().await.expect("here");
-        let (one, other) = (etag(&digested, 255).expect("drawn"), etag(&digested, 255).expect("drawn"));
+        let one = etag(&digested, 255).expect("drawn");
+        let other = etag(&digested, 255).expect("drawn");
         assert!(one.len() == 19 && one.ends_with("-ff") && one != other, "{one} {other}");
         let digested = Digester::new(Wanted { md5: true, ..wanted }).finish().await.expect("here");
         assert_eq!(etag(&digested, 0).expect("computed"), "d41d8cd98f00b204e9800998ecf8427e");

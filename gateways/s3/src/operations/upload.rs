@@ -82,7 +82,8 @@ fn kind(algorithm: Option<Algorithm>, asked: Option<&ChecksumType>) -> S3Result<
         (Some(algorithm), None) => Ok(Some(ChecksumKind::usual(algorithm))),
         (Some(algorithm), Some(kind)) if kind.fits(algorithm) => Ok(Some(kind)),
         (Some(algorithm), Some(kind)) => {
-            let (kind, algorithm) = (kind.name(), algorithm.name());
+            let kind = kind.name();
+            let algorithm = algorithm.name();
             refused(format!("The {kind} checksum type cannot be used with the {algorithm} checksum algorithm."))
         }
     }
@@ -136,13 +137,15 @@ async fn prepared(
     if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
-    let (upload, number) = (name(&input.bucket, &input.key, &input.upload_id)?, number(input.part_number)?);
+    let upload = name(&input.bucket, &input.key, &input.upload_id)?;
+    let number = number(input.part_number)?;
     let begun = begun(caller, &upload).await?;
     let mut expected = Expected::read(input.content_md5.as_deref(), given_checksums!(input), headers)?;
     match begun.algorithm {
         Some(algorithm) if !expected.is_given() => expected.algorithm = algorithm,
         Some(algorithm) if algorithm != expected.algorithm => {
-            let (wanted, given) = (algorithm.name(), expected.algorithm.name());
+            let wanted = algorithm.name();
+            let given = expected.algorithm.name();
             let message = format!(
                 "Checksum Type mismatch occurred, expected checksum Type: {wanted}, actual checksum Type: {given}"
             );

@@ -105,7 +105,8 @@ pub(crate) async fn uploads(caller: &Caller, input: ListMultipartUploadsInput) -
         UploadItem::Prefix(prefix) => (encoding.key(prefix), String::new()),
     });
     let classes = ClassNames::load(caller).await?;
-    let (mut found, mut prefixes) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut prefixes = Vec::new();
     for item in page.items {
         match item {
             UploadItem::Upload(upload) => found.push(listed(upload, encoding, &classes)?),

@@ -82,8 +82,12 @@ mod tests {
     /// The etag is `a`, the object was modified at second 100.
     #[test]
     fn etags_decide_before_dates() {
-        let (a, b, any) = (tag("\"a\""), tag("\"b\""), tag("*"));
-        let (before, same, after) = (at(99), at(100), at(101));
+        let a = tag("\"a\"");
+        let b = tag("\"b\"");
+        let any = tag("*");
+        let before = at(99);
+        let same = at(100);
+        let after = at(101);
         type Case<'a> = (
             Option<&'a ETagCondition>,
             Option<&'a ETagCondition>,
@@ -115,7 +119,8 @@ mod tests {
 
     #[test]
     fn a_change_depends_on_what_can_be_decided_with_it() {
-        let (a, any) = (tag("\"a\""), tag("*"));
+        let a = tag("\"a\"");
+        let any = tag("*");
         assert_eq!(of_change(None, None).expect("none"), None);
         assert_eq!(of_change(Some(&any), None).expect("legal"), Some(Condition::Exists));
         assert_eq!(of_change(Some(&a), None).expect("legal"), Some(Condition::Matches(vec!["a".to_owned()])));

@@ -81,7 +81,8 @@ impl Rules {
 impl Rule {
     fn read(rule: CORSRule) -> S3Result<Self> {
         let CORSRule { allowed_headers, allowed_methods, allowed_origins, expose_headers, id, max_age_seconds } = rule;
-        let (headers, expose) = (allowed_headers.unwrap_or_default(), expose_headers.unwrap_or_default());
+        let headers = allowed_headers.unwrap_or_default();
+        let expose = expose_headers.unwrap_or_default();
         if allowed_methods.is_empty() || allowed_origins.is_empty() || id.as_ref().is_some_and(|id| id.len() > MAX_ID) {
             return Err(S3Error::new(S3ErrorCode::MalformedXML));
         }

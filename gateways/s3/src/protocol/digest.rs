@@ -278,7 +278,8 @@ mod tests {
             (Algorithm::Crc64Nvme, false, false),
         ] {
             let wanted = Wanted { algorithm, md5 };
-            let (mut here, mut digester) = (Digests::new(wanted), Digester::new(wanted));
+            let mut here = Digests::new(wanted);
+            let mut digester = Digester::new(wanted);
             for number in 0..100 {
                 let chunk = Bytes::from(vec![number; if number < 20 { 100_000 } else { 3 }]);
                 here.update(&chunk);

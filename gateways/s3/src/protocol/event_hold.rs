@@ -29,7 +29,8 @@ pub(crate) fn scan_document(head: &mut Parts, body: Body) -> Body {
     if head.method != Method::PUT || !super::query::has(head.uri.query(), "retention") {
         return body;
     }
-    let (flag, mut window) = (EventHoldFlag::default(), Vec::new());
+    let flag = EventHoldFlag::default();
+    let mut window = Vec::new();
     head.extensions.insert(flag.clone());
     Body::http_body_unsync(body.map_frame(move |frame: Frame<Bytes>| {
         if let Some(data) = frame.data_ref() {

@@ -231,7 +231,8 @@ mod tests {
     #[tokio::test]
     async fn fields_are_found_before_the_file_and_nothing_is_lost() {
         let file = "--line\r\nContent-Disposition: form-data; name=\"file\"; filename=\"tagging\"\r\n\r\ncontent\r\n";
-        let (key, tagging) = (field("key", "name=\"tagging\""), field("Tagging", "<T>\r\n</T>"));
+        let key = field("key", "name=\"tagging\"");
+        let tagging = field("Tagging", "<T>\r\n</T>");
         let none = FormFields::default();
         for pieces in [1, 7, 4096] {
             let form = format!("{key}{tagging}{}{file}--line--\r\n", field("acl", "private"));

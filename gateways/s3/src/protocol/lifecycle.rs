@@ -143,7 +143,8 @@ pub(crate) fn document(rule: &LifecycleRule) -> dto::LifecycleRule {
 
 fn filter(rule: &LifecycleRule) -> LifecycleRuleFilter {
     let size = |size: u64| i64::try_from(size).unwrap_or(i64::MAX);
-    let (object_size_greater_than, object_size_less_than) = (rule.larger_than.map(size), rule.smaller_than.map(size));
+    let object_size_greater_than = rule.larger_than.map(size);
+    let object_size_less_than = rule.smaller_than.map(size);
     let prefix = (!rule.prefix.is_empty() || !rule.filters_objects()).then(|| rule.prefix.clone());
     let mut tags: Vec<Tag> =
         rule.tags.iter().cloned().map(|(key, value)| Tag { key: Some(key), value: Some(value) }).collect();

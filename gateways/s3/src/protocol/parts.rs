@@ -102,7 +102,8 @@ impl PartList {
     }
 
     pub(crate) fn checksum(&self, number: usize) -> Option<Checksum> {
-        let (at, algorithm) = (number.checked_sub(1)?, self.algorithm?);
+        let at = number.checked_sub(1)?;
+        let algorithm = self.algorithm?;
         let sum = self.sums.chunks_exact(algorithm.size()).nth(at)?;
         Some(Checksum { algorithm, value: digest::text(sum) })
     }

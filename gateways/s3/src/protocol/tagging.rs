@@ -48,7 +48,8 @@ pub(crate) fn check(tags: &[Tag], limits: Limits) -> S3Result<()> {
         return Err(S3Error::with_message(S3ErrorCode::InvalidTag, message));
     }
     for (at, tag) in tags.iter().enumerate() {
-        let (key, value) = (tag.key.as_deref().unwrap_or_default(), tag.value.as_deref().unwrap_or_default());
+        let key = tag.key.as_deref().unwrap_or_default();
+        let value = tag.value.as_deref().unwrap_or_default();
         if key.is_empty() || key.chars().count() > MAX_KEY {
             return refused("the key of a tag is empty or too long");
         }

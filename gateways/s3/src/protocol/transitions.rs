@@ -37,7 +37,8 @@ fn count(number: i32) -> S3Result<u32> {
 /// Returns the documents for current versions, and those for noncurrent ones.
 pub(super) fn documents(transitions: &[Transition]) -> (Vec<dto::Transition>, Vec<NoncurrentVersionTransition>) {
     let number = |number: u32| i32::try_from(number).unwrap_or(i32::MAX);
-    let (mut current, mut noncurrent) = (Vec::new(), Vec::new());
+    let mut current = Vec::new();
+    let mut noncurrent = Vec::new();
     for Transition { time, class } in transitions {
         let storage_class = Some(class.clone().into());
         match *time {

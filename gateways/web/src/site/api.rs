@@ -171,7 +171,9 @@ pub(super) async fn file(State(site): State<Arc<Site>>, caller: Caller, uri: Uri
         let Target { path, after } = Target::of(&uri, "/api/v1/files/")?;
         let client = site.client_of(&caller.session).await?;
         let attributes = client.lstat(&path).await?;
-        let (mut entries, mut more, mut blocks) = (None, None, None);
+        let mut entries = None;
+        let mut more = None;
+        let mut blocks = None;
         match attributes.kind {
             Kind::Directory => {
                 let (found, follow) = client.list_page(&path, &after).await?;
@@ -183,7 +185,8 @@ pub(super) async fn file(State(site): State<Arc<Site>>, caller: Caller, uri: Uri
             }
             Kind::Symlink | Kind::Fifo | Kind::Socket | Kind::CharDevice | Kind::BlockDevice => {}
         }
-        let (shown, url) = (shown(&path.to_bytes()), format!("/{}", encode(&path)));
+        let shown = shown(&path.to_bytes());
+        let url = format!("/{}", encode(&path));
         Ok::<_, Failure>(Object { path: shown, url, attributes, entries, more, blocks })
     };
     answer(found.await)

@@ -112,7 +112,8 @@ impl Site {
         const READ: u32 = 4;
         client.access(path, READ).await?;
         let mut check = client.admin().fsck(path, true, false).await?;
-        let (mut blocks, mut more) = (Vec::new(), 0);
+        let mut blocks = Vec::new();
+        let mut more = 0;
         while let Some((findings, _)) = check.next_detailed().await? {
             for DetailedFinding { finding, stripe, .. } in findings {
                 match finding.what {

@@ -30,7 +30,8 @@ pub(super) struct Who {
 impl Frame {
     pub(super) fn new(title: impl Into<String>, tab: &'static str, session: &Session) -> Self {
         let Session { user, access_key, form_token, superuser, .. } = session;
-        let (access_key, form_token) = (access_key.clone(), form_token.clone());
+        let access_key = access_key.clone();
+        let form_token = form_token.clone();
         let user = Some(Who { uid: user.uid, access_key, form_token, superuser: *superuser });
         Self { title: title.into(), tab, user }
     }

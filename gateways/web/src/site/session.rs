@@ -96,7 +96,8 @@ impl Sessions {
         superuser: bool,
         encrypted: bool,
     ) -> Result<HeaderValue, getrandom::Error> {
-        let (token, form_token) = (draw()?, draw()?);
+        let token = draw()?;
+        let form_token = draw()?;
         let now = Instant::now();
         let mut open = self.open();
         open.retain(|_, session| now - session.used < self.timeout);

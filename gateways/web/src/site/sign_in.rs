@@ -74,7 +74,8 @@ impl Refused {
     }
 
     pub(super) fn json(self) -> Response {
-        let (status, line) = (self.status(), self.line());
+        let status = self.status();
+        let line = self.line();
         self.with_time(Failure::new(status, line).json())
     }
 

@@ -61,7 +61,8 @@ async fn without_a_session_every_route_leads_to_signing_in() {
     let (site, other) = (site(), site());
     let (ended, token) = sign_in(&site, 0);
     ask(&site, "POST", "/sign-out", Some(&ended), &format!("form_token={token}")).await;
-    let (invented, (foreign, _)) = (format!("ashlar_session={}", "0".repeat(64)), sign_in(&other, 0));
+    let invented = format!("ashlar_session={}", "0".repeat(64));
+    let (foreign, _) = sign_in(&other, 0);
     let paths = routes().into_iter().map(|(path, _)| path.replace("{*path}", "a/b"));
     for path in paths.filter(|path| path != "/sign-in" && !path.starts_with("/assets/")) {
         for cookie in [None, Some(&*invented), Some(&*ended), Some(&*foreign)] {

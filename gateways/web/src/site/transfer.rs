@@ -181,7 +181,8 @@ fn file_name(headers: &HeaderMap) -> Vec<u8> {
     let name = &header[start + MARK.len()..];
     let name = &name[..name.iter().rposition(|byte| *byte == b'"').unwrap_or(name.len())];
     let name = name.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
-    let (mut decoded, mut rest) = (Vec::with_capacity(name.len()), name);
+    let mut decoded = Vec::with_capacity(name.len());
+    let mut rest = name;
     while let Some((&byte, after)) = rest.split_first() {
         let (byte, after) = match rest.get(..3) {
             Some(b"%22") => (b'"', &rest[3..]),

@@ -61,7 +61,9 @@ pub(crate) fn steps(count: std::ops::Range<usize>) -> impl Strategy<Value = Vec<
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let (name, slot, mode) = (0..NAMES, 0..SLOTS, 0..0o1000_u32);
+    let name = 0..NAMES;
+    let slot = 0..SLOTS;
+    let mode = 0..0o1000_u32;
     let open = (slot.clone(), name.clone(), any::<[bool; 4]>()).prop_map(|(slot, name, flags)| {
         let [create, exclusive, truncate, append] = flags;
         // Appends go elsewhere than offsets say: they are rarer.

@@ -122,7 +122,8 @@ impl World {
             }),
             Step::Copy { from, offset, to, to_offset, length } => {
                 let (Some(from), Some(to)) = (self.open.get(from), self.open.get(to)) else { return Ok(Seen::NotOpen) };
-                let (mut offset, mut to_offset) = (*offset, *to_offset);
+                let mut offset = *offset;
+                let mut to_offset = *to_offset;
                 let mut left = *length;
                 // It may do less at a time than is asked for; in the end it is the same.
                 while left > 0 {

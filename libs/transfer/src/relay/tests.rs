@@ -70,7 +70,8 @@ fn refused(relay: &mut Relay, packet: Packet) -> Code {
 fn a_packet_is_acknowledged_when_it_is_stored_here_and_below() {
     let bytes = content(2 * CHUNK + 7);
     let mut relay = relay(true, Extent::default());
-    let (first, second) = (packet(0, 0, Flags::NONE, &bytes[..CHUNK]), packet(1, 4096, Flags::FINISH, &bytes[CHUNK..]));
+    let first = packet(0, 0, Flags::NONE, &bytes[..CHUNK]);
+    let second = packet(1, 4096, Flags::FINISH, &bytes[CHUNK..]);
     for packet in [&first, &second] {
         let out = relay.handle(NOW, Input::Packet(packet.clone()));
         assert_eq!(out, [Output::Forward(packet.clone()), Output::Store(packet.clone())]);

@@ -221,7 +221,8 @@ fn two_who_upgrade_a_shared_lock_do_not_wait_forever() {
 #[test]
 fn a_wait_that_is_given_up_is_over_unless_it_is_just_granted() {
     let mut queue = Fixture::new();
-    let (inode, owner) = (InodeId::new(2), LockOwner { session: TWO, owner: 1 });
+    let inode = InodeId::new(2);
+    let owner = LockOwner { session: TWO, owner: 1 };
     queue.set(ONE, 2, wish(1, (0, 9), WRITE));
     queue.ask(1, (TWO, 20), 2, wish(1, (0, 9), READ));
     queue.ask(2, (TWO, 20), 2, wish(2, (0, 9), READ));

@@ -156,7 +156,9 @@ impl Balance {
         let facts = ctx.datanodes.repair_facts();
         let mut commands = Vec::new();
         for MovedReplica { block, generation, source, target } in &made {
-            let (block, generation, target) = (*block, *generation, *target);
+            let block = *block;
+            let generation = *generation;
+            let target = *target;
             let row = query::block(&ctx.store.state().snapshot(), block)?;
             let goes = row.is_some_and(|row| balance::may_give_up(&row, *source, target, &facts));
             commands.push(if ctx.may_delete() && goes {
@@ -250,7 +252,8 @@ impl Running {
                     0 => String::new(),
                     failed => format!(", {failed} failed"),
                 };
-                let (under_way, wait) = (self.under_way.len() + self.columns.running().count(), moves.len());
+                let under_way = self.under_way.len() + self.columns.running().count();
+                let wait = moves.len();
                 let held_back = self.pace.held_back(self.under_way.values().chain(moves));
                 format!(
                     "{} replicas moved, {under_way} in progress, {wait} queued{failed}{held_back}",
@@ -336,7 +339,8 @@ impl Running {
         }
         let held = ctx.store.state();
         let state = held.snapshot();
-        let (mut later, mut columns) = (VecDeque::new(), Vec::new());
+        let mut later = VecDeque::new();
+        let mut columns = Vec::new();
         for _ in 0..LOOKED_AT {
             let Some(step) = moves.pop_front() else { break };
             let of_target = on_the_way.entry(step.target.node).or_default();

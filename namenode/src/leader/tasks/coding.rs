@@ -256,7 +256,8 @@ impl Coding {
         }));
         let id = StripeId::new(blocks[0].block.inode().get());
         let stripe = Stripe { id, matrix: CAUCHY_MATRIX, code, column_length, columns, checksums: Vec::new() };
-        let (worker, rate) = (homes[0], ctx.settings.coding.coding_rate.get());
+        let worker = homes[0];
+        let rate = ctx.settings.coding.coding_rate.get();
         let targets: Vec<(usize, BlockLocation)> = homes.into_iter().enumerate().collect();
         let order = wire::encode_order(&stripe, &targets, rate, (facts, &ctx.datanodes));
         ctx.status.orders.order(id.parity_block(0), worker, order);

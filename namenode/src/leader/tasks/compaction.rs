@@ -228,7 +228,8 @@ impl Compaction {
         if self.running.is_empty() {
             return false;
         }
-        let (now, facts) = (Instant::now(), ctx.datanodes.repair_facts());
+        let now = Instant::now();
+        let facts = ctx.datanodes.repair_facts();
         let is_lost =
             |storage: &StorageId| facts.members.get(storage).is_none_or(|member| member.liveness == Liveness::Dead);
         for (storage, result) in self.running.values_mut().flat_map(|gathering| &mut gathering.replicas) {
@@ -362,7 +363,8 @@ fn finish_join(ctx: &Context, own: &mut LeaderSession, block: BlockId, gathering
 type GatherResults = (Vec<(StorageId, u32)>, Vec<(StorageId, String)>);
 
 fn sort(replicas: BTreeMap<StorageId, Option<Result<u32, String>>>) -> GatherResults {
-    let (mut made, mut failed) = (Vec::new(), Vec::new());
+    let mut made = Vec::new();
+    let mut failed = Vec::new();
     for (storage, result) in replicas {
         match result {
             Some(Ok(sum)) => made.push((storage, sum)),

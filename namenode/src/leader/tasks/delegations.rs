@@ -52,7 +52,8 @@ impl Task for Delegations {
     }
 
     fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
-        let (recalls, now) = (&ctx.status.recalls, ctx.sessions.clock.now());
+        let recalls = &ctx.status.recalls;
+        let now = ctx.sessions.clock.now();
         if ctx.safe_mode {
             recalls.recall(&delegation::below(&ctx.store.state().snapshot(), InodeId::ROOT)?, now);
             recalls.recall(&journal::all(&ctx.store.state().snapshot())?, now);
@@ -60,7 +61,8 @@ impl Task for Delegations {
         if let Some(time) = self.outdated_until(ctx)? {
             recalls.recall(&delegation::granted_until(&ctx.store.state().snapshot(), time)?, now);
         }
-        let (mut overdue, mut journals) = (BTreeSet::new(), Vec::new());
+        let mut overdue = BTreeSet::new();
+        let mut journals = Vec::new();
         for (recalled, age) in recalls.open(now) {
             let journal = journal::journal_of(&*ctx.store, recalled.directory)?;
             let holder = match journal {

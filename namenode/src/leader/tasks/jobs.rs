@@ -121,7 +121,8 @@ impl Jobs {
         if progress.eta.is_none() {
             progress.eta = eta(&progress, seen.done_then, now - seen.since);
         }
-        let (done, total) = (progress.done, progress.total);
+        let done = progress.done;
+        let total = progress.total;
         ctx.status.jobs.known().insert(id, progress);
         if (done, total) == (row.done, row.total) || now - seen.written < STORE_INTERVAL {
             return None;

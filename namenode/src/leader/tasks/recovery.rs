@@ -107,7 +107,9 @@ impl Task for Recovery {
 
 impl Recovery {
     pub(super) fn new(now: Instant) -> Self {
-        let (attempts, first, only_visible) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+        let attempts = BTreeMap::new();
+        let first = BTreeMap::new();
+        let only_visible = BTreeSet::new();
         Self { look: Timer(now), attempts, first, only_visible }
     }
 

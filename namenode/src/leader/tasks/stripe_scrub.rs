@@ -80,8 +80,10 @@ impl StripeScrub {
     }
 
     fn begin(&mut self, ctx: &Context, stripe: &Stripe, facts: &Facts) {
-        let ((live, dead), erasures) = (stripe.live_and_dead_bytes(), Erasures::of(stripe, facts));
-        let (checker, bytes) = (checker(stripe), live + dead);
+        let (live, dead) = stripe.live_and_dead_bytes();
+        let erasures = Erasures::of(stripe, facts);
+        let checker = checker(stripe);
+        let bytes = live + dead;
         if stripe.blocks().any(|(block, _)| erasures.contains(*block)) || facts.live(&checker).is_none() {
             warn!(id = %stripe.id, "a degraded stripe was not checked");
             (self.bytes, self.unchecked) = (self.bytes + bytes, self.unchecked + 1);

@@ -25,7 +25,8 @@ fn founders_know_each_other_and_are_not_replaced_one_by_one() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dirs = [dir.path().join("1"), dir.path().join("2")];
     found(&dirs, OURS).expect("empty directories");
-    let (first, second) = (check(&dirs[0], OURS, 1).expect("ours"), check(&dirs[1], OURS, 2).expect("ours"));
+    let first = check(&dirs[0], OURS, 1).expect("ours");
+    let second = check(&dirs[1], OURS, 2).expect("ours");
     assert_eq!(first.founders, second.founders);
     let disks: Vec<_> = first.founders.iter().map(|founder| Some(founder.disk)).collect();
     assert_eq!(disks, [first.disk, second.disk]);

@@ -37,7 +37,8 @@ fn greeting(from: u8) -> PeerHello {
 /// Invariants 1 and 2.
 #[test]
 fn only_the_recorded_directory_is_the_member() {
-    let (roster, now) = (roster(), Instant::now());
+    let roster = roster();
+    let now = Instant::now();
     assert_eq!(roster.admit(&greeting(2), now), Ok(()));
     assert_eq!(roster.admit(&greeting(4), now), Ok(()), "this one may be behind");
     let refusals = [
@@ -60,7 +61,8 @@ fn only_the_recorded_directory_is_the_member() {
 /// Invariant 3: a copy of a directory waits until nobody hears the first; a restarted process does not.
 #[test]
 fn the_second_of_two_processes_is_refused_while_the_first_is_heard() {
-    let (roster, now) = (roster(), Instant::now());
+    let roster = roster();
+    let now = Instant::now();
     let copy = PeerHello { instance: 71, ..greeting(2) };
     assert_eq!(roster.admit(&greeting(2), now), Ok(()));
     assert_eq!(roster.admit(&copy, now + SILENCE / 2), Err(Refused::SecondProcess(2)));
@@ -74,7 +76,8 @@ fn the_second_of_two_processes_is_refused_while_the_first_is_heard() {
 /// Invariant 4.
 #[test]
 fn a_member_restored_from_an_old_copy_is_refused_for_good() {
-    let (roster, now) = (roster(), Instant::now());
+    let roster = roster();
+    let now = Instant::now();
     assert_eq!(roster.admit(&greeting(2), now), Ok(()));
     assert_eq!(roster.admit(&PeerHello { persisted: 12, ..greeting(2) }, now), Ok(()));
     assert_eq!(roster.persisted(2), 12);
@@ -87,7 +90,8 @@ fn a_member_restored_from_an_old_copy_is_refused_for_good() {
 /// What a member says itself is the latest; what is recorded comes before what was configured once.
 #[test]
 fn members_are_looked_for_where_they_were_heard_recorded_and_configured() {
-    let (roster, now) = (roster(), Instant::now());
+    let roster = roster();
+    let now = Instant::now();
     assert_eq!(roster.addresses(2), [address(2)]);
     assert_eq!(roster.addresses(3), [address(33), address(3)]);
     assert_eq!(roster.addresses(8), []);
@@ -102,7 +106,8 @@ fn members_are_looked_for_where_they_were_heard_recorded_and_configured() {
 
 #[test]
 fn the_reason_of_a_member_that_stopped_is_kept_until_it_is_back() {
-    let (roster, now) = (roster(), Instant::now());
+    let roster = roster();
+    let now = Instant::now();
     roster.stops(2, "never heard", now);
     assert_eq!(roster.stopped(now), []);
     roster.admit(&greeting(2), now).expect("a member");

@@ -46,11 +46,13 @@ impl OldKey {
 impl AccessControl {
     /// Records a connection on which either side has proven the old key.
     pub(in crate::rpc) fn track_old_key(&self, host: IpAddr, stream: &Accepted) -> Option<ConnectionGuard> {
-        let (old, client) = (self.old_key.as_ref()?, stream.client_key()?);
+        let old = self.old_key.as_ref()?;
+        let client = stream.client_key()?;
         if client != old.public && stream.server_key() != Some(old.public) {
             return None;
         }
-        let (mut peers, peer) = (old.peers(), (host.to_canonical(), client));
+        let mut peers = old.peers();
+        let peer = (host.to_canonical(), client);
         if peers.len() >= MAX_PEERS {
             peers.retain(|_, (_, guard)| guard.is_held());
         }

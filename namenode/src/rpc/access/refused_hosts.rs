@@ -36,7 +36,8 @@ impl RefusedHosts {
     }
 
     pub(in crate::rpc) fn record(&self, host: IpAddr, node: Option<NodeId>, reason: &str, now: Instant) {
-        let (mut entries, source) = (self.recent(now), (host.to_canonical(), node));
+        let mut entries = self.recent(now);
+        let source = (host.to_canonical(), node);
         let count = entries.remove(&source).map_or(1, |before| before.count.saturating_add(1));
         if entries.len() < MAX_ENTRIES {
             let reason = reason[..reason.floor_char_boundary(MAX_REASON)].to_owned();
@@ -68,7 +69,9 @@ mod tests {
 
     #[test]
     fn repeated_refusals_of_a_host_explain_its_datanode_for_a_while() {
-        let (refused, now, node) = (RefusedHosts::default(), Instant::now(), NodeId::new(100));
+        let refused = RefusedHosts::default();
+        let now = Instant::now();
+        let node = NodeId::new(100);
         let host = IpAddr::from([10, 0, 0, 1]);
         for _ in 0..REPEATED {
             assert_eq!(refused.of_datanode(node, Some(host), now), None);
@@ -82,7 +85,8 @@ mod tests {
 
     #[test]
     fn a_flood_is_bounded() {
-        let (refused, now) = (RefusedHosts::default(), Instant::now());
+        let refused = RefusedHosts::default();
+        let now = Instant::now();
         (0..5000_u32).for_each(|host| refused.record(host.to_be_bytes().into(), None, &"ü".repeat(999), now));
         let entries = refused.recent(now);
         assert!(entries.len() == MAX_ENTRIES && entries.values().all(|refusal| refusal.reason.len() == MAX_REASON));

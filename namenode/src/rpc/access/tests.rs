@@ -120,7 +120,8 @@ fn a_key_acts_for_its_users_and_makes_nobody_a_superuser() {
 
 #[test]
 fn nobody_uses_the_session_of_another() {
-    let (by_key, by_process) = (Some(SessionOwner::Key(KEY)), Some(SessionOwner::User(7)));
+    let by_key = Some(SessionOwner::Key(KEY));
+    let by_process = Some(SessionOwner::User(7));
     assert_eq!((keyed(7, &[]).owner(), user(7, &[]).owner()), (by_key, by_process));
     assert!(keyed(7, &[]).owns(by_key) && !keyed(7, &[]).owns(by_process) && !keyed(7, &[]).owns(None));
     assert!(user(7, &[]).owns(by_process) && !user(7, &[]).owns(by_key) && !user(8, &[]).owns(by_process));

@@ -68,7 +68,8 @@ impl<'a, V: View> Protections<'a, V> {
             }
             let margin = stripes::margin(&stripe, self.facts);
             let full = stripes::full_margin(&stripe, self.facts);
-            let (data, parity) = (stripe.code.data() as u32, stripe.code.parity() as u32);
+            let data = stripe.code.data() as u32;
+            let parity = stripe.code.parity() as u32;
             let wire = v1::FsckStripe { id: id.get(), data, parity, margin: margin.hosts.into(), decodable: false };
             let is_exposed = margin.hosts >= full.hosts && margin.racks < full.racks;
             let protection = Protection { margin, is_exposed, stripe: Some(wire) };

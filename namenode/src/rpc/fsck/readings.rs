@@ -90,7 +90,8 @@ impl Readings {
     ) -> Result<(), Status> {
         lead(service)?;
         let Some((number, (receiver, left))) = self.asked.first_key_value() else { return Ok(()) };
-        let (number, left) = (*number, *left);
+        let number = *number;
+        let left = *left;
         let heard = if left == 0 { Err(RecvTimeoutError::Disconnected) } else { receiver.recv_timeout(LOOK) };
         match heard {
             Ok(verified) => self.hear(number, verified),

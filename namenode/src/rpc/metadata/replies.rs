@@ -128,7 +128,9 @@ impl Client {
     fn record(&mut self, PendingRequest { operation, since, principal }: PendingRequest, refused: Option<Code>) {
         self.service.metrics.answered(&operation, refused, since.elapsed());
         if self.service.clients.audit.takes(operation.class, refused) {
-            let (at, from, session) = (SystemTime::now(), self.identity.from.clone(), self.identity.session);
+            let at = SystemTime::now();
+            let from = self.identity.from.clone();
+            let session = self.identity.session;
             self.work.audited.push(Entry { at, operation, principal, by: String::new(), from, session, refused });
         }
     }
@@ -144,7 +146,9 @@ impl Client {
 
     /// Sends replies in batches that fit a message.
     pub(super) async fn reply(&mut self, replies: Vec<v1::Reply>) -> Result<(), End> {
-        let (mut batch, mut bytes, mut sent) = (v1::ReplyBatch::default(), 0, Ok(()));
+        let mut batch = v1::ReplyBatch::default();
+        let mut bytes = 0;
+        let mut sent = Ok(());
         for reply in replies {
             self.account(&reply);
             let size = reply.encoded_len();

@@ -80,7 +80,8 @@ impl Client {
                     }
                     wire::classes::assign(request, class, inherited.and_then(|policy| policy.class));
                 }
-                let (operation, principal) = (request.audit(), self.identity.principal.clone());
+                let operation = request.audit();
+                let principal = self.identity.principal.clone();
                 self.work.pending.insert(tag, PendingRequest { operation, since: Instant::now(), principal });
                 let principal = self.speaks_for(op.principal)?;
                 if let Some(pending) = self.work.pending.get_mut(&tag) {
@@ -325,7 +326,8 @@ impl Client {
         let principal = Some(principal);
         let request =
             Request { time: wall_clock(), origin, command: locks::command(inode, wish), principal, relay: None };
-        let (done, progress) = (self.channel.done.clone(), self.service.state.progress.clone());
+        let done = self.channel.done.clone();
+        let progress = self.service.state.progress.clone();
         let answered = Box::new(move |ended| {
             // A stream that has ended wants no answer.
             let _ = done.send(match ended {
@@ -388,7 +390,8 @@ impl Client {
     /// Puts the targets of the blocks to come into a command.
     fn choose(&self, command: &mut Command, wanted: &Targets) -> Result<(), NotEnoughDatanodes> {
         let block_size = self.service.member.settings.now().files.block_size;
-        let (mut spread, mut class) = (wanted.spread, wanted.class);
+        let mut spread = wanted.spread;
+        let mut class = wanted.class;
         let (replicas, block_size, chains) = match command {
             Command::Create(Create { layout, targets, .. }) => {
                 (spread, class) = (layout.spread, layout.class);

@@ -112,7 +112,8 @@ impl Applier {
         let mut overlay = Overlay::new(&stored);
         // Who begins to watch from now on is answered after this batch, which is committed already, and reads its changes.
         let any = self.observer.is_watched();
-        let (observer, mut changed) = (&self.observer, Vec::new());
+        let observer = &self.observer;
+        let mut changed = Vec::new();
         let executed = consensus::execute_watched(&mut overlay, &mut self.state, entries, |before, request, writes| {
             if any {
                 let changes =

@@ -97,7 +97,9 @@ impl Driver {
             seed: wall_clock().nanos() ^ membership.node << 48,
         };
         let core = Core::new(settings, Duration::ZERO, applied, log, exports)?;
-        let (cluster, clock, outputs) = (membership.cluster, Clock::start(), Vec::new());
+        let cluster = membership.cluster;
+        let clock = Clock::start();
+        let outputs = Vec::new();
         Ok(Self { core, channels, progress, cluster, clock, next_record: RECORD, applied: 0, outputs })
     }
 

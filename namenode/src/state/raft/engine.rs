@@ -233,7 +233,8 @@ mod tests {
     #[test]
     fn nothing_is_acknowledged_by_a_log_whose_directory_is_gone() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (there, away) = (dir.path().join("log"), dir.path().join("away"));
+        let there = dir.path().join("log");
+        let away = dir.path().join("away");
         let log = EngineLog::open(&there).expect("opens");
         append(&log, &[entry(1, 1, "a")]);
         fs::rename(&there, &away).expect("renamed");

@@ -58,7 +58,8 @@ impl Member {
             truncate_entries,
             log_keep: u64::MAX,
         };
-        let (exports, fetches) = (Exports::new(), watch::Sender::new(None));
+        let exports = Exports::new();
+        let fetches = watch::Sender::new(None);
         let own = LocalMember {
             cluster: ClusterId::from_bytes([1; 16]),
             node: 1,

@@ -96,7 +96,8 @@ pub(super) struct Watchdog {
 impl Watchdog {
     pub(super) fn run(self) -> Result<(), String> {
         let interval = (self.patience.hand_over.min(self.patience.abort) / 8).max(Duration::from_millis(1));
-        let (mut log, mut state) = (Watched::default(), Watched::default());
+        let mut log = Watched::default();
+        let mut state = Watched::default();
         let mut last = Instant::now();
         while self.running.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
             let passed = std::mem::replace(&mut last, Instant::now()).elapsed();

@@ -80,7 +80,8 @@ impl Writer {
         }
         if merged.sync {
             let entries = merged.append.entries.len() as u64;
-            let (write, begun) = (self.disk.log.begin(), Instant::now());
+            let write = self.disk.log.begin();
+            let begun = Instant::now();
             match self.log.append(&merged.append) {
                 Ok(bytes) => {
                     let counters = &self.progress.counters;

@@ -10,7 +10,8 @@ use crate::model::{BlockState, JournalRow, LeaseRow, MemoryView, Rows, key};
 /// Checks the journals, and returns their blocks.
 pub(super) fn check(state: &MemoryView) -> BTreeSet<BlockId> {
     let tagged = |tag: u8| state.rows().range(vec![tag]..vec![tag + 1]);
-    let (mut marks, mut blocks) = (BTreeSet::new(), BTreeSet::new());
+    let mut marks = BTreeSet::new();
+    let mut blocks = BTreeSet::new();
     for (key, value) in tagged(b'L') {
         let JournalRow { session, block, checkpoint, .. } = get(key, value);
         assert_eq!(*key, key::journal(block.inode()));

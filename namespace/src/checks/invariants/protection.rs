@@ -59,7 +59,8 @@ fn check_snapshots(state: &MemoryView, system: &SystemRow) {
     assert!(live.iter().all(|row| settings.contains_key(&row.snapshot.directory)));
     let mut guarded: BTreeMap<InodeId, u64> = BTreeMap::new();
     for (key, row) in rows::<DirectoryRow>(state, b'd') {
-        let (directory, protection) = (owner(key), row.protection());
+        let directory = owner(key);
+        let protection = row.protection();
         assert_eq!(protection.allows_snapshots, settings.contains_key(&directory), "{directory}");
         let count = live.iter().filter(|row| row.snapshot.directory == directory).count();
         assert_eq!(settings.get(&directory).map_or(0, |settings| settings.count as usize), count, "{directory}");
@@ -74,7 +75,8 @@ fn check_snapshots(state: &MemoryView, system: &SystemRow) {
 }
 
 fn check_preserved(state: &MemoryView, system: &SystemRow) {
-    let (mut index, mut extents) = (BTreeSet::new(), BTreeMap::<BlockId, u64>::new());
+    let mut index = BTreeSet::new();
+    let mut extents = BTreeMap::<BlockId, u64>::new();
     let mut refer = |directory, snapshot, key: &[u8]| {
         assert!(
             state.rows().contains_key(&key::snapshot(directory, snapshot)),
@@ -105,7 +107,8 @@ fn check_preserved(state: &MemoryView, system: &SystemRow) {
 fn check_versions(state: &MemoryView, system: &SystemRow) {
     let versioned = rows::<DirectoryRow>(state, b'd').filter(|(_, row)| row.protection().versioning.is_some()).count();
     assert_eq!(system.versioned_buckets, Some(versioned as u64).filter(|count| *count > 0));
-    let (mut noncurrent, mut current) = (BTreeMap::new(), BTreeMap::<InodeId, u64>::new());
+    let mut noncurrent = BTreeMap::new();
+    let mut current = BTreeMap::<InodeId, u64>::new();
     for (key, entry) in rows::<EntryRow>(state, b'n') {
         if key::is_noncurrent_entry(key) {
             noncurrent.insert(key.clone(), entry.inode());
@@ -123,7 +126,8 @@ fn check_versions(state: &MemoryView, system: &SystemRow) {
     );
     let mut listed = BTreeMap::new();
     for key in keys(state, b'y') {
-        let (bucket, value) = (owner(key), &state.rows()[key]);
+        let bucket = owner(key);
+        let value = &state.rows()[key];
         match key::version_of(key).expect("a key") {
             (object, None) => {
                 assert!(state.rows().contains_key(&key::version(bucket, object, get::<VersionId>(key, value))))

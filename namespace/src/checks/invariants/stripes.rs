@@ -10,7 +10,8 @@ use crate::model::{BlockRow, BlockState, MemoryView};
 
 /// Checks the stripes, and returns the blocks that only they hold: parity and dead members.
 pub(super) fn check(state: &MemoryView, blocks: &BTreeMap<BlockId, BlockRow>) -> BTreeSet<BlockId> {
-    let (mut listed, mut unheld) = (BTreeMap::new(), BTreeSet::new());
+    let mut listed = BTreeMap::new();
+    let mut unheld = BTreeSet::new();
     for (key, _) in state.rows().range(vec![b'1']..vec![b'2']) {
         let id = StripeId::new(number(key));
         let stripe = Stripe::load(state, id).expect("all its blocks exist").expect("it has a row");

@@ -42,7 +42,8 @@ pub(crate) fn version_of(key: &[u8]) -> Result<(&[u8], Option<VersionId>), ViewE
     let mut reader = Reader::new(key);
     reader.u64()?;
     let end = reader.rest.iter().position(|byte| *byte == 0).ok_or_else(|| reader.damaged())?;
-    let (object, rest) = (&reader.rest[..end], &reader.rest[end + 1..]);
+    let object = &reader.rest[..end];
+    let rest = &reader.rest[end + 1..];
     if rest.is_empty() {
         return Ok((object, None));
     }

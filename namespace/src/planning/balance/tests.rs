@@ -75,7 +75,8 @@ fn plan(rows: &[BlockRow], facts: &Facts, threshold: u32) -> (Vec<(usize, Move)>
 
 #[test]
 fn volumes_on_one_disk_share_its_free_space() {
-    let (rows, mut facts) = (vec![row(&[1], 10); 90], facts([member(1, 100), member(2, 200), member(3, 200)]));
+    let rows = vec![row(&[1], 10); 90];
+    let mut facts = facts([member(1, 100), member(2, 200), member(3, 200)]);
     assert_eq!(plan(&rows, &facts, 1).0.len(), 20);
     facts.disks = [2, 3].map(|id| (location(id).storage, 7)).into();
     assert_eq!(plan(&rows, &facts, 1).0.len(), 10);

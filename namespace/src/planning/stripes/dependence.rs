@@ -15,7 +15,8 @@ use crate::planning::repair::{Availability, Facts};
 
 /// Counts the live members that can be read with the replicas for which `before` holds, but not with those for which `after` does.
 fn newly_lost(stripe: &Stripe, before: impl Fn(&BlockLocation) -> bool, after: impl Fn(&BlockLocation) -> bool) -> u64 {
-    let (before, after) = (Erasures::new(stripe, before), Erasures::new(stripe, after));
+    let before = Erasures::new(stripe, before);
+    let after = Erasures::new(stripe, after);
     after.lost_members(stripe).filter(|block| !before.is_lost(*block)).count() as u64
 }
 

@@ -77,7 +77,8 @@ pub fn group(
     let mut pool = Pool::new(&candidates);
     let rack_limit = rack_limit(facts, &goal, code.parity());
     let packed = packed_length(code, facts);
-    let (mut plans, mut left) = (Vec::new(), Vec::new());
+    let mut plans = Vec::new();
+    let mut left = Vec::new();
     while let Some(&longest) = pool.all.first() {
         let Some(columns) =
             pool.begin(code, Occupancy::new([], rack_limit), facts, seed).and_then(|first| pool.fill(first, packed))

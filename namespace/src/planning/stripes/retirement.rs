@@ -58,7 +58,8 @@ pub fn goal(stripe: &Stripe, facts: &Facts) -> StorageGoal {
 }
 
 pub(super) fn reason(stripe: &Stripe, facts: &Facts, limits: &RetirementLimits) -> Option<RetirementReason> {
-    let (goals, medium) = (goals(stripe, facts), goal(stripe, facts).stage.medium);
+    let goals = goals(stripe, facts);
+    let medium = goal(stripe, facts).stage.medium;
     let is_unmet = |goal: &StorageGoal| {
         goal.stage.medium.is_some_and(|own| Some(own) != medium) || !meets(stripe.code, goal, facts)
     };

@@ -18,7 +18,9 @@ const MIB: u64 = 1 << 20;
 fn cluster(racks: &[u8]) -> Facts {
     let hosts = racks.iter().enumerate().flat_map(|(rack, hosts)| (0..*hosts).map(move |_| rack));
     let member = |(id, rack): (u8, usize)| {
-        let (host, rack, size) = (format!("dn{id}"), format!("/r{rack}"), ByteSize::new(1 << 40));
+        let host = format!("dn{id}");
+        let rack = format!("/r{rack}");
+        let size = ByteSize::new(1 << 40);
         let candidate = Candidate {
             location: location(id),
             host,

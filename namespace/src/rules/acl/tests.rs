@@ -56,7 +56,8 @@ fn named() -> impl Strategy<Value = Vec<Named>> {
 fn acl() -> impl Strategy<Value = Acl> {
     let extended =
         (0_u32..0o1000, 0_u32..8, 0_u32..8, named(), named()).prop_map(|(mode, group, mask, users, groups)| {
-            let (group, mask) = (Some(Permissions::of_bits(group)), Some(Permissions::of_bits(mask)));
+            let group = Some(Permissions::of_bits(group));
+            let mask = Some(Permissions::of_bits(mask));
             let entries = AclEntries { group, mask, users, groups, ..Acl::of_mode(mode).into_entries() };
             entries.build().expect("whole")
         });

@@ -51,7 +51,8 @@ impl<'a, V: View> HolderIndex<'a, V> {
 
     /// Also serves an inode without a parent: a removed file, or a directory whose row garbage collection has removed.
     fn of_directory(&mut self, directory: InodeId) -> Result<Holders, ViewError> {
-        let (mut below, mut at) = (Vec::new(), directory);
+        let mut below = Vec::new();
+        let mut at = directory;
         while self.may_be_held(at) && !self.known.contains_key(&at) {
             below.push(at);
             at = self.view.directory(at)?.map_or(InodeId::NONE, |row| row.parent);
@@ -78,7 +79,8 @@ impl<'a, V: View> HolderIndex<'a, V> {
     fn own(&self, inode: InodeId) -> Result<Holders, ViewError> {
         let mut holders = Holders::new();
         for (directory, id) in stored(self.view, inode)? {
-            let (first, mut next) = (key::snapshots(directory).from, key::snapshot(directory, id));
+            let first = key::snapshots(directory).from;
+            let mut next = key::snapshot(directory, id);
             let mut found = self.view.get(&next)?;
             while let Some(value) = found {
                 let row: SnapshotRow = codec::decode(&next, &value)?;
@@ -107,7 +109,8 @@ pub(crate) fn record<V: View>(
     if holders.is_empty() {
         return Ok(());
     }
-    let (row_key, mut all) = (key::holders(inode), stored(&txn.rows, inode)?);
+    let row_key = key::holders(inode);
+    let mut all = stored(&txn.rows, inode)?;
     let mut is_changed = false;
     for (directory, snapshot) in holders {
         if all.get(directory).is_none_or(|known| known < snapshot) {

@@ -42,7 +42,8 @@ impl<'a, V: View> Past<'a, V> {
 
     pub(crate) fn contains_directory(&self, directory: InodeId) -> Result<bool, ViewError> {
         let mut members = self.members.borrow_mut();
-        let (mut passed, mut at) = (Vec::new(), directory);
+        let mut passed = Vec::new();
+        let mut at = directory;
         let is_member = loop {
             if let Some(known) = members.get(&at) {
                 break *known;
@@ -138,7 +139,8 @@ impl<V: View> View for Past<'_, V> {
         }
         let mut present = RowCursor::new(Range { from: from.to_vec(), to: to.to_vec() }, limit);
         let mut preserved = RowCursor::new(self.preserved_range(from, to), limit);
-        let (mut new, mut old) = (present.next(self.view)?, self.next_preserved(&mut preserved, from)?);
+        let mut new = present.next(self.view)?;
+        let mut old = self.next_preserved(&mut preserved, from)?;
         while page.len() < limit {
             if let Some((key, row)) = old.take_if(|(key, _)| new.as_ref().is_none_or(|(other, _)| *key <= *other)) {
                 if new.as_ref().is_some_and(|(other, _)| *other == key) {

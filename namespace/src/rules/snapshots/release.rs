@@ -30,8 +30,8 @@ impl HeirFinder {
     /// Returns the snapshot that needs the preserved row of a key when this one is gone.
     pub(crate) fn of_row(&mut self, view: &impl View, key: &[u8]) -> Result<Option<SnapshotId>, ViewError> {
         let Some(heir) = self.of_inode(view, key::owner_of(key)?)? else { return Ok(None) };
-        let (from, to) =
-            (key::preserved(self.directory, key, heir), key::preserved(self.directory, key, self.snapshot));
+        let from = key::preserved(self.directory, key, heir);
+        let to = key::preserved(self.directory, key, self.snapshot);
         Ok(view.scan(&from, &to, 1)?.is_empty().then_some(heir))
     }
 
@@ -39,7 +39,8 @@ impl HeirFinder {
         if let Some(known) = self.known.get(&inode) {
             return Ok(*known);
         }
-        let (mut bound, mut heir) = (self.snapshot, None);
+        let mut bound = self.snapshot;
+        let mut heir = None;
         while let Some(older) = snapshots::newest_before(view, self.directory, bound)? {
             bound = older.snapshot.id;
             if bound.get() < inode.get() {
@@ -120,7 +121,8 @@ fn release_holder<V: View>(
     heirs: &mut HeirFinder,
     inode: InodeId,
 ) -> Result<(), ViewError> {
-    let (row_key, mut holders) = (key::holders(inode), holders::stored(&txn.rows, inode)?);
+    let row_key = key::holders(inode);
+    let mut holders = holders::stored(&txn.rows, inode)?;
     holders.remove(&heirs.directory);
     if let Some(heir) = heirs.of_inode(&txn.rows, inode)? {
         holders.insert(heirs.directory, heir);

@@ -80,7 +80,8 @@ impl<'a, V: View> SnapshotView<'a, V> {
         if *slot == self.top_slot() {
             return Ok(Vec::new());
         }
-        let (mut names, mut at) = (vec![slot.name.clone()], slot.directory);
+        let mut names = vec![slot.name.clone()];
+        let mut at = slot.directory;
         while at != self.top.inode {
             let row: DirectoryRow = self.past.need(&key::directory(at))?;
             names.push(row.name);

@@ -254,7 +254,8 @@ pub(super) fn copy<V: View>(txn: &mut Transaction<'_, V>, original: &InodeRow) -
     }
     let inode = row.inode;
     if let Body::File(file) = &mut row.body {
-        let (range, wanted) = ((0, file.length.get()), file.wanted());
+        let range = (0, file.length.get());
+        let wanted = file.wanted();
         if let Data::Blocks { extents, .. } = &mut file.data {
             let found = upload::extents_to_share(&txn.rows, original.inode, range)?;
             *extents = upload::share(txn, found, 0, inode, wanted)?;

@@ -56,7 +56,8 @@ impl BucketRules {
     fn due_action(&self, view: &impl View, key: &Key, id: VersionId, now: Timestamp) -> Outcome<Option<DueAction>> {
         let all = KeyVersions::load(view, Caller::SYSTEM, &self.bucket, key)?;
         let Some(found) = all.find(view, id)? else { return Ok(None) };
-        let (mut length, mut tags) = (0, Vec::new());
+        let mut length = 0;
+        let mut tags = Vec::new();
         if let Some((_, row)) = &found.file {
             let attributes = row.attributes(view.directory_of(row)?.as_ref());
             if open_for_writing::by(view, row)?.is_some() || attributes.usage.is_some_and(|usage| usage.entries > 0) {
@@ -243,7 +244,8 @@ impl LifecycleWalk {
         let query = KeyQuery { prefix: &prefix, delimiter: b"", after, max: MAX_EXPIRED };
         let page = listing::list(view, Caller::SYSTEM, &rules.name, &query, after_version)?;
         self.position = page.resume.map_or(WalkPosition::Uploads(None), |(key, id)| WalkPosition::Versions(key, id));
-        let (mut expired, mut extents) = (Vec::new(), 0);
+        let mut expired = Vec::new();
+        let mut extents = 0;
         for item in page.items {
             let VersionItem::Version { key, version, .. } = item else { continue };
             // A path can be too long for a key.
@@ -252,7 +254,8 @@ impl LifecycleWalk {
                 None => {}
                 Some(DueAction::Removal(_)) => expired.push(ExpiredObject::Version { key, version: version.id }),
                 Some(DueAction::Transition(transition)) => {
-                    let (page, version) = (transition.next_page(view, 0)?, version.id);
+                    let page = transition.next_page(view, 0)?;
+                    let version = version.id;
                     expired.push(ExpiredObject::Class { key: key.clone(), version, offset: page.offset });
                     extents += page.extents;
                     // One command visits a bounded number of extents.

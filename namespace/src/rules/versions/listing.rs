@@ -117,9 +117,12 @@ impl<V: View> VersionMerge<'_, V> {
             KeyItem::Prefix(prefix) => self.add_prefix(prefix),
             KeyItem::Object { key, attributes, etag, version } => {
                 let id = version.unwrap_or(VersionId::NULL);
-                let (lock, modified, uid) = (ObjectLock::default(), attributes.mtime, attributes.uid);
+                let lock = ObjectLock::default();
+                let modified = attributes.mtime;
+                let uid = attributes.uid;
                 let version = ObjectVersion { id, is_marker: false, is_latest: true, lock, modified, uid };
-                let (length, class) = (attributes.length, attributes.class);
+                let length = attributes.length;
+                let class = attributes.class;
                 self.items.push(VersionItem::Version { key: key.clone(), version, length, etag, class });
                 self.add_rows(&key, Some(id))?;
             }
@@ -146,7 +149,8 @@ impl<V: View> VersionMerge<'_, V> {
 
     /// Adds the rows of a key whose current file has the id `current`.
     fn add_rows(&mut self, key: &[u8], current: Option<VersionId>) -> Result<(), ViewError> {
-        let (mut null, mut is_latest) = (None, current.is_none());
+        let mut null = None;
+        let mut is_latest = current.is_none();
         while !self.is_full() {
             let Some((row_key, value)) = self.peek()?.cloned() else { break };
             if key::version_of(&row_key)?.0 != key {

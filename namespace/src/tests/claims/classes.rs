@@ -56,7 +56,8 @@ fn new_block(cluster: &mut Cluster, session: SessionId, length: u64) -> BlockDon
 /// Creates a file of `count` blocks of two bytes.
 fn put_file(cluster: &mut Cluster, session: SessionId, path: &str, class: Option<ClassId>, count: usize) {
     let blocks = (0..count).map(|_| new_block(cluster, session, 2)).collect();
-    let (destination, layout) = (to(path), Layout { class, ..LAYOUT });
+    let destination = to(path);
+    let layout = Layout { class, ..LAYOUT };
     let put = PutBlocks { destination, ownership: OWNER, layout, blocks, min_replicas: 1, mtime: None };
     cluster.by(session, put).expect("created");
 }
@@ -64,7 +65,9 @@ fn put_file(cluster: &mut Cluster, session: SessionId, path: &str, class: Option
 fn append_block(cluster: &mut Cluster, session: SessionId, path: &str) {
     let done = new_block(cluster, session, 2);
     let edit = Edit::Block { offset: 0, length: done.length, block: done.block, block_offset: BlockOffset::ZERO };
-    let (place, blocks, edits) = (at(path), vec![done], vec![edit]);
+    let place = at(path);
+    let blocks = vec![done];
+    let edits = vec![edit];
     let write = WriteExtents { place, blocks, edits, append: true, min_replicas: 1, terms: TERMS, inline: None };
     cluster.by(session, write).expect("appended");
 }
@@ -72,7 +75,8 @@ fn append_block(cluster: &mut Cluster, session: SessionId, path: &str) {
 /// Returns the rows of the committed blocks of a file, from all pages.
 fn rows(cluster: &Cluster, path: &str) -> Vec<BlockRow> {
     invariants::check(&cluster.state);
-    let (mut rows, mut next) = (Vec::new(), Some(0));
+    let mut rows = Vec::new();
+    let mut next = Some(0);
     while let Some(offset) = next {
         let page = query::file_blocks(&cluster.state, Caller::SYSTEM, &at(path), offset).expect("a file");
         rows.extend(page.extents.into_iter().map(|(_, row)| row));
@@ -160,7 +164,8 @@ fn default_class_applies_to_existing_blocks_without_a_class() {
 #[test]
 fn written_blocks_get_the_class_of_their_file_and_a_commit_time() {
     let (mut cluster, session) = with_classes();
-    let (layout, targets) = (Layout { class: WARM, ..LAYOUT }, locations(&[1, 2, 3]));
+    let layout = Layout { class: WARM, ..LAYOUT };
+    let targets = locations(&[1, 2, 3]);
     let created = cluster.by(session, Create { destination: Some(to("/stream")), ownership: OWNER, layout, targets });
     let Ok(Reply::Created { attributes, block: Some(new) }) = created else { panic!("{created:?}") };
     assert_eq!((attributes.class, rows(&cluster, "/stream")), (WARM, Vec::new()));
@@ -193,7 +198,9 @@ fn blocks_of_an_earlier_level_count_as_old() {
 #[test]
 fn commands_with_a_class_need_level_3() {
     let commands = |class| -> [Command; 4] {
-        let (layout, ownership, destination) = (Layout { class, ..LAYOUT }, OWNER, to("/f"));
+        let layout = Layout { class, ..LAYOUT };
+        let ownership = OWNER;
+        let destination = to("/f");
         let create = Some(NewOpenFile { ownership, layout, exclusive: false });
         [
             Create { destination: None, ownership, layout, targets: Vec::new() }.into(),
@@ -240,7 +247,8 @@ fn continuation_covers_an_extent_that_begins_before_it() {
     put_file(&mut cluster, session, "/f", WARM, 4);
     put_file(&mut cluster, session, "/source", INFREQUENT, 2);
     join(&mut cluster, session, "/source", 2);
-    let (from, to) = (at("/source"), at("/f"));
+    let from = at("/source");
+    let to = at("/f");
     let clone =
         CloneRange { from, offset: 0, length: 4, to, to_offset: 4, terms: TERMS, snapshot: None, large_step: None };
     cluster.run(clone).expect("cloned");

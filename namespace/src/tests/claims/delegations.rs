@@ -54,7 +54,8 @@ impl Holder {
     }
 
     fn mkdir(&self, parent: InodeId, name: &str, index: u64) -> DeferredChange {
-        let (place, ownership) = (inode(parent.get(), name), Ownership { mode: 0o700, ..OWNER });
+        let place = inode(parent.get(), name);
+        let ownership = Ownership { mode: 0o700, ..OWNER };
         DeferredChange {
             directory: self.directory(),
             time: self.grant.reservation.time,
@@ -153,7 +154,8 @@ fn changes_keep_their_numbers_and_their_times_between_grant_and_commit() {
 #[test]
 fn a_batch_ends_at_the_first_change_that_its_holder_may_not_make() {
     let holder = Holder::new();
-    let (held, beside) = (holder.directory(), holder.cluster.stat("/top/beside").inode);
+    let held = holder.directory();
+    let beside = holder.cluster.stat("/top/beside").inode;
     let refused = [
         (holder.mkdir(held, "first", 1), Code::Exists),
         (holder.mkdir(held, "same number", 0), Code::InvalidArgument),
@@ -172,7 +174,9 @@ fn a_batch_ends_at_the_first_change_that_its_holder_may_not_make() {
 
 #[test]
 fn delegations_end_by_revocation_with_a_restore_and_with_their_session() {
-    let (mut revoked, mut restored, mut closed) = (Holder::new(), Holder::new(), Holder::new());
+    let mut revoked = Holder::new();
+    let mut restored = Holder::new();
+    let mut closed = Holder::new();
     revoked.cluster.run(RevokeDelegations { session: revoked.session }).expect("revoked");
     restored
         .cluster

@@ -118,7 +118,8 @@ fn content_that_is_not_whole_is_told() {
 
     let mut counted = cluster.clone();
     counted.change(key::block(block), |row: &mut BlockRow| row.live = ByteSize::new(3));
-    let (live, held) = (ByteSize::new(3), ByteSize::new(10));
+    let live = ByteSize::new(3);
+    let held = ByteSize::new(10);
     assert_eq!(broken(&counted), only(BrokenInvariant::LiveBytes { offset: 0, block, live, held }));
 
     let mut fewer = cluster.clone();

@@ -247,7 +247,9 @@ fn sessions_of_a_key_end_with_it_and_it_opens_no_more() {
         Ok(Reply::Session { session }) => session,
         other => panic!("a session was asked for: {other:?}"),
     };
-    let (first, second, other) = (opened(1), opened(1), opened(2));
+    let first = opened(1);
+    let second = opened(1);
+    let other = opened(2);
     assert_eq!(query::owner_of(&cluster.state, first), Ok(Some(SessionOwner::Key(key(1)))));
     let (inode, _) = cluster.create(first, Some(to("/a")));
     invariants::check(&cluster.state);

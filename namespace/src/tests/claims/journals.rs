@@ -134,7 +134,8 @@ impl JournalWriter {
 fn replayed_journal_gets_the_present_class_and_a_commit_time() {
     let mut writer = JournalWriter::new();
     writer.cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
-    let (other, class) = (writer.cluster.open_session(), Some(ClassId::STANDARD_IA));
+    let other = writer.cluster.open_session();
+    let class = Some(ClassId::STANDARD_IA);
     let change = SetFileClass { place: at("/d/f"), class, offset: 0 };
     assert!(matches!(writer.cluster.by_user(other, 0, change.clone()), Err(Error::Delegated { .. })));
     writer.cluster.by_user(writer.session, 0, change).expect("changed");
@@ -147,8 +148,8 @@ fn replayed_journal_gets_the_present_class_and_a_commit_time() {
 #[test]
 fn other_sessions_wait_for_a_journal() {
     let mut writer = JournalWriter::new();
-    let (other, held) =
-        (writer.cluster.open_session(), Delegation { directory: writer.block.inode(), session: writer.session });
+    let other = writer.cluster.open_session();
+    let held = Delegation { directory: writer.block.inode(), session: writer.session };
     for is_linked in [false, true] {
         for (path, conflicts) in [("/d/f", true), ("/d/other", false), ("/d", false), ("/e/link", is_linked)] {
             let stat = |view: &DelegationGuard<'_, MemoryView>| drop(query::stat(view, Caller::SYSTEM, &at(path)));
@@ -291,7 +292,9 @@ proptest! {
         steps in prop::collection::vec((0_u64..30, 1_u32..12, prop::bool::weighted(0.2)), 0..12),
     ) {
         let mut writer = JournalWriter::new();
-        let (mut expected, mut length, mut records) = (writer.cluster.sources("/d/f"), START, Vec::new());
+        let mut expected = writer.cluster.sources("/d/f");
+        let mut length = START;
+        let mut records = Vec::new();
         for (offset, size, is_committed) in steps {
             if is_committed {
                 let block = writer.write_back(length, offset, size.into());

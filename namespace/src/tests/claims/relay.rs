@@ -178,7 +178,8 @@ proptest! {
     fn no_history_leaves_a_writer_without_a_lease(steps in prop::collection::vec((0..12, 0_usize..2, 0_usize..2, 0_usize..2), 1..60)) {
         let mut gateways = Gateways::new();
         for (step, gateway, writer, file) in steps {
-            let (name, path) = (["v", "w"][writer], ["/f", "/g"][file]);
+            let name = ["v", "w"][writer];
+            let path = ["/f", "/g"][file];
             let found = query::stat(&gateways.cluster.state, Caller::SYSTEM, &at(path));
             let inode = found.map_or(InodeId::new(999), |file| file.inode);
             match step {

@@ -43,7 +43,8 @@ fn what_is_no_state_of_the_cluster_is_refused() {
 fn restore_cancels_only_the_removals_of_existing_blocks() {
     let mut cluster = Cluster::formatted();
     let session = cluster.open_session();
-    let (moved, deleted) = (cluster.write(session, "/moved"), cluster.write(session, "/deleted"));
+    let moved = cluster.write(session, "/moved");
+    let deleted = cluster.write(session, "/deleted");
     let row = |cluster: &Cluster, block| query::block(&cluster.state, block).expect("readable").expect("it exists");
     let generation = row(&cluster, moved).generation;
     let step = crate::command::MoveReplica { block: moved, generation, source: storage(1), target: location(4) };

@@ -141,7 +141,8 @@ fn good_replica_is_removed_only_from_a_complete_stripe() {
     assert_eq!(world.cluster.run(remove), Err(StripeError::InStripe(blocks[0]).into()));
 
     let trim = TrimStripe { stripe: stripe.id, homes: stripe.homes(), blocks };
-    let (parity, from) = (stripe.id.parity_block(1), stripe.homes()[3]);
+    let parity = stripe.id.parity_block(1);
+    let from = stripe.homes()[3];
     world.damage(parity, from);
     assert_eq!(world.cluster.run(trim.clone()), Err(StripeError::NotAtHome(parity).into()));
     let to = (1..=5).map(location).find(|at| !stripe.homes().contains(at)).expect("a spare host");
@@ -305,7 +306,8 @@ fn balance_moves_whole_columns_within_a_medium() {
     world.add_host(5, Medium::Hdd);
     world.add_host(6, Medium::Ssd);
     world.facts.members.values_mut().for_each(|member| member.candidate.capacity = ByteSize::new(40 * LENGTH));
-    let (stripes, mut used) = (world.stripes(), BTreeMap::new());
+    let stripes = world.stripes();
+    let mut used = BTreeMap::new();
     stripes.iter().flat_map(Stripe::blocks).for_each(|(_, row)| balance::weigh(row, &mut used));
     let mut plan = balance::Plan::new(&world.facts, &used, 30);
     for stripe in &stripes {

@@ -15,7 +15,8 @@ fn ttl(path: &str, seconds: Option<u64>) -> Command {
 impl Cluster {
     /// What the walk finds, in steps of `budget`.
     fn aged(&self, budget: usize) -> Vec<ExpiredFile> {
-        let (mut walk, mut found) = (Walk::default(), Vec::new());
+        let mut walk = Walk::default();
+        let mut found = Vec::new();
         let now = Timestamp::from_nanos(self.clock);
         for _ in 0..10_000 {
             let step = walk.step(&self.state, now, budget).expect("readable");

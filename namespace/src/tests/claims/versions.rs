@@ -36,7 +36,8 @@ fn with_bucket_at(level: ClusterLevel, states: &[Versioning]) -> Cluster {
 
 fn publish(key: &str, lock: Option<ObjectLock>) -> Publish {
     let content = Content::Inline { ownership: OWNER, layout: LAYOUT, content: b"content".to_vec() };
-    let (properties, attributes) = (vec![7; 900], Vec::new());
+    let properties = vec![7; 900];
+    let attributes = Vec::new();
     Publish {
         publication: Publication {
             bucket: bucket(),

@@ -50,7 +50,9 @@ fn commands_with_classes_keep_their_bytes() {
 
 #[test]
 fn arguments_with_classes_keep_their_bytes() {
-    let (ownership, layout, (etag, properties, attributes, part_list)) = (OWNER, LAYOUT, Default::default());
+    let ownership = OWNER;
+    let layout = LAYOUT;
+    let (etag, properties, attributes, part_list) = Default::default();
     let source = Source {
         bucket: "b".to_owned(),
         key: b"k".to_vec(),
@@ -59,7 +61,10 @@ fn arguments_with_classes_keep_their_bytes() {
         snapshot: None,
     };
     let upload = UploadName { bucket: "b".to_owned(), key: b"k".to_vec(), id: InodeId::ROOT };
-    let (parts, condition, lock, class) = (Vec::new(), None, None, CLASS);
+    let parts = Vec::new();
+    let condition = None;
+    let lock = None;
+    let class = CLASS;
     let found = [
         stored(&Layout { class, ..LAYOUT }),
         stored(&Content::Copied { ownership, layout, source, class }),

@@ -13,7 +13,9 @@ use crate::tests::{LAYOUT, at};
 #[test]
 fn delegations_keep_their_bytes() {
     let [directory, start, end] = [5, 6, 7].map(InodeId::new);
-    let (session, time, inline_max) = (SessionId::new(2), Timestamp::from_nanos(9), ByteSize::new(8));
+    let session = SessionId::new(2);
+    let time = Timestamp::from_nanos(9);
+    let inline_max = ByteSize::new(8);
     let command = DeferredCommand::Link(Link { from: at("a"), to: at("b") });
     let principal = Principal { uid: 3, gid: 4, groups: Vec::new(), path_check: None };
     let changes = vec![DeferredChange { directory, time, inode: Some(start), principal, command }];
@@ -26,9 +28,10 @@ fn delegations_keep_their_bytes() {
         requests: commands.map(|command| Request { time, origin: None, command, principal: None, relay: None }).into(),
     };
     assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
-    let (inodes, ancestors) = (vec![InodeRange { start, end }], vec![InodeId::ROOT]);
-    let (refusal, reservation) =
-        (Some(Error::DelegationLost { directory }), Reservation { time, inodes: inodes.clone() });
+    let inodes = vec![InodeRange { start, end }];
+    let ancestors = vec![InodeId::ROOT];
+    let refusal = Some(Error::DelegationLost { directory });
+    let reservation = Reservation { time, inodes: inodes.clone() };
     let found = [
         batch.encode(),
         codec::encode(&DelegationRow { session, granted: time, ancestors, layout: LAYOUT, inline_max }),

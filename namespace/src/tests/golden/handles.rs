@@ -14,7 +14,8 @@ fn handles_keep_their_bytes() {
     let grant = Some(LeaseGrant { number: 8, start: ByteSize::new(3) });
     let sealing = Some(SealingProgress { next_inode: inode, after: b"k".to_vec() });
     let terms = ContentTerms { mtime: None, clear_suid: false, grace_nanos: 0, inline_max: ByteSize::ZERO };
-    let (from, to) = (at("/f"), at("/g"));
+    let from = at("/f");
+    let to = at("/g");
     let clone =
         CloneRange { from, offset: 0, length: 1, to, to_offset: 0, terms, snapshot: None, large_step: Some(true) };
     let file = FileBody {

@@ -9,10 +9,12 @@ use crate::tests::at;
 
 #[test]
 fn journals_keep_their_bytes() {
-    let (inode, session) = (InodeId::new(5), SessionId::new(2));
+    let inode = InodeId::new(5);
+    let session = SessionId::new(2);
     let block = BlockId::new(inode, 1);
     let recovered = BlockDone { block, generation: GenStamp::new(3), length: ByteSize::new(9), replicas: Vec::new() };
-    let (records, mtime) = (vec![JournalRecord { offset: 6, length: 7 }], Timestamp::from_nanos(4));
+    let records = vec![JournalRecord { offset: 6, length: 7 }];
+    let mtime = Timestamp::from_nanos(4);
     let commands: [Command; 5] = [
         OpenJournal { inode, targets: Vec::new() }.into(),
         CheckpointJournal { block, checkpoint: 8, write: None }.into(),

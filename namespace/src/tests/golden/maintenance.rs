@@ -11,7 +11,8 @@ use crate::model::{codec, key};
 
 #[test]
 fn maintenance_records_keep_their_bytes() {
-    let ([completed, time], storage) = ([8, 9].map(Timestamp::from_nanos), StorageId::from_bytes([7; 16]));
+    let [completed, time] = [8, 9].map(Timestamp::from_nanos);
+    let storage = StorageId::from_bytes([7; 16]);
     let commands: [Command; 2] =
         [RecordBackup { completed: Some(completed) }.into(), DrainVolume { storage, drain: true }.into()];
     let batch = Batch {

@@ -9,7 +9,8 @@ use crate::model::{CallId, LeaseRow, SessionRow, codec, key};
 
 #[test]
 fn relays_keep_their_bytes() {
-    let (time, call) = (Timestamp::from_nanos(9), CallId { client: [1; 16], number: 2 });
+    let time = Timestamp::from_nanos(9);
+    let call = CallId { client: [1; 16], number: 2 };
     let commands: [Command; 3] = [
         TakeLease { inode: InodeId::new(7) }.into(),
         ExpireCalls { after: vec![b'@'], limit: 3 }.into(),

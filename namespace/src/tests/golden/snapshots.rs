@@ -11,10 +11,12 @@ use crate::tests::{CLUSTER, Cluster, LAYOUT, OWNER, at};
 use crate::version::{ExpiredObject, LockChange};
 
 fn history() -> Vec<Command> {
-    let (bucket, key, second) = (|| "bbb".to_owned(), || b"k".to_vec(), 1_000_000_000);
+    let bucket = || "bbb".to_owned();
+    let key = || b"k".to_vec();
+    let second = 1_000_000_000;
     let put = || {
-        let (content, (properties, attributes)) =
-            (Content::Inline { ownership: OWNER, layout: LAYOUT, content: vec![7] }, Default::default());
+        let content = Content::Inline { ownership: OWNER, layout: LAYOUT, content: vec![7] };
+        let (properties, attributes) = Default::default();
         Publish {
             publication: Publication {
                 bucket: bucket(),
@@ -80,7 +82,8 @@ fn history() -> Vec<Command> {
 
 #[test]
 fn snapshots_and_versions_keep_their_bytes() {
-    let (mut cluster, mut found) = (Cluster::formatted(), String::new());
+    let mut cluster = Cluster::formatted();
+    let mut found = String::new();
     for command in history() {
         let bytes = minicbor::to_vec(&command).expect("encoded");
         assert_eq!(minicbor::decode::<Command>(&bytes).expect("decoded"), command);

@@ -15,8 +15,10 @@ use crate::tests::{location, locations, storage};
 
 #[test]
 fn stripes_keep_their_bytes() {
-    let (stripe, block) = (StripeId::new(9), BlockId::new(InodeId::new(5), 1));
-    let (homes, column_length) = (locations(&[1, 2]), ByteSize::new(4096));
+    let stripe = StripeId::new(9);
+    let block = BlockId::new(InodeId::new(5), 1);
+    let homes = locations(&[1, 2]);
+    let column_length = ByteSize::new(4096);
     let row = StripeRow { matrix: CAUCHY_MATRIX, column_length, homes, members: vec![vec![block]], checksums: vec![7] };
     let commands: [Command; 4] = [
         CommitStripes { add: vec![(stripe, row.clone())], retire: vec![StripeId::new(8)] }.into(),
@@ -69,7 +71,9 @@ pub(in crate::tests) fn description() -> StripeDescription {
 
 #[test]
 fn margins_and_descriptions_keep_their_bytes() {
-    let (block, generation, storage) = (BlockId::new(InodeId::new(5), 1), GenStamp::FIRST, storage(1));
+    let block = BlockId::new(InodeId::new(5), 1);
+    let generation = GenStamp::FIRST;
+    let storage = storage(1);
     let outages = Outages { nodes: [location(2).node].into(), volumes: [storage].into() };
     let commands: [Command; 6] = [
         Command::from(CommitStripes::default()).keeping_margin(SpreadRule::Spread, || outages),

@@ -13,7 +13,8 @@ const VERSION: FileVersion =
     FileVersion { id: ID, is_null: true, lock: ObjectLock { retention: None, legal_hold: Some(true) } };
 
 pub(in crate::tests) fn import() -> ImportVersion {
-    let (bucket, since) = (InodeId::new(5), Timestamp::from_nanos(6));
+    let bucket = InodeId::new(5);
+    let since = Timestamp::from_nanos(6);
     ImportVersion { bucket, key: b"k".to_vec(), original: VERSION, since, marker_uid: Some(8), content: Some(at("/f")) }
 }
 

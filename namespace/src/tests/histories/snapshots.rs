@@ -48,7 +48,8 @@ impl History {
     }
 
     fn take_snapshot(&mut self, directory: InodeId) {
-        let (place, name) = (by_inode(directory), format!("s{}", self.cluster.clock));
+        let place = by_inode(directory);
+        let name = format!("s{}", self.cluster.clock);
         self.cluster.run(AllowSnapshots { place: place.clone(), limit: 100 }).expect("allowed");
         let reply = self.cluster.run(CreateSnapshot { place, name: name.clone(), origin: None });
         let Ok(Reply::Snapshot { snapshot }) = reply else { panic!("{reply:?}") };
@@ -82,7 +83,9 @@ impl History {
 
     fn check_difference(&self, from: &ModelSnapshot, to: Option<&ModelSnapshot>) {
         let state = &self.cluster.state;
-        let (mut entries, mut modified, mut after) = (Vec::new(), Vec::new(), Some(Vec::new()));
+        let mut entries = Vec::new();
+        let mut modified = Vec::new();
+        let mut after = Some(Vec::new());
         while let Some(position) = after {
             let range = (from.id, to.map(|to| to.id));
             let page = query::difference(state, Caller::SYSTEM, from.directory, range, &position).expect("a page");

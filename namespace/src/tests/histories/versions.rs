@@ -59,7 +59,8 @@ impl History {
             Step::Put(key) => {
                 let text = self.cluster.clock.to_string();
                 let content = Content::Inline { ownership: OWNER, layout: LAYOUT, content: text.clone().into_bytes() };
-                let ((properties, attributes), etag) = (Default::default(), Some(text.clone()));
+                let (properties, attributes) = Default::default();
+                let etag = Some(text.clone());
                 let publication = Publication {
                     bucket,
                     key: KEYS[key].into(),
@@ -93,7 +94,8 @@ impl History {
     }
 
     fn delete_version(&mut self, key: &str, version: VersionId) {
-        let (bucket, key) = (BUCKET.to_owned(), key.into());
+        let bucket = BUCKET.to_owned();
+        let key = key.into();
         let reply = self.cluster.run(DeleteVersion {
             bucket,
             key,
@@ -134,7 +136,8 @@ impl History {
         max: usize,
         between: impl Fn(&mut Self, &[Listed]),
     ) -> Vec<Listed> {
-        let (mut listed, mut position) = (Vec::new(), Some((Vec::new(), None)));
+        let mut listed = Vec::new();
+        let mut position = Some((Vec::new(), None));
         while let Some((after, version)) = position {
             let query = KeyQuery { prefix: prefix.as_bytes(), delimiter: delimiter.as_bytes(), after: &after, max };
             let page = version::list(&self.cluster.state, Caller::SYSTEM, BUCKET, &query, version).expect("a page");

@@ -136,7 +136,8 @@ impl Model {
 
     /// Adds to the sums from before a command what was only handed over by it.
     pub(super) fn with_handed_over(&self, directory: InodeId, mut had: Usage) -> Usage {
-        let (mut files, mut raw) = (0, 0);
+        let mut files = 0;
+        let mut raw = 0;
         for (inode, from, to) in &self.names.handed_over {
             let factor = i64::from(self.ancestors(*to).contains(&directory))
                 - i64::from(self.ancestors(*from).contains(&directory));

@@ -39,7 +39,8 @@ impl Model {
 
     pub(super) fn need_not_sticky(&self, parent: InodeId, inode: InodeId) -> Outcome<()> {
         let Some(caller) = self.restricted() else { return Ok(()) };
-        let (parent, object) = (&self.objects[&parent], &self.objects[&inode]);
+        let parent = &self.objects[&parent];
+        let object = &self.objects[&inode];
         let kept = parent.mode & 0o1000 != 0 && ![parent.uid, object.uid].contains(&caller.uid);
         if kept { Err(Code::NotPermitted) } else { Ok(()) }
     }
@@ -112,7 +113,8 @@ impl Model {
     }
 
     pub(super) fn inherit(&mut self, parent: InodeId, inode: InodeId) {
-        let (mode, gid) = (self.objects[&parent].mode, self.objects[&parent].gid);
+        let mode = self.objects[&parent].mode;
+        let gid = self.objects[&parent].gid;
         if mode & 0o2000 == 0 {
             return;
         }

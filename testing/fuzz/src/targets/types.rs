@@ -18,7 +18,8 @@ pub(crate) fn acl(input: &[u8]) -> bool {
 pub(crate) fn block_token(input: &[u8]) -> bool {
     let block = BlockId::new(InodeId::new(0x12_3456), 3);
     let subject = Subject { cluster: ClusterId::from_bytes([7; 16]), block, generation: GenStamp::new(5) };
-    let (token, key) = (Token::from_bytes(input), Key::new(2, &Secret::from_bytes([2; 32])));
+    let token = Token::from_bytes(input);
+    let key = Key::new(2, &Secret::from_bytes([2; 32]));
     let expires = Timestamp::from_nanos(1_700_000_000_000_000_000);
     let good = key.sign(&subject, Right::Write, expires);
     let keys: Keys = std::iter::once(key.clone()).collect();
@@ -26,7 +27,8 @@ pub(crate) fn block_token(input: &[u8]) -> bool {
     assert_eq!(accepted, token == good);
 
     // Others may have a token for datanodes as well: what counts is the first code for this one.
-    let (node, own) = (NodeId::new(3), Key::new(2, &key.secret_of(&[3; 32])));
+    let node = NodeId::new(3);
+    let own = Key::new(2, &key.secret_of(&[3; 32]));
     let good = key.sign_for(&subject, Right::Write, expires, [(node, &own)]);
     let keys = DatanodeKeys::own(node, std::iter::once(own).collect());
     let accepted_by_one = keys.check(&token, &subject, &[Right::Write], Timestamp::EPOCH).is_ok();

@@ -157,7 +157,8 @@ impl World {
         let leader = place.leader;
         let Some(asked) = place.outstanding.get_mut(&token) else { return };
         asked.attempt += 1;
-        let (attempt, wish) = (asked.attempt, asked.wish.clone());
+        let attempt = asked.attempt;
+        let wish = asked.wish.clone();
         let origin = match &wish {
             ClientRequest::Operation(request) => request.origin,
             ClientRequest::Read => None,

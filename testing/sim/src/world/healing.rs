@@ -50,7 +50,8 @@ impl World {
         let serving =
             members().filter(|member| member.running.as_ref().is_some_and(|running| running.core.leadership().serving));
         let committed = self.oracle.committed();
-        let (known, state) = (self.oracle.state().hash(), self.oracle.state());
+        let known = self.oracle.state().hash();
+        let state = self.oracle.state();
         agreed
             && serving.count() == 1
             && self.operator.is_idle()
@@ -75,7 +76,8 @@ impl World {
         let done = self.clients[fresh].done;
         let committed = self.oracle.committed();
         let garbage = query::garbage_pending(self.oracle.state());
-        let (group, operator) = (self.oracle.group(), self.operator.waits_for());
+        let group = self.oracle.group();
+        let operator = self.operator.waits_for();
         format!(
             "{members:?}, {committed} committed, {waiting} clients wait, {done} fresh, garbage {garbage:?}, {group:?}, {operator}"
         )

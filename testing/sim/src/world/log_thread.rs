@@ -19,7 +19,8 @@ impl World {
         }
         running.log_job = running.next_job();
         let Some(job) = &running.log_job else { return };
-        let (sync, number) = (job.merged.sync, job.merged.number);
+        let sync = job.merged.sync;
+        let number = job.merged.number;
         if sync {
             let delay = self.disk_time(member) / 4;
             self.later(member, delay, Work::LogWritten);

@@ -25,7 +25,9 @@ pub(super) fn storage(number: u8) -> StorageId {
 
 impl World {
     pub(super) fn start(&mut self, member: u64) {
-        let (now, plan, seed) = (self.now, self.plan.clone(), self.seed);
+        let now = self.now;
+        let plan = self.plan.clone();
+        let seed = self.seed;
         self.member(member).start(now, &plan, seed);
         let applied = self.member(member).store.applied().index;
         let hash = self.member(member).store.state().hash();
@@ -230,7 +232,8 @@ impl World {
     /// Messages to one member go together, as over one connection; so they are lost together.
     pub(super) fn send_messages(&mut self, member: u64, messages: Vec<Message>) {
         let progressed = self.member(member).running().progressed;
-        let (persisted, truncatable) = (progressed.persisted, progressed.truncatable);
+        let persisted = progressed.persisted;
+        let truncatable = progressed.truncatable;
         for to in self.ids() {
             let messages: Vec<Message> = messages.iter().filter(|message| message.to == to).cloned().collect();
             if !messages.is_empty() {
@@ -272,7 +275,8 @@ impl World {
 fn brief(messages: &[Message]) -> String {
     let one = |message: &Message| {
         let Message { msg_type, term, index, commit, reject, .. } = message;
-        let (entries, no) = (message.entries.len(), if *reject { ", refused" } else { "" });
+        let entries = message.entries.len();
+        let no = if *reject { ", refused" } else { "" };
         format!("{msg_type:?} {index}+{entries} of term {term}, commit {commit}{no}")
     };
     messages.iter().map(one).collect::<Vec<_>>().join("; ")

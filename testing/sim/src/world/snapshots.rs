@@ -41,7 +41,8 @@ impl World {
         let Some(pull) = &mut place.running.as_mut().expect("alive").pull else { return };
         let missing = place.staging.as_ref().expect("it is being pulled").missing();
         let Some(file) = missing.filter(|_| pull.tries < PULL_TRIES) else {
-            let (at, whole) = (pull.at, missing.is_none());
+            let at = pull.at;
+            let whole = missing.is_none();
             place.running().pull = None;
             self.input(member, Input::Fetched { at, whole });
             return;
@@ -118,7 +119,9 @@ impl World {
             return;
         }
         let place = self.member(member);
-        let (applied, hash, formatted) = (place.store.applied().clone(), place.store.state().hash(), place.formatted());
+        let applied = place.store.applied().clone();
+        let hash = place.store.state().hash();
+        let formatted = place.formatted();
         let running = place.running();
         let installation = running.installation.take().expect("it began");
         assert_eq!(applied, installation.manifest.applied(), "another state was installed");

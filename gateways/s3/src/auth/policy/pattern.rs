@@ -42,7 +42,8 @@ impl Pattern {
         if text.len() > MAX_PATTERN {
             return None;
         }
-        let (mut tokens, mut left) = (Vec::new(), text);
+        let mut tokens = Vec::new();
+        let mut left = text;
         while let Some((before, variable)) = left.split_once("${").filter(|_| syntax.variables) {
             let (name, rest) = variable.split_once('}')?;
             tokens.extend(before.chars().map(|letter| syntax.token(letter)));
@@ -80,7 +81,8 @@ impl Pattern {
     /// finds a fit if there is one: what an earlier `*` takes does not matter any more then.
     pub(crate) fn matches(&self, text: &str) -> bool {
         let text: Vec<char> = text.chars().collect();
-        let (mut at, mut read) = (0, 0);
+        let mut at = 0;
+        let mut read = 0;
         let mut star: Option<(usize, usize)> = None;
         while read < text.len() {
             match self.0.get(at) {

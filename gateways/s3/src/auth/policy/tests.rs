@@ -211,7 +211,9 @@ fn a_variable_without_a_value_denies_and_does_not_allow() {
 
 #[test]
 fn what_is_not_understood_is_refused_to_the_last_word() {
-    let (all, get, arn) = (r#""*""#, r#""s3:GetObject""#, r#""arn:aws:s3:::photos/*""#);
+    let all = r#""*""#;
+    let get = r#""s3:GetObject""#;
+    let arn = r#""arn:aws:s3:::photos/*""#;
     let refused = [
         "",
         "{}",
@@ -269,7 +271,8 @@ fn what_is_not_understood_is_refused_to_the_last_word() {
 
 #[test]
 fn a_policy_is_public_unless_its_allows_name_users_or_few_addresses() {
-    let (get, arn) = (r#""s3:GetObject""#, r#""arn:aws:s3:::photos/*""#);
+    let get = r#""s3:GetObject""#;
+    let arn = r#""arn:aws:s3:::photos/*""#;
     for (effect, principal, condition, public) in [
         ("Allow", r#""*""#, "{}", true),
         ("Deny", r#""*""#, "{}", false),

@@ -29,7 +29,8 @@ impl ColumnMoves {
             MoveColumn { stripe: *stripe, from: step.source, to: step.target }.into()
         };
         let outcomes = ctx.propose(moves.iter().map(command).collect());
-        let (planned, before) = (moves.len(), self.running.len());
+        let planned = moves.len();
+        let before = self.running.len();
         let begun = moves.into_iter().zip(outcomes).filter(|(_, outcome)| outcome.is_ok());
         self.running.extend(begun.map(|((stripe, step), _)| (stripe, step, Instant::now())));
         (planned - (self.running.len() - before)) as u64

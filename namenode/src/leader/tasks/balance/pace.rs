@@ -42,7 +42,8 @@ impl Pace {
         };
         let percent = foreground.share() * 100 / foreground::WHOLE;
         let why = foreground.why().map_or_else(String::new, |ThrottleReason { kind, takes, usually }| {
-            let (takes, usually) = (millis(takes), millis(usually));
+            let takes = millis(takes);
+            let usually = millis(usually);
             format!(": {} on datanode {} take {takes}, {usually} usually", kind.name(), node.get())
         });
         format!("; at {percent}% of its bandwidth{why}")
@@ -51,7 +52,8 @@ impl Pace {
     /// Whether both datanodes of a move may begin it now; then it counts.
     pub(super) fn admit(&mut self, step: &Move, now: Instant) -> bool {
         let free = |until: Option<&Instant>| until.is_none_or(|until| *until <= now + AHEAD);
-        let (source, target) = (step.source.node, step.target.node);
+        let source = step.source.node;
+        let target = step.target.node;
         if !free(self.gives.get(&source)) || !free(self.takes.get(&target)) {
             return false;
         }

@@ -116,7 +116,9 @@ impl Collecting {
             let bucket = Bucket::of(*block);
             for location in kept(row) {
                 let Some(collected) = self.expected.get_mut(&(location.storage, bucket)) else { continue };
-                let (generation, length, bad) = (row.generation, row.length, row.bad.contains(location));
+                let generation = row.generation;
+                let length = row.length;
+                let bad = row.bad.contains(location);
                 collected.expected.insert(*block, ExpectedState::Kept { generation, length, bad });
             }
         }

@@ -92,7 +92,8 @@ impl MediumMoves {
         debug!(%block, from = %source.node, to = %target.node, "moving a replica to another medium");
         let mut sources = row.replicas.clone();
         sources.sort_by_key(|location| *location != source);
-        let (urgency, rate) = (Urgency::LOWEST, ctx.settings.coding.coding_rate.get());
+        let urgency = Urgency::LOWEST;
+        let rate = ctx.settings.coding.coding_rate.get();
         let task = CopyOrder { block, row, sources: &sources, target, urgency, rate, reads: 1 }.task(ctx);
         let instead_of = source.storage.as_bytes().to_vec();
         let task = v1::CopyReplica { instead_of, ..task };

@@ -228,7 +228,8 @@ impl StripeRepair {
             target,
             wire::encode_order(stripe, &[(index, target)], 0, (facts, &ctx.datanodes)),
         );
-        let (generation, checksum) = (row.generation, stripe.checksums[index]);
+        let generation = row.generation;
+        let checksum = stripe.checksums[index];
         self.encodings.insert(*block, ParityRebuild { target, generation, checksum, started: Instant::now() });
     }
 

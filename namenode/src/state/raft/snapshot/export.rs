@@ -196,7 +196,8 @@ impl Exporter {
             let made = self.make();
             match &made {
                 Ok(export) => {
-                    let (index, bytes) = (export.manifest.index, export.manifest.bytes());
+                    let index = export.manifest.index;
+                    let bytes = export.manifest.bytes();
                     info!(index, bytes, took = ?started.elapsed(), "snapshot ready");
                 }
                 // A full disk, say. The protocol asks again.

@@ -71,7 +71,8 @@ impl MemberDirectory {
 
     /// Step 1: from here on the installation is finished, now or by the next start.
     pub(super) fn mark(&self, manifest: &Manifest) -> Result<(), InstallError> {
-        let (path, temporary) = (self.path(MARKER), self.path("state-install.new"));
+        let path = self.path(MARKER);
+        let temporary = self.path("state-install.new");
         let write = || {
             let mut file = File::create(&temporary)?;
             file.write_all(&manifest.encode())?;
@@ -97,7 +98,8 @@ impl MemberDirectory {
 
     /// Step 2.
     pub(super) fn set_aside(&self) -> Result<(), InstallError> {
-        let (state, replaced) = (self.state(), self.path(REPLACED));
+        let state = self.state();
+        let replaced = self.path(REPLACED);
         if self.path(staging::NAME).exists() && state.exists() {
             // What an earlier installation could not remove.
             remove(&replaced)?;
@@ -109,7 +111,8 @@ impl MemberDirectory {
 
     /// Step 3.
     pub(super) fn swap(&self) -> Result<(), InstallError> {
-        let (state, incoming) = (self.state(), self.path(staging::NAME));
+        let state = self.state();
+        let incoming = self.path(staging::NAME);
         if incoming.exists() {
             fs::rename(&incoming, &state).map_err(failed(&state))?;
             self.sync()?;

@@ -69,7 +69,9 @@ struct Watching {
 
 impl Watching {
     fn start(log: Gated, patience: StallTimeouts) -> Self {
-        let (log, disk, progress) = (Arc::new(log), Arc::new(Disk::default()), Arc::new(Progress::default()));
+        let log = Arc::new(log);
+        let disk = Arc::new(Disk::default());
+        let progress = Arc::new(Progress::default());
         let (tasks, received) = queue::bounded(1, &Arc::default());
         let (watched, running) = crossbeam_channel::bounded(0);
         let inbox = Inbox::new(&Arc::default());

@@ -40,7 +40,8 @@ impl File {
         let mut extents: Vec<JoinedExtent> = Vec::new();
         for (offset, page) in (0..).step_by(CHUNK).zip(&self.pages) {
             let Some((block, at)) = *page else { continue };
-            let (block, block_offset) = (BlockId::new(FILE, block), BlockOffset::new(at * PAGE));
+            let block = BlockId::new(FILE, block);
+            let block_offset = BlockOffset::new(at * PAGE);
             match extents.last_mut() {
                 Some(last)
                     if (last.block, last.offset + last.length.get()) == (block, offset)

@@ -22,15 +22,20 @@ fn with_source() -> (Cluster, SessionId) {
 fn source(cluster: &Cluster, key: &str) -> Source {
     let object =
         query::open_key(&cluster.state, Caller::SYSTEM, &bucket(), key.as_bytes(), 0, 1, false).expect("found");
-    let (inode, etag) = (object.opened.attributes.inode, object.etag);
+    let inode = object.opened.attributes.inode;
+    let etag = object.etag;
     Source { bucket: bucket(), key: key.into(), inode, etag, snapshot: None }
 }
 
 fn copy(cluster: &Cluster, key: &str, inherited: Option<ClassId>, class: Option<ClassId>) -> Publish {
-    let (layout, source) = (Layout { class: inherited, ..LAYOUT }, source(cluster, "source"));
+    let layout = Layout { class: inherited, ..LAYOUT };
+    let source = source(cluster, "source");
     let content = Content::Copied { ownership: OWNER, layout, source, class };
-    let (etag, properties, attributes) = (Some("tag".to_owned()), Vec::new(), Vec::new());
-    let (bucket, key) = (bucket(), key.into());
+    let etag = Some("tag".to_owned());
+    let properties = Vec::new();
+    let attributes = Vec::new();
+    let bucket = bucket();
+    let key = key.into();
     Publish {
         publication: Publication { bucket, key, content, etag, properties, attributes, condition: None, lock: None },
     }
@@ -54,7 +59,8 @@ fn upload(cluster: &mut Cluster, session: SessionId, class: Option<ClassId>) -> 
     };
     let parts = (1..).zip(contents).map(put).collect();
     let (etag, properties, attributes, part_list) = Default::default();
-    let (ownership, layout) = (OWNER, LAYOUT);
+    let ownership = OWNER;
+    let layout = LAYOUT;
     Completion {
         upload,
         parts,
@@ -79,7 +85,8 @@ fn copy_changes_shared_blocks_only_if_it_names_a_class() {
         ("named", WARM, INFREQUENT, INFREQUENT, INFREQUENT),
         ("source", None, WARM, WARM, WARM),
     ] {
-        let (command, path) = (Command::from(copy(&cluster, key, inherited, named)), format!("/b/{key}"));
+        let command = Command::from(copy(&cluster, key, inherited, named));
+        let path = format!("/b/{key}");
         assert_eq!(command.since().get(), 3);
         cluster.run(command).expect("copied");
         assert_eq!((cluster.stat(&path).class, block_classes(&cluster, &path)), (file, vec![block]), "{key}");

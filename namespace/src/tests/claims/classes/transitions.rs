@@ -27,7 +27,8 @@ fn with_bucket() -> (Cluster, SessionId) {
 /// Walks the bucket on a day, and applies at most `limit` commands. Returns the items of all commands.
 fn walk_on(cluster: &mut Cluster, day: u64, mut limit: usize) -> Vec<ExpiredObject> {
     cluster.clock = cluster.clock.max(day * DAY.as_nanos() as u64);
-    let (mut walk, mut items) = (LifecycleWalk::default(), Vec::new());
+    let mut walk = LifecycleWalk::default();
+    let mut items = Vec::new();
     let now = Timestamp::from_nanos(cluster.clock);
     while let Some((bucket, objects)) = walk.step(&cluster.state, now).expect("readable") {
         items.extend(objects.clone());
@@ -85,7 +86,9 @@ fn older_noncurrent_versions_transition_although_locked() {
     }
     for _ in 0..4 {
         let content = Content::Inline { ownership: OWNER, layout: LAYOUT, content: b"content".to_vec() };
-        let (bucket, key, (etag, properties, attributes, condition)) = (BUCKET.into(), "k".into(), Default::default());
+        let bucket = BUCKET.into();
+        let key = "k".into();
+        let (etag, properties, attributes, condition) = Default::default();
         let lock = Some(ObjectLock { retention: None, legal_hold: Some(true) });
         let publication = Publication { bucket, key, content, etag, properties, attributes, condition, lock };
         cluster.run(Publish { publication }).expect("stored");

@@ -117,8 +117,10 @@ proptest! {
     /// The oracle is one command for each change. The batch contains the accepted ones and one that is refused.
     #[test]
     fn batch_equals_single_changes(steps in prop::collection::vec(step(), 1..60), last in step()) {
-        let ((mut single, mut directories), (mut batched, _)) = (Holder::with_chain(), Holder::with_chain());
-        let (mut changes, mut refusal) = (Vec::new(), None);
+        let (mut single, mut directories) = Holder::with_chain();
+        let (mut batched, _) = Holder::with_chain();
+        let mut changes = Vec::new();
+        let mut refusal = None;
         for (index, step) in (0..).zip(steps.iter().chain([&last])) {
             let change = DeferredChange { command: step.command(&directories), ..single.mkdir(InodeId::NONE, "", index) };
             refusal = single.try_commit(vec![change.clone()]).1;
@@ -186,7 +188,8 @@ fn chain_of_directories_takes_linear_work() {
     };
     assert!(view.reads.take() < 20 * DEPTH);
 
-    let (ancestry, principal) = (Default::default(), user(OWNER.uid));
+    let ancestry = Default::default();
+    let principal = user(OWNER.uid);
     for index in 0..DEPTH {
         let view = CachingView { view: &view, ancestry: &ancestry };
         query::may_watch(&view, Caller::from(Some(&principal)), holder.reserved(index)).expect("allowed");

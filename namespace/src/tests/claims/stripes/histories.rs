@@ -53,7 +53,8 @@ impl World {
             Step::Write { file, length } => drop(self.write(&format!("/{file}"), length)),
             Step::Delete { file } if self.cluster.is_there(&format!("/{file}")) => self.delete(&format!("/{file}")),
             Step::ToggleSnapshot => {
-                let (place, name) = (at("/"), "s".to_owned());
+                let place = at("/");
+                let name = "s".to_owned();
                 if self.cluster.run(DeleteSnapshot { place: place.clone(), name: name.clone() }).is_err() {
                     self.cluster.run(CreateSnapshot { place, name, origin: None }).expect("taken");
                 }
@@ -128,7 +129,8 @@ proptest! {
 
     #[test]
     fn stripes_tolerate_what_they_claim_and_heal(steps in prop::collection::vec(step(), 30..90)) {
-        let (mut world, mut faults) = (World::new(HOSTS, "any:auto"), 0);
+        let mut world = World::new(HOSTS, "any:auto");
+        let mut faults = 0;
         world.cluster.run(AllowSnapshots { place: at("/"), limit: 8 }).expect("allowed");
         for step in steps.iter().chain([&Step::Settle]) {
             world.take(step, &mut faults);

@@ -31,7 +31,8 @@ fn replacement_frees_dead_members_with_few_copies() {
 #[test]
 fn replacement_is_refused_if_a_member_would_be_unprotected() {
     let mut world = thinned();
-    let (mut commit, before) = (world.plan_replacement(), world.stripes());
+    let mut commit = world.plan_replacement();
+    let before = world.stripes();
     commit.add.remove(0);
     assert!(matches!(world.commit(commit), Err(Error::Stripe(StripeError::Unprotected(_)))));
     assert_eq!(world.stripes(), before);
@@ -51,7 +52,8 @@ fn member_that_dies_during_a_replacement_stays_for_its_successor() {
 #[test]
 fn degraded_and_distrusted_stripes_get_replicas_instead() {
     let mut world = thinned();
-    let (stripe, mut facts) = (world.stripe(), world.stripe_facts());
+    let stripe = world.stripe();
+    let mut facts = world.stripe_facts();
     assert!(stripes::plan(&stripe, &facts).is_replaceable);
     facts.distrusted.insert(stripe.id);
     assert!(!stripes::plan(&stripe, &facts).is_replaceable);

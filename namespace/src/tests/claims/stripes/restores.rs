@@ -155,7 +155,8 @@ fn two_restores_of_one_backup_use_different_ids() {
         let block = world.write("/new", LENGTH);
         (block, world.row(block).expect("a row").generation)
     };
-    let (first, second) = (first_block(), first_block());
+    let first = first_block();
+    let second = first_block();
     assert!(first.0 < second.0 && first.1 < second.1, "{first:?} {second:?}");
 }
 

@@ -61,7 +61,9 @@ impl World {
     }
 
     pub(super) fn add_host(&mut self, id: u8, medium: Medium) {
-        let (host, rack, size) = (format!("dn{id}"), "/r".to_owned(), ByteSize::new(1 << 40));
+        let host = format!("dn{id}");
+        let rack = "/r".to_owned();
+        let size = ByteSize::new(1 << 40);
         let candidate =
             Candidate { location: location(id), host, rack, medium, capacity: size, free: size, writers: 0 };
         self.facts.members.insert(storage(id), Member { candidate, liveness: Liveness::Alive });
@@ -145,7 +147,8 @@ impl World {
         let parity = stripes::parity_homes(&plan, facts, self.cluster.clock).ok()?;
         let allocate = AllocateBlocks { wanted: 1, targets: parity.iter().map(|home| vec![*home]).collect() };
         let Ok(Reply::Blocks { blocks }) = self.cluster.by(self.session, allocate) else { panic!("no parity") };
-        let (homes, checksums) = ([plan.homes, parity].concat(), vec![7; plan.code.parity()]);
+        let homes = [plan.homes, parity].concat();
+        let checksums = vec![7; plan.code.parity()];
         let row = StripeRow {
             matrix: CAUCHY_MATRIX,
             column_length: plan.column_length,
@@ -198,7 +201,8 @@ impl World {
 
     /// Plans the successors of all replaceable stripes, and allocates their parity.
     pub(super) fn plan_replacement(&mut self) -> CommitStripes {
-        let (facts, mut retiring) = (self.stripe_facts(), self.stripes());
+        let facts = self.stripe_facts();
+        let mut retiring = self.stripes();
         retiring.retain(|stripe| stripes::plan(stripe, &facts).is_replaceable);
         let plans = stripes::successors(&retiring, &facts.facts, self.cluster.clock);
         let add = plans.into_iter().filter_map(|plan| self.allocate_parity(plan, &facts.facts)).collect();

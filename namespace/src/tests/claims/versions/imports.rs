@@ -11,7 +11,8 @@ fn version(id: u64) -> FileVersion {
 }
 
 fn import(cluster: &Cluster, key: &str, id: u64, content: Option<&str>) -> ImportVersion {
-    let (bucket, marker_uid) = (cluster.stat("/b").inode, content.is_none().then_some(0));
+    let bucket = cluster.stat("/b").inode;
+    let marker_uid = content.is_none().then_some(0);
     ImportVersion {
         bucket,
         key: key.into(),
@@ -68,7 +69,8 @@ fn transfer_cannot_change_or_destroy_a_version_in_compliance_mode() {
     let id = cluster.put_version("d/k", Some(lock)).id;
     let original = cluster.stat("/b/d/k");
     cluster.run(ReleaseVersion { place: at("/b/d/k") }).expect("released");
-    let (bucket, unlocked) = (cluster.stat("/b").inode, FileVersion { id, ..version(1) });
+    let bucket = cluster.stat("/b").inode;
+    let unlocked = FileVersion { id, ..version(1) };
     cluster.run(PurgeVersion { bucket, key: b"d/k".to_vec(), version: id }).expect("it keeps the version");
     cluster.run(import(&cluster, "d/k", id.get(), Some("/b/d/k"))).expect("it keeps the lock");
 
@@ -128,7 +130,8 @@ fn history_lists_what_has_changed_between_snapshots() {
     let bucket = cluster.stat("/b").inode;
     let read =
         |selection: HistorySelection| {
-            let (mut found, mut position) = (Vec::new(), Some(Vec::new()));
+            let mut found = Vec::new();
+            let mut position = Some(Vec::new());
             while let Some(after) = position {
                 let page = query::history(&cluster.state, Caller::SYSTEM, (bucket, second), bucket, &selection, &after)
                     .expect("read");
@@ -179,7 +182,8 @@ fn only_a_round_of_the_superuser_exceeds_copied_quotas() {
 #[test]
 fn schedule_waits_for_the_end_of_a_round_and_outranks_the_owner() {
     let mut cluster = with_snapshots(&[]);
-    let (directory, every_nanos) = (cluster.stat("/b").inode, DAY_NANOS);
+    let directory = cluster.stat("/b").inode;
+    let every_nanos = DAY_NANOS;
     cluster.run_as_uid(OWNER.uid, begin_round(true)).expect("begun");
     cluster.run(ScheduleSnapshots { place: at("/b"), every_nanos, keep: 1 }).expect("scheduled");
     assert_eq!(query::due_snapshots(&cluster.state, Timestamp::from_nanos(DAY_NANOS)), Ok(Vec::new()));

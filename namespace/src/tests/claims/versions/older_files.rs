@@ -63,7 +63,8 @@ fn files_in_use_are_not_sealed() {
 #[test]
 fn writable_handle_keeps_a_file_from_becoming_a_version() {
     let mut cluster = with_bucket(&[Versioning::Enabled, LOCKING]);
-    let (reader, writer) = (cluster.open_session(), cluster.open_session());
+    let reader = cluster.open_session();
+    let writer = cluster.open_session();
     cluster.write(writer, "/b/k");
     cluster.open_handle(reader, "/b/k", false);
     cluster.open_handle(writer, "/b/k", true);

@@ -136,7 +136,8 @@ impl History {
 
     fn put_blocks(&mut self, place: Where) {
         let blocks = vec![self.new_block(6), self.new_block(4)];
-        let (ownership, layout) = (OWNER, LAYOUT);
+        let ownership = OWNER;
+        let layout = LAYOUT;
         self.send(PutBlocks { destination: replacing(place), ownership, layout, blocks, min_replicas: 1, mtime: None });
     }
 
@@ -152,7 +153,8 @@ impl History {
             .iter()
             .flat_map(|(base, node)| node.entries.keys().map(|name| Where { base: *base, path: name.clone() }));
         let names: Vec<Where> = names.collect();
-        let (entry, file) = (first.get(&names).clone(), by_inode(*first.get(&files)));
+        let entry = first.get(&names).clone();
+        let file = by_inode(*first.get(&files));
         let slot =
             Where { base: *second.get(&directories), path: [&b"a"[..], b"a-", b"b"][usize::from(number % 3)].to_vec() };
         let length = u64::from(number);
@@ -171,7 +173,8 @@ impl History {
                     block: block.block,
                     block_offset: BlockOffset::ZERO,
                 }];
-                let (blocks, terms) = (vec![block], TERMS);
+                let blocks = vec![block];
+                let terms = TERMS;
                 self.send(WriteExtents {
                     place: file,
                     blocks,
@@ -270,10 +273,8 @@ impl History {
                 is_directory: None,
             }),
         ];
-        let (mut inode, principal) = (
-            Some(grant.reservation.inodes[0].start),
-            Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None },
-        );
+        let mut inode = Some(grant.reservation.inodes[0].start);
+        let principal = Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None };
         let change = |command| DeferredChange {
             directory,
             time: grant.reservation.time,
@@ -290,14 +291,16 @@ impl History {
     }
 
     fn change_object(&mut self, step: &Step) {
-        let (bucket, key) = (BUCKET.to_owned(), [&b"a"[..], b"b", b"a/a"][usize::from(step.number % 3)].to_vec());
+        let bucket = BUCKET.to_owned();
+        let key = [&b"a"[..], b"b", b"a/a"][usize::from(step.number % 3)].to_vec();
         let everything = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 99 };
         let versions =
             version::list(&self.cluster.state, Caller::SYSTEM, BUCKET, &everything, None).expect("listed").items;
         match (step.action, versions.get(step.first.index(versions.len().max(1)))) {
             (Action::DeleteObject, _) => self.send(DeleteKey { bucket, key, condition: None }),
             (Action::DeleteVersion, Some(VersionItem::Version { key, version, .. })) => {
-                let (key, version) = (key.clone(), version.id);
+                let key = key.clone();
+                let version = version.id;
                 self.send(DeleteVersion {
                     bucket,
                     key,
@@ -333,7 +336,9 @@ impl History {
 }
 
 fn simple(action: Action, (entry, file, slot): (Where, Where, Where), other: Where, number: u8) -> Command {
-    let (ownership, layout, terms) = (OWNER, LAYOUT, TERMS);
+    let ownership = OWNER;
+    let layout = LAYOUT;
+    let terms = TERMS;
     match action {
         Action::Mkdir => Mkdir { place: slot, ownership, parents: false }.into(),
         Action::PutInline => {

@@ -36,7 +36,8 @@ pub(super) fn by_inode(inode: InodeId) -> Where {
 
 impl Tree {
     pub(super) fn read(view: &impl View, top: InodeId) -> Self {
-        let (mut nodes, mut left) = (BTreeMap::new(), vec![top]);
+        let mut nodes = BTreeMap::new();
+        let mut left = vec![top];
         while let Some(inode) = left.pop() {
             let node = ModelInode::read(view, inode);
             left.extend(node.entries.values());
@@ -50,7 +51,8 @@ impl Tree {
         for (directory, old) in &self.nodes {
             let Some(new) = other.nodes.get(directory) else { continue };
             for name in old.entries.keys().chain(new.entries.keys()).collect::<BTreeSet<_>>() {
-                let (before, after) = (old.entries.get(name).copied(), new.entries.get(name).copied());
+                let before = old.entries.get(name).copied();
+                let after = new.entries.get(name).copied();
                 changed.extend((before != after).then(|| (*directory, name.clone(), before, after)));
             }
         }
@@ -90,7 +92,8 @@ impl ModelInode {
         let attributes = Attributes { atime: Timestamp::EPOCH, writing: false, allows_snapshots: None, ..stated };
         let value = |name: Vec<u8>| (query::xattr(view, Caller::SYSTEM, &place, &name).expect("listed"), name);
         let xattrs = query::xattr_names(view, Caller::SYSTEM, &place).expect("names").into_iter().map(value).collect();
-        let (mut entries, mut more) = (BTreeMap::<Vec<u8>, InodeId>::new(), attributes.kind == Kind::Directory);
+        let mut entries = BTreeMap::<Vec<u8>, InodeId>::new();
+        let mut more = attributes.kind == Kind::Directory;
         while more {
             let after = entries.keys().next_back().cloned().unwrap_or_default();
             let page = query::list(view, Caller::SYSTEM, &place, &after, 2).expect("a directory");
