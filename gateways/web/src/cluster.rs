@@ -1,4 +1,4 @@
-//! What is known of the cluster, asked at most once a second however many want to know.
+//! The assessment of the cluster, shared by all requests and refreshed at most once a second.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,46 +11,46 @@ use tokio_util::sync::CancellationToken;
 
 use crate::verdict::{Judge, Verdict};
 
-/// What is younger is told again.
-const FRESH: Duration = Duration::from_secs(1);
-/// A member that is silent for so long is told as silent: a page, and a scrape, wait for this.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Questions that wait; more are told that nothing is known.
-const WAITING: usize = 256;
+/// The time for which an assessment is reused.
+const CACHE_TTL: Duration = Duration::from_secs(1);
+/// The time after which a namenode is reported as unreachable. A page or a scrape may wait this long.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The number of queued requests. Further callers wait for a free slot.
+const QUEUE_CAPACITY: usize = 256;
 
-type Question = oneshot::Sender<Arc<Assessment>>;
+type AssessmentSender = oneshot::Sender<Arc<Assessment>>;
 
-/// Asks the members of a cluster how they are. Clones ask through the same task.
+/// A handle to the task that assesses the cluster. Clones share the task and its cache.
 #[derive(Debug, Clone)]
 pub struct Cluster {
-    questions: mpsc::Sender<Question>,
+    requests: mpsc::Sender<AssessmentSender>,
 }
 
 impl Cluster {
-    /// Starts the task that asks, until `stop`.
+    /// Starts the task, which runs until `stop` is cancelled.
     pub fn watch(config: Config, stop: CancellationToken) -> Self {
-        let (questions, asked) = mpsc::channel(WAITING);
-        let config = Config { op_timeout: PATIENCE, ..config };
-        tokio::spawn(async move { stop.run_until_cancelled(ask(config, asked)).await });
-        Self { questions }
+        let (requests, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let config = Config { op_timeout: QUERY_TIMEOUT, ..config };
+        tokio::spawn(async move { stop.run_until_cancelled(serve_requests(config, receiver)).await });
+        Self { requests }
     }
 
-    /// What the members say, or said within the last second; nothing when this server is closing.
+    /// Returns an assessment that was completed at most a second ago, or `None` if the server is shutting down.
     pub async fn assess(&self) -> Option<Arc<Assessment>> {
-        let (question, answer) = oneshot::channel();
-        self.questions.send(question).await.ok()?;
-        answer.await.ok()
+        let (request, reply) = oneshot::channel();
+        self.requests.send(request).await.ok()?;
+        reply.await.ok()
     }
 
-    /// The verdict on the cluster.
+    /// Returns a callback that reports the health of the cluster.
     pub fn judge(&self) -> Judge {
         let cluster = self.clone();
         Arc::new(move || {
             let cluster = cluster.clone();
             async move {
                 match cluster.assess().await {
-                    Some(known) => {
-                        let (health, reasons) = known.health();
+                    Some(assessment) => {
+                        let (health, reasons) = assessment.health();
                         Verdict { health, reasons }
                     }
                     None => Verdict::of(false, vec!["this process is stopping".to_owned()]),
@@ -75,18 +75,18 @@ pub(crate) fn public_overview(cluster: &Assessment) -> DetailedOverview {
     overview
 }
 
-async fn ask(config: Config, mut asked: mpsc::Receiver<Question>) {
+async fn serve_requests(config: Config, mut receiver: mpsc::Receiver<AssessmentSender>) {
     let mut latest: Option<(Instant, Arc<Assessment>)> = None;
-    while let Some(question) = asked.recv().await {
-        let facts = match latest.take().filter(|(at, _)| at.elapsed() < FRESH) {
-            Some(known) => known,
+    while let Some(request) = receiver.recv().await {
+        let facts = match latest.take().filter(|(at, _)| at.elapsed() < CACHE_TTL) {
+            Some(cached) => cached,
             None => {
                 let facts = Arc::new(Assessment::ask(&config).await);
                 (Instant::now(), facts)
             }
         };
-        // Whoever has left wants no answer.
-        let _ = question.send(Arc::clone(&facts.1));
+        // The caller may have been cancelled.
+        let _ = request.send(Arc::clone(&facts.1));
         latest = Some(facts);
     }
 }

@@ -1,16 +1,17 @@
-//! What operators read of a role over HTTP: its metrics, how it is, and, on namenodes, the web page (see `site`).
+//! The HTTP server of a node: metrics, health and, on namenodes, the web page (see `site`).
 //!
 //! ```text
-//! /metrics   numbers, in the text format that Prometheus reads     /livez    whether the process answers
-//! /healthz   one word and, for whoever may read metrics, the reasons; 503 when it cannot serve
+//! /metrics   metrics in the Prometheus text format
+//! /livez     200 while the process responds
+//! /healthz   the health state, with reasons if the caller may read metrics; 503 if unavailable
 //! ```
 //!
 //! Invariants, cited by tests:
-//! 1. Nothing but health is told to another machine without TLS.
-//! 2. Health is one verdict: this server, the metrics and the command line say the same word.
-//! 3. A page of another site reads and changes nothing here, whatever its name resolves to.
-//! 4. Whatever a peer sends is answered or its connection closed, in bounded time and memory.
-//! 5. Metrics are for this machine, for the networks that the settings list, and for access keys.
+//! 1. Without TLS, other machines can read only the health state.
+//! 2. `/healthz`, the metrics and the command line report the same health state.
+//! 3. A page of another site can neither read nor change anything, even if its host name resolves to this server.
+//! 4. Any input leads to a response or a closed connection, in bounded time and memory.
+//! 5. Metrics are served only to this machine, to the configured networks and to holders of an access key.
 
 mod cluster;
 mod origin;

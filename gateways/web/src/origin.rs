@@ -1,4 +1,4 @@
-//! How a request reached this server, and what follows from that before it is looked at closer.
+//! Checks of transport, host name and originating site that run before a request is routed.
 
 use std::net::SocketAddr;
 
@@ -7,60 +7,62 @@ use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_listener::{Networks, Peer};
 
-/// Also answered without TLS, and whatever name the request has for this server: what monitors and load balancers ask for.
-const OPEN: [&str; 2] = ["/healthz", "/livez"];
+/// The paths that monitors and load balancers probe. They are served without TLS and under any host name.
+const PROBE_PATHS: [&str; 2] = ["/healthz", "/livez"];
 
-/// What handlers need to know.
+/// The peer and transport of a request, passed to handlers as an extension.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Origin {
+pub(crate) struct RequestOrigin {
     pub(crate) address: SocketAddr,
     /// Whether the browser uses TLS, with this server or with a proxy in front of it.
     pub(crate) encrypted: bool,
-    /// Whether the address is enough to read metrics.
+    /// Whether the peer may read metrics without credentials.
     pub(crate) trusted: bool,
 }
 
-impl Origin {
+impl RequestOrigin {
     pub(crate) fn of<B>(request: &Request<B>, peer: Peer, metrics_from: &Networks) -> Self {
         let scheme = request.headers().get("x-forwarded-proto");
-        // Whoever lies about it gets a cookie that is of no use.
+        // A client that forges the header only gets a cookie that it cannot use.
         let encrypted = peer.tls.is_some() || scheme.is_some_and(|scheme| scheme == "https");
         Self { address: peer.address, encrypted, trusted: peer.is_trusted(request, metrics_from) }
     }
 }
 
-/// Returns the answer to a request that no handler should see. `has_tls` says whether this server has a certificate.
+/// Returns the rejection of a request that must not reach a handler, or `None` if it may proceed. `has_tls` is whether
+/// this server has a certificate.
 pub(crate) fn refuse<B>(request: &Request<B>, peer: Peer, has_tls: bool) -> Option<Response<Body>> {
-    let reads = matches!(*request.method(), Method::GET | Method::HEAD);
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     if http_listener::size_of_headers(request.headers()) > http_listener::MAX_HEADERS as usize {
         return Some(refusal(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "the headers are too long"));
     }
-    if reads && OPEN.contains(&request.uri().path()) {
+    if is_read && PROBE_PATHS.contains(&request.uri().path()) {
         return None;
     }
     if has_tls && peer.tls.is_none() && !peer.is_on_this_machine() {
-        return Some(use_tls(request, reads));
+        return Some(require_tls(request, is_read));
     }
-    // One that a proxy passed on is trusted with nothing that others are not.
+    // Forwarded requests may have any host name, because their address grants them no privileges.
     if !peer.is_meant(request) && !http_listener::is_forwarded(request.headers()) {
         let text = "without TLS, this server accepts only its IP address as the host, such as http://127.0.0.1:8030/: \
             a host name could belong to another site, which could then read this one";
         return Some(refusal(StatusCode::MISDIRECTED_REQUEST, text));
     }
-    // Browsers say so wherever they trust the address, which is with TLS and on this machine.
+    // Browsers send this header to trustworthy origins: those with TLS, and the local machine.
     let site = request.headers().get("sec-fetch-site");
-    let is_foreign = !reads && site.is_some_and(|site| site != "same-origin" && site != "none");
+    let is_foreign = !is_read && site.is_some_and(|site| site != "same-origin" && site != "none");
     is_foreign.then(|| refusal(StatusCode::FORBIDDEN, "this form was submitted from another site"))
 }
 
-/// Sends a browser to the same page with TLS. Anything else has said its secrets already, and should know.
-fn use_tls<B>(request: &Request<B>, reads: bool) -> Response<Body> {
+/// Redirects a read to HTTPS. Other requests are rejected, so that the sender notices that it sent its data in plain
+/// text.
+fn require_tls<B>(request: &Request<B>, is_read: bool) -> Response<Body> {
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
-    let place = http_listener::authority(request).map(|authority| format!("https://{authority}{path}"));
-    let place = place.filter(|_| reads).and_then(|place| HeaderValue::try_from(place).ok());
-    let status = if place.is_some() { StatusCode::PERMANENT_REDIRECT } else { StatusCode::FORBIDDEN };
+    let location = http_listener::authority(request).map(|authority| format!("https://{authority}{path}"));
+    let location = location.filter(|_| is_read).and_then(|location| HeaderValue::try_from(location).ok());
+    let status = if location.is_some() { StatusCode::PERMANENT_REDIRECT } else { StatusCode::FORBIDDEN };
     let mut response = refusal(status, "this server requires TLS: use https://");
-    response.headers_mut().extend(place.map(|place| (LOCATION, place)));
+    response.headers_mut().extend(location.map(|location| (LOCATION, location)));
     response
 }
 
@@ -79,7 +81,7 @@ mod tests {
 
     const TLS: Option<TlsSession> = Some(TlsSession { version: "TLSv1.3", cipher: "-" });
 
-    /// The status with which a request is refused, and where it is sent instead.
+    /// Returns the status and `Location` of the rejection, or `None` if the request is accepted.
     fn refused(
         from: &str,
         tls: Option<TlsSession>,
@@ -93,20 +95,20 @@ mod tests {
         }
         let peer = Peer { address: from.parse().expect("an address"), tls };
         let response = refuse(&request.body(()).expect("legal"), peer, true)?;
-        let place = response.headers().get(LOCATION).map(|place| place.to_str().expect("text").to_owned());
-        Some((response.status().as_u16(), place))
+        let location = response.headers().get(LOCATION).map(|location| location.to_str().expect("text").to_owned());
+        Some((response.status().as_u16(), location))
     }
 
     #[test]
-    fn other_machines_need_tls_for_everything_but_health() {
+    fn remote_peers_need_tls_except_for_health() {
         const OTHER: &str = "10.0.0.9:9";
         let host = ("host", "nn1.example:8030");
         for line in ["GET /", "GET /metrics", "HEAD /files/a?b=c", "GET /api/v1/status"] {
-            let place = format!("https://nn1.example:8030{}", line.split_once(' ').expect("a path").1);
-            assert_eq!(refused(OTHER, None, line, &[host]), Some((308, Some(place))), "invariant 1");
+            let location = format!("https://nn1.example:8030{}", line.split_once(' ').expect("a path").1);
+            assert_eq!(refused(OTHER, None, line, &[host]), Some((308, Some(location))), "invariant 1");
             assert_eq!(refused(OTHER, TLS, line, &[host]), None);
         }
-        // What it says was said in the clear already.
+        // The credentials were already sent in plain text, so a redirect would hide the mistake.
         assert_eq!(refused(OTHER, None, "POST /sign-in", &[host]), Some((403, None)), "invariant 1");
         assert_eq!(refused(OTHER, None, "GET /", &[]), Some((403, None)), "nobody knows where to");
         for line in ["GET /livez", "GET /healthz"] {
@@ -116,13 +118,13 @@ mod tests {
     }
 
     #[test]
-    fn other_sites_neither_read_nor_change() {
+    fn cross_site_requests_are_rejected() {
         const LOCAL: &str = "127.0.0.1:9";
         let evil = ("host", "evil.example:8030");
         assert_eq!(refused(LOCAL, None, "GET /metrics", &[evil]), Some((421, None)), "invariant 3");
         // A proxy has its own name, and a certificate for it.
-        let passed_on = [("host", "storage.example"), ("x-forwarded-for", "10.0.0.9")];
-        assert_eq!(refused(LOCAL, None, "GET /", &passed_on), None);
+        let forwarded = [("host", "storage.example"), ("x-forwarded-for", "10.0.0.9")];
+        assert_eq!(refused(LOCAL, None, "GET /", &forwarded), None);
         for (site, status) in
             [("cross-site", Some(403)), ("same-site", Some(403)), ("same-origin", None), ("none", None)]
         {

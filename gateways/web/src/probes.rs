@@ -1,4 +1,4 @@
-//! Questions of machines: `/metrics`, `/healthz`, `/livez`.
+//! The endpoints for monitoring systems: `/metrics`, `/healthz` and `/livez`.
 
 use std::sync::Arc;
 
@@ -13,58 +13,59 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::origin::{self, Origin};
-use crate::site::{Caller, Site};
+use crate::origin::{self, RequestOrigin};
+use crate::site::{ApiCaller, Site};
 use crate::verdict::Judge;
 
-/// Brings the numbers that nobody counts as they change up to date.
+/// A callback that refreshes sampled metrics before each scrape.
 pub type Observe = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Word {
+struct HealthLabel {
     verdict: &'static str,
 }
 
+/// The state shared by the handlers of `/metrics` and `/healthz`.
 pub(crate) struct Probes {
     pub(crate) registry: Registry,
     pub(crate) observe: Observe,
     pub(crate) judge: Judge,
-    verdicts: Family<Word, Gauge>,
+    verdicts: Family<HealthLabel, Gauge>,
     reasons: Gauge,
-    /// Knows access keys.
+    /// The web page, which authenticates access keys; `None` if the node has none.
     site: Option<Arc<Site>>,
 }
 
 impl Probes {
-    /// `of` is what the verdict is about: the cluster, or one datanode.
+    /// Registers the health metrics. `subject` is part of their names: `cluster` or `datanode`.
     pub(crate) fn new(
         mut registry: Registry,
-        of: &str,
+        subject: &str,
         observe: Observe,
         judge: Judge,
         site: Option<Arc<Site>>,
     ) -> Self {
         let verdicts = Family::default();
         let reasons = Gauge::default();
-        let verdict = "1 for the current health state, 0 for the others";
-        registry.register(format!("ashlar_{of}_health"), verdict, verdicts.clone());
+        let help = "1 for the current health state, 0 for the others";
+        registry.register(format!("ashlar_{subject}_health"), help, verdicts.clone());
         registry.register(
-            format!("ashlar_{of}_health_reasons"),
+            format!("ashlar_{subject}_health_reasons"),
             "Number of reasons for the current health state",
             reasons.clone(),
         );
         Self { registry, observe, judge, verdicts, reasons, site }
     }
 
-    /// Refuses whoever may not read metrics.
-    async fn admit(&self, origin: Origin, request: Request) -> Result<(), Response> {
+    /// Checks that the caller may read metrics. The error is the response to send.
+    async fn authorize(&self, origin: RequestOrigin, request: Request) -> Result<(), Response> {
         if origin.trusted {
             return Ok(());
         }
         let (mut parts, _) = request.into_parts();
         let has_credentials = parts.headers.contains_key(AUTHORIZATION) || parts.headers.contains_key(COOKIE);
         match &self.site {
-            Some(site) if has_credentials => Caller::from_request_parts(&mut parts, site).await.map(drop),
+            Some(site) if has_credentials => ApiCaller::from_request_parts(&mut parts, site).await.map(drop),
             Some(_) => {
                 let text = "metrics are available only from this machine, from `metrics_from` in [http], or with an \
                     access key: curl -u KEY:SECRET";
@@ -82,7 +83,7 @@ impl Probes {
         (self.observe)().await;
         let verdict = (self.judge)().await;
         for health in [Health::Healthy, Health::Degraded, Health::Unavailable] {
-            let gauge = self.verdicts.get_or_create(&Word { verdict: health.word() });
+            let gauge = self.verdicts.get_or_create(&HealthLabel { verdict: health.word() });
             gauge.set(i64::from(health == verdict.health));
         }
         self.reasons.set(verdict.reasons.len() as i64);
@@ -92,36 +93,37 @@ impl Probes {
 
 pub(crate) async fn metrics(
     State(probes): State<Arc<Probes>>,
-    Extension(origin): Extension<Origin>,
+    Extension(origin): Extension<RequestOrigin>,
     request: Request,
 ) -> Response {
-    if let Err(refusal) = probes.admit(origin, request).await {
+    if let Err(refusal) = probes.authorize(origin, request).await {
         return refusal;
     }
     ([(CONTENT_TYPE, telemetry::MEDIA_TYPE), (CACHE_CONTROL, "no-store")], probes.text().await).into_response()
 }
 
-/// The word is for everybody, since monitors and load balancers have no credentials; the reasons name hosts and disks. A
-/// degraded cluster serves: whoever balances load must not take all its members out at once.
+/// Serves `/healthz`. The state is public, because monitors and load balancers have no credentials. The reasons are
+/// not, because they name hosts and disks. A degraded cluster returns 200, or a load balancer would remove all its
+/// members at once.
 pub(crate) async fn health(
     State(probes): State<Arc<Probes>>,
-    Extension(origin): Extension<Origin>,
+    Extension(origin): Extension<RequestOrigin>,
     request: Request,
 ) -> Response {
-    let tells_reasons = probes.admit(origin, request).await.is_ok();
+    let includes_reasons = probes.authorize(origin, request).await.is_ok();
     let verdict = (probes.judge)().await;
     let status = match verdict.health {
         Health::Healthy | Health::Degraded => StatusCode::OK,
         Health::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
     };
-    let text = match tells_reasons {
+    let text = match includes_reasons {
         true => serde_json::to_string(&verdict).expect("a verdict is plain data") + "\n",
         false => format!("{{\"health\":\"{}\"}}\n", verdict.health.word()),
     };
     (status, [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")], text).into_response()
 }
 
-/// That this is answered is the answer.
+/// Serves `/livez`, which always succeeds.
 pub(crate) async fn liveness() -> Response {
     ([(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, "no-store")], "alive\n").into_response()
 }

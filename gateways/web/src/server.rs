@@ -21,7 +21,7 @@ use tower::ServiceExt as _;
 use tracing::info;
 
 use crate::cluster::Cluster;
-use crate::origin::{self, Origin};
+use crate::origin::{self, RequestOrigin};
 use crate::probes::{self, Observe, Probes};
 use crate::settings::Settings;
 use crate::site::{self, Site};
@@ -29,7 +29,7 @@ use crate::verdict::Judge;
 
 const BODY_PACE: Pace = Pace { rate: 1 << 10, patience: Duration::from_secs(30) };
 
-/// Why the server does not start.
+/// An error that prevents the server from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("invalid configuration: {0}")]
@@ -42,23 +42,23 @@ pub enum Error {
     Listen { address: SocketAddr, source: std::io::Error },
 }
 
-/// What the server shows of its node.
+/// The sources of the metrics, health and pages that a node serves.
 pub struct Role {
-    /// What the verdict is about: `cluster`, or `datanode`.
+    /// The subject of the health state: `cluster` or `datanode`.
     pub verdict_of: &'static str,
-    /// Everything that the role counts.
+    /// The metrics of the node.
     pub registry: Registry,
     pub observe: Observe,
     pub judge: Judge,
-    /// Of a namenode: the web page is there if the settings have a key for it.
+    /// The backend of the web page, on namenodes only. The page also requires `secrets_key` in the settings.
     pub pages: Option<Pages>,
 }
 
-/// What the web page is made from.
+/// The web page's access to the cluster.
 #[derive(Debug)]
 pub struct Pages {
     pub cluster: Cluster,
-    /// How its client finds the namenodes.
+    /// The configuration of the page's client.
     pub config: client::Config,
 }
 
@@ -74,21 +74,21 @@ pub struct HttpServer {
     address: SocketAddr,
     certificate: Option<ServerCertificate>,
     stop: CancellationToken,
-    accepting: JoinHandle<()>,
+    accept_task: JoinHandle<()>,
     site: Option<Arc<Site>>,
 }
 
 impl HttpServer {
-    /// Listens, if the settings say where, and answers until it is closed. `stop` closes it too; what the role has running
-    /// for it ends by that.
+    /// Starts the server, or returns `None` if the settings have no address. Cancelling `stop` shuts it down. Closing
+    /// it cancels `stop`, and thus the tasks that the node runs for it.
     #[boxed]
     pub async fn open(settings: &Settings, role: Role, stop: CancellationToken) -> Result<Option<Self>, Error> {
         settings.check().map_err(Error::Config)?;
         let Some(address) = settings.listen else { return Ok(None) };
         let certificate = settings.tls.as_ref().map(ServerCertificate::open).transpose()?;
-        let failed = |source| Error::Listen { address, source };
-        let listener = TcpListener::bind(address).await.map_err(failed)?;
-        let address = listener.local_addr().map_err(failed)?;
+        let listen_error = |source| Error::Listen { address, source };
+        let listener = TcpListener::bind(address).await.map_err(listen_error)?;
+        let address = listener.local_addr().map_err(listen_error)?;
         let Role { verdict_of, mut registry, observe, judge, pages } = role;
         let site = match (pages, &settings.secrets_key) {
             (Some(Pages { cluster, config }), Some(path)) => {
@@ -102,15 +102,16 @@ impl HttpServer {
         if let Some(site) = &site {
             router = router.merge(site::router(Arc::clone(site)));
         }
-        let gate = Gate { has_tls: certificate.is_some(), metrics_from: Arc::new(settings.metrics_from.clone()) };
-        let answer = move |request, peer| gate.clone().answer(router.clone(), request, peer);
+        let filter =
+            RequestFilter { has_tls: certificate.is_some(), metrics_from: Arc::new(settings.metrics_from.clone()) };
+        let handler = move |request, peer| filter.clone().handle(router.clone(), request, peer);
         let server = Server { listener, certificate: certificate.clone(), limits: settings.limits(), counted };
-        let accepting = tokio::spawn(server.run(stop.clone(), answer));
+        let accept_task = tokio::spawn(server.run(stop.clone(), handler));
         info!(%address, tls = certificate.is_some(), web_page = site.is_some(), "serving metrics and health");
-        Ok(Some(Self { address, certificate, stop, accepting, site }))
+        Ok(Some(Self { address, certificate, stop, accept_task, site }))
     }
 
-    /// Where it listens.
+    /// Returns the bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -120,16 +121,16 @@ impl HttpServer {
         self.certificate.clone()
     }
 
-    /// Whether there is a web page.
+    /// Returns whether the web page is served.
     pub fn has_pages(&self) -> bool {
         self.site.is_some()
     }
 
-    /// Lets requests under way end, for a while.
+    /// Stops the server, after a limited wait for requests in progress.
     pub async fn close(self) {
         self.stop.cancel();
         // A panic of the task has been reported by the runtime.
-        self.accepting.await.ok();
+        self.accept_task.await.ok();
         if let Some(site) = self.site {
             site.close().await;
         }
@@ -144,19 +145,19 @@ pub(crate) fn router(probes: Arc<Probes>) -> Router {
         .route("/livez", get(probes::liveness))
 }
 
-/// What requests pass before they reach a handler.
+/// The checks that a request passes before it is routed.
 #[derive(Debug, Clone)]
-struct Gate {
+struct RequestFilter {
     has_tls: bool,
     metrics_from: Arc<Networks>,
 }
 
-impl Gate {
-    async fn answer(self, router: Router, mut request: Request<Incoming>, peer: Peer) -> Response<Body> {
+impl RequestFilter {
+    async fn handle(self, router: Router, mut request: Request<Incoming>, peer: Peer) -> Response<Body> {
         if let Some(refusal) = origin::refuse(&request, peer, self.has_tls) {
             return refusal;
         }
-        let origin = Origin::of(&request, peer, &self.metrics_from);
+        let origin = RequestOrigin::of(&request, peer, &self.metrics_from);
         request.extensions_mut().insert(origin);
         match router.oneshot(request.map(|body| Paced::new(body, BODY_PACE, Counter::default()))).await {
             Ok(response) => response,

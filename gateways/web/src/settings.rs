@@ -1,4 +1,4 @@
-//! What a role is told of its HTTP server: the section `[http]` of its configuration file.
+//! The section `[http]` of a node's configuration file.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,31 +7,31 @@ use std::time::Duration;
 use http_listener::{Limits, Networks, TlsSettings};
 use serde::{Deserialize, Serialize};
 
-/// Every field has a default; unknown keys are refused.
+/// The settings of the HTTP server. Every field has a default, and unknown keys are rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// Where it listens; nowhere unless it is said. Any other address than loopback takes TLS.
+    /// The address to bind; `None` disables the server. An address other than loopback requires TLS.
     pub listen: Option<SocketAddr>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsSettings>,
-    /// Who may read metrics without an access key, beside this machine.
+    /// The networks that may read metrics without an access key, in addition to this machine.
     pub metrics_from: Networks,
-    /// Of a namenode: the file with the key that seals the secrets of access keys. With it there is a web page, where users
-    /// sign in with their keys; without, there is none.
+    /// The file with the key that seals the secrets of access keys. On a namenode it enables the web page, where users
+    /// sign in with those keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secrets_key: Option<PathBuf>,
-    /// A session of the web page that was not used for so long is over.
+    /// The idle time after which a session of the web page expires.
     #[serde(with = "types::duration")]
     pub session_timeout: Duration,
-    /// Connections at a time; further ones wait.
+    /// The maximum number of open connections. Further ones wait.
     pub connections: usize,
-    /// Connections of one address at a time; further ones are closed.
+    /// The maximum number of open connections from one address. Further ones are closed.
     pub connections_per_address: usize,
-    /// The head of a request must be there by then.
+    /// The time that a client has to send the headers of a request.
     #[serde(with = "types::duration")]
     pub header_timeout: Duration,
-    /// A client that neither sends nor takes a byte for so long is left.
+    /// The time without traffic after which a connection is closed.
     #[serde(with = "types::duration")]
     pub idle_timeout: Duration,
 }
@@ -53,7 +53,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// What is wrong with it, if anything.
+    /// Validates the settings. The error names the invalid key.
     pub fn check(&self) -> Result<(), String> {
         if let Some(address) = self.listen.filter(|address| self.tls.is_none() && !address.ip().is_loopback()) {
             return Err(format!(
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_addresses_than_loopback_take_tls_and_unknown_keys_are_refused() {
+    fn invalid_settings_are_rejected() {
         let settings = |text: &str| toml::from_str::<Settings>(text);
         assert_eq!(settings("").expect("legal"), Settings::default());
         assert_eq!(settings("listen = \"127.0.0.1:8030\"").expect("legal").check(), Ok(()));

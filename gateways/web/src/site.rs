@@ -1,22 +1,23 @@
-//! The web page: what operators and users see of the cluster, and the same as JSON.
+//! The web page for operators and users, and its JSON API.
 //!
 //! ```text
 //! /            overview            /files/PATH      directories and files, with their forms:
 //! /datanodes   and volumes         /download/PATH   /upload/PATH, /make-directory/PATH, /rename/PATH, /remove/PATH
 //! /namenodes   the Raft group      /trash           restore and empty
 //! /jobs        pause and cancel    /sign-in
-//! /audit       who did what        /api/v1/         status, datanodes, namenodes, jobs, files/PATH, audit
+//! /audit       recent operations   /api/v1/         status, datanodes, namenodes, jobs, files/PATH, audit
 //! ```
 //!
-//! Every page is whole without a script; a small one keeps what changes up to date.
+//! Every page works without JavaScript. A small script refreshes the parts that change.
 //!
 //! Invariants, cited by tests:
-//! 1. Without a session nothing is told but the page to sign in, and nothing is done.
-//! 2. What a user sees and does in the namespace is decided by the namenode, on the user's behalf.
-//! 3. Nothing changes without the session's own token in the request: another site cannot make a browser do it.
-//! 4. No name, whatever bytes it has, becomes markup.
-//! 5. Secrets are compared in constant time, and not more often than a few times a minute.
-//! 6. A session has the rights that its key has now. While no namenode can confirm them, it only shows how the cluster is.
+//! 1. Without a session or an access key, only the sign-in page is served and nothing can be changed.
+//! 2. The namenode authorizes every access to the namespace, with the identity of the user.
+//! 3. Every change requires the session's form token, so another site cannot forge a request.
+//! 4. Names are always escaped, whatever bytes they contain.
+//! 5. Secrets are compared in constant time, and failed attempts are limited to a few a minute.
+//! 6. A session has the current rights of its key. While no namenode can confirm them, it can only view the state of
+//!    the cluster.
 
 mod api;
 mod attempts;
@@ -61,26 +62,26 @@ use client::{Client, Config, User};
 use tokio::sync::OnceCell;
 
 use crate::cluster::Cluster;
-pub(crate) use api::Caller;
-use attempts::Attempts;
-use session::Sessions;
+pub(crate) use api::ApiCaller;
+use attempts::SignInLimiter;
+use session::SessionStore;
 
-/// Bytes of a form, but for those that carry files.
-const FORM: usize = 16 << 10;
-/// How long a page waits for a leader.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Scripts and styles from here alone, and no frame around any page.
-const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; \
+/// The maximum size of a form in bytes. Uploads are exempt.
+const MAX_FORM_BYTES: usize = 16 << 10;
+/// The time for which a page waits for a leader.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The content security policy: only this server's scripts and styles, and no embedding in frames.
+const SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// What the pages are made from.
+/// The state shared by all handlers of the web page.
 pub(crate) struct Site {
     config: Config,
     client: OnceCell<Client>,
     cluster: Cluster,
     sealing: SealingKey,
-    sessions: Sessions,
-    attempts: Attempts,
+    sessions: SessionStore,
+    attempts: SignInLimiter,
 }
 
 impl std::fmt::Debug for Site {
@@ -90,21 +91,23 @@ impl std::fmt::Debug for Site {
 }
 
 impl Site {
-    /// The client's own user is not used: the site speaks for those who sign in, and so is the superuser's.
+    /// Creates the site. Its client is the superuser, whatever `config` specifies, because it acts on behalf of all
+    /// users.
     pub(crate) fn new(config: Config, cluster: Cluster, sealing: SealingKey, session_timeout: Duration) -> Arc<Self> {
         let user = User { uid: 0, gid: 0, groups: Vec::new() };
-        let config = Config { user, op_timeout: PATIENCE.min(config.op_timeout), ..config };
-        let sessions = Sessions::new(session_timeout);
-        let attempts = Attempts::default();
+        let config = Config { user, op_timeout: LEADER_TIMEOUT.min(config.op_timeout), ..config };
+        let sessions = SessionStore::new(session_timeout);
+        let attempts = SignInLimiter::default();
         Arc::new(Self { config, client: OnceCell::new(), cluster, sealing, sessions, attempts })
     }
 
-    /// The superuser's connection, made when it is first needed: this process may be the first of its cluster.
+    /// Returns the superuser's client. It connects on first use, because the cluster may have no leader when this
+    /// process starts.
     async fn superuser(&self) -> Result<&Client, client::Error> {
         self.client.get_or_try_init(|| Client::connect(self.config.clone())).await
     }
 
-    /// Ends the session in order.
+    /// Closes the client's session, if it has connected.
     pub(crate) async fn close(&self) {
         if let Some(client) = self.client.get()
             && let Err(error) = client.close().await
@@ -117,13 +120,13 @@ impl Site {
 pub(crate) fn router(site: Arc<Site>) -> Router {
     let router = routes().into_iter().fold(Router::new(), |router, (path, handlers)| router.route(path, handlers));
     router
-        .layer(DefaultBodyLimit::max(FORM))
-        .fallback(failure_page::nothing_here)
-        .layer(map_response(guarded))
+        .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
+        .fallback(failure_page::not_found)
+        .layer(map_response(add_security_headers))
         .with_state(site)
 }
 
-/// A list, so that a test can try each route without credentials (invariant 1).
+/// Returns all routes as a list, so that a test can try each without credentials (invariant 1).
 fn routes() -> Vec<(&'static str, MethodRouter<Arc<Site>>)> {
     vec![
         ("/", get(overview::page)),
@@ -136,14 +139,14 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Site>>)> {
         ("/files/", get(files::root)),
         ("/files/{*path}", get(files::page)),
         ("/sign-in", get(sign_in::page).post(sign_in::submit)),
-        ("/sign-out", post(sign_in::leave)),
+        ("/sign-out", post(sign_in::sign_out)),
         ("/make-directory", post(forms::make_directory)),
-        ("/make-directory/", get(forms::page_of_form).post(forms::make_directory)),
-        ("/make-directory/{*path}", get(forms::page_of_form).post(forms::make_directory)),
-        ("/take-snapshot/", get(forms::page_of_form).post(forms::take_snapshot)),
-        ("/take-snapshot/{*path}", get(forms::page_of_form).post(forms::take_snapshot)),
-        ("/rename/{*path}", get(forms::page_of_form).post(forms::rename)),
-        ("/remove/{*path}", get(forms::page_of_form).post(forms::remove)),
+        ("/make-directory/", get(forms::redirect_to_page).post(forms::make_directory)),
+        ("/make-directory/{*path}", get(forms::redirect_to_page).post(forms::make_directory)),
+        ("/take-snapshot/", get(forms::redirect_to_page).post(forms::take_snapshot)),
+        ("/take-snapshot/{*path}", get(forms::redirect_to_page).post(forms::take_snapshot)),
+        ("/rename/{*path}", get(forms::redirect_to_page).post(forms::rename)),
+        ("/remove/{*path}", get(forms::redirect_to_page).post(forms::remove)),
         ("/versions/{*path}", get(versions::page).post(versions::restore)),
         ("/download-version/{*path}", get(versions::download)),
         ("/api/v1/status", get(api::status)),
@@ -156,8 +159,8 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Site>>)> {
         ("/api/v1/files/{*path}", get(api::file)),
         ("/download/{*path}", get(transfer::download)),
         ("/upload", post(transfer::upload).layer(DefaultBodyLimit::disable())),
-        ("/upload/", get(forms::page_of_form).post(transfer::upload).layer(DefaultBodyLimit::disable())),
-        ("/upload/{*path}", get(forms::page_of_form).post(transfer::upload).layer(DefaultBodyLimit::disable())),
+        ("/upload/", get(forms::redirect_to_page).post(transfer::upload).layer(DefaultBodyLimit::disable())),
+        ("/upload/{*path}", get(forms::redirect_to_page).post(transfer::upload).layer(DefaultBodyLimit::disable())),
         ("/assets/style.css", get(|| asset("text/css; charset=utf-8", include_str!("../assets/style.css")))),
         ("/assets/page.js", get(|| asset("text/javascript; charset=utf-8", include_str!("../assets/page.js")))),
         ("/assets/mark.svg", get(|| asset("image/svg+xml", include_str!("../assets/mark.svg")))),
@@ -168,11 +171,11 @@ async fn asset(kind: &'static str, text: &'static str) -> Response {
     ([(CONTENT_TYPE, kind), (CACHE_CONTROL, "max-age=300")], text).into_response()
 }
 
-/// What every answer carries.
-async fn guarded(mut response: Response) -> Response {
+/// Adds the security and cache headers that every response carries.
+async fn add_security_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     let text = HeaderValue::from_static;
-    headers.entry(CONTENT_SECURITY_POLICY).or_insert(text(POLICY));
+    headers.entry(CONTENT_SECURITY_POLICY).or_insert(text(SECURITY_POLICY));
     headers.insert(X_CONTENT_TYPE_OPTIONS, text("nosniff"));
     headers.insert(REFERRER_POLICY, text("same-origin"));
     headers.insert(HeaderName::from_static("cross-origin-opener-policy"), text("same-origin"));

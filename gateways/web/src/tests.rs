@@ -1,4 +1,4 @@
-//! A role that answers, over a real socket.
+//! Tests of the server over a real socket.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,12 +17,12 @@ fn settings() -> Settings {
     Settings { listen: Some(([127, 0, 0, 1], 0).into()), ..Settings::default() }
 }
 
-/// A role whose verdict turns worse with each question, and that observes one number.
+/// Returns endpoints with one sampled metric and a health state that worsens with each query.
 fn role() -> Role {
     let mut registry = Registry::default();
     let level = Gauge::<i64>::default();
     registry.register("ashlar_datanode_level", "A number", level.clone());
-    let asked = Arc::new(AtomicUsize::new(0));
+    let queries = Arc::new(AtomicUsize::new(0));
     Role {
         verdict_of: "datanode",
         registry,
@@ -31,24 +31,24 @@ fn role() -> Role {
             async {}.boxed()
         }),
         judge: Arc::new(move || {
-            let asked = asked.fetch_add(1, Ordering::Relaxed);
-            let reasons = (0..asked).map(|at| format!("trouble {at}")).collect();
-            async move { Verdict::of(asked < 2, reasons) }.boxed()
+            let queries = queries.fetch_add(1, Ordering::Relaxed);
+            let reasons = (0..queries).map(|at| format!("trouble {at}")).collect();
+            async move { Verdict::of(queries < 2, reasons) }.boxed()
         }),
         pages: None,
     }
 }
 
-async fn ask(server: &HttpServer, head: &str) -> String {
+async fn send(server: &HttpServer, head: &str) -> String {
     let mut stream = TcpStream::connect(server.address()).await.expect("connects");
     stream.write_all(head.as_bytes()).await.expect("sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("read");
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.expect("read");
+    response
 }
 
 async fn get(server: &HttpServer, path: &str) -> String {
-    ask(server, &format!("GET {path} HTTP/1.1\r\nhost: 127.0.0.1\r\nconnection: close\r\n\r\n")).await
+    send(server, &format!("GET {path} HTTP/1.1\r\nhost: 127.0.0.1\r\nconnection: close\r\n\r\n")).await
 }
 
 async fn open() -> HttpServer {
@@ -56,7 +56,7 @@ async fn open() -> HttpServer {
 }
 
 #[tokio::test]
-async fn health_is_a_word_with_reasons_and_only_unavailable_is_an_error() {
+async fn healthz_fails_only_when_unavailable() {
     let server = open().await;
     let healthy = get(&server, "/healthz").await;
     let degraded = get(&server, "/healthz").await;
@@ -69,7 +69,7 @@ async fn health_is_a_word_with_reasons_and_only_unavailable_is_an_error() {
 }
 
 #[tokio::test]
-async fn metrics_have_what_is_observed_and_the_verdict() {
+async fn metrics_include_samples_and_health() {
     let server = open().await;
     get(&server, "/healthz").await;
     let text = get(&server, "/metrics").await;
@@ -86,50 +86,52 @@ async fn metrics_have_what_is_observed_and_the_verdict() {
 }
 
 #[tokio::test]
-async fn every_metric_that_rules_and_dashboards_name_exists() {
+async fn documented_metrics_exist() {
     let role = Role { verdict_of: "cluster", ..role() };
     let server =
         HttpServer::open(&settings(), role, CancellationToken::new()).await.expect("opens").expect("said where");
-    let told = get(&server, "/metrics").await;
+    let metrics = get(&server, "/metrics").await;
     for prefix in ["ashlar_cluster_", "ashlar_http_"] {
-        let known = telemetry::names_in(&told, prefix);
+        let exported = telemetry::names_in(&metrics, prefix);
         for text in [
             include_str!("../../../docs/operations/alerts.yml"),
             include_str!("../../../docs/operations/grafana.json"),
             include_str!("../../../docs/operations/monitoring.md"),
         ] {
-            let named = telemetry::names_in(text, prefix);
-            assert!(named.is_subset(&known), "{:?}", named.difference(&known).collect::<Vec<_>>());
+            let referenced = telemetry::names_in(text, prefix);
+            assert!(referenced.is_subset(&exported), "{:?}", referenced.difference(&exported).collect::<Vec<_>>());
         }
     }
     server.close().await;
 }
 
 #[tokio::test]
-async fn rubbish_is_answered_or_closed_and_the_door_goes_on() {
+async fn server_survives_malformed_requests() {
     let server = open().await;
     for host in ["evil.example", "evil.example:8030", "127.0.0.1.evil.example"] {
-        let asked = ask(&server, &format!("GET /metrics HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n")).await;
-        assert!(asked.starts_with("HTTP/1.1 421"), "invariant 3: {asked}");
+        let response =
+            send(&server, &format!("GET /metrics HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n")).await;
+        assert!(response.starts_with("HTTP/1.1 421"), "invariant 3: {response}");
     }
     for host in ["localhost:8030", "[::1]:8030", "127.0.0.1"] {
-        let asked = ask(&server, &format!("GET /livez HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n")).await;
-        assert!(asked.starts_with("HTTP/1.1 200"), "{asked}");
+        let response =
+            send(&server, &format!("GET /livez HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n")).await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     }
     assert!(get(&server, "/no/such/page").await.starts_with("HTTP/1.1 404"));
     let post =
-        ask(&server, "POST /healthz HTTP/1.1\r\nhost: 127.0.0.1\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
+        send(&server, "POST /healthz HTTP/1.1\r\nhost: 127.0.0.1\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
             .await;
     assert!(post.starts_with("HTTP/1.1 405"), "{post}");
     let large = format!("GET / HTTP/1.1\r\nhost: localhost\r\nx: {}\r\nconnection: close\r\n\r\n", "y".repeat(20_000));
-    assert!(ask(&server, &large).await.starts_with("HTTP/1.1 431"));
-    assert!(ask(&server, "\0\u{1}rubbish\r\n\r\n").await.starts_with("HTTP/1.1 400"));
+    assert!(send(&server, &large).await.starts_with("HTTP/1.1 431"));
+    assert!(send(&server, "\0\u{1}rubbish\r\n\r\n").await.starts_with("HTTP/1.1 400"));
     assert!(get(&server, "/livez").await.ends_with("alive\n"), "invariant 4");
     server.close().await;
 }
 
 #[tokio::test]
-async fn another_address_than_loopback_is_refused_and_none_is_no_door() {
+async fn listening_is_optional_and_needs_loopback_or_tls() {
     let outside = Settings { listen: Some(([0, 0, 0, 0], 0).into()), ..Settings::default() };
     let refused = HttpServer::open(&outside, role(), CancellationToken::new()).await.expect_err("invariant 1");
     assert!(matches!(refused, Error::Config(_)), "{refused}");
@@ -139,22 +141,22 @@ async fn another_address_than_loopback_is_refused_and_none_is_no_door() {
 }
 
 #[test]
-fn the_word_follows_from_the_reasons() {
+fn health_state_follows_from_reasons() {
     assert_eq!(Verdict::of(true, vec![]).health, Health::Healthy);
     assert_eq!(Verdict::of(true, vec!["x".to_owned()]).health, Health::Degraded);
     assert_eq!(Verdict::of(false, vec![]).health, Health::Unavailable);
 }
 
 #[tokio::test]
-async fn what_a_proxy_passes_on_reads_no_metrics_and_learns_one_word() {
+async fn forwarded_request_gets_no_metrics_or_reasons() {
     let server = open().await;
-    let passed_on = async |path: &str| {
+    let get_forwarded = async |path: &str| {
         let head = format!("GET {path} HTTP/1.1\r\nhost: a.example\r\nx-forwarded-for: 127.0.0.1\r\n");
-        ask(&server, &format!("{head}connection: close\r\n\r\n")).await
+        send(&server, &format!("{head}connection: close\r\n\r\n")).await
     };
-    assert!(passed_on("/metrics").await.starts_with("HTTP/1.1 403"), "invariant 5");
+    assert!(get_forwarded("/metrics").await.starts_with("HTTP/1.1 403"), "invariant 5");
     get(&server, "/healthz").await;
-    let health = passed_on("/healthz").await;
+    let health = get_forwarded("/healthz").await;
     assert!(health.starts_with("HTTP/1.1 200") && health.ends_with("{\"health\":\"degraded\"}\n"), "{health}");
     server.close().await;
 }

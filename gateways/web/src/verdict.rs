@@ -10,14 +10,14 @@ use serde::Serialize;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Verdict {
     pub health: Health,
-    /// The worst first.
+    /// The problems, most severe first.
     pub reasons: Vec<String>,
 }
 
 impl Verdict {
-    /// Of a part that can go on, or not, with these troubles.
-    pub fn of(serves: bool, reasons: Vec<String>) -> Self {
-        let health = match (serves, reasons.is_empty()) {
+    /// Derives the state: unavailable unless `is_serving`, degraded if there are reasons, and otherwise healthy.
+    pub fn of(is_serving: bool, reasons: Vec<String>) -> Self {
+        let health = match (is_serving, reasons.is_empty()) {
             (false, _) => Health::Unavailable,
             (true, false) => Health::Degraded,
             (true, true) => Health::Healthy,
@@ -26,5 +26,5 @@ impl Verdict {
     }
 }
 
-/// Judges, at the moment it is asked.
+/// A callback that returns the current health.
 pub type Judge = Arc<dyn Fn() -> BoxFuture<'static, Verdict> + Send + Sync>;

@@ -1,4 +1,4 @@
-//! `/api/v1/`: what the pages show, as JSON, for reading only. A session will do, or the access key itself:
+//! `/api/v1/`: the content of the pages as read-only JSON. A request needs a session or an access key:
 //! `curl -u KEY:SECRET http://127.0.0.1:8030/api/v1/status`.
 
 use std::sync::Arc;
@@ -13,21 +13,21 @@ use serde::Serialize;
 use types::ByteSize;
 
 use super::Site;
-use super::failure::Failure;
+use super::failure::PageError;
 use super::file::FileBlock;
-use super::page::shown;
+use super::page::printable;
 use super::path::encode;
-use super::session::Session;
-use super::sign_in::Refused;
-use crate::origin::Origin;
-use crate::site::target::Target;
+use super::session::WebSession;
+use super::sign_in::SignInError;
+use crate::origin::RequestOrigin;
+use crate::site::target::RequestPath;
 
-/// Who asks, by a session or by a key.
-pub(crate) struct Caller {
-    session: Session,
+/// A caller that is authenticated by a session cookie or an access key.
+pub(crate) struct ApiCaller {
+    session: WebSession,
 }
 
-impl FromRequestParts<Arc<Site>> for Caller {
+impl FromRequestParts<Arc<Site>> for ApiCaller {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Response> {
@@ -35,18 +35,18 @@ impl FromRequestParts<Arc<Site>> for Caller {
             return Ok(Self { session });
         }
         let Some((id, secret)) = http_listener::basic_credentials(&parts.headers) else {
-            let line = "sign in, or send an access key: curl -u KEY:SECRET";
-            return Err(Failure::new(StatusCode::UNAUTHORIZED, line).json());
+            let message = "sign in, or send an access key: curl -u KEY:SECRET";
+            return Err(PageError::new(StatusCode::UNAUTHORIZED, message).json());
         };
-        let origin = parts.extensions.get::<Origin>().copied();
+        let origin = parts.extensions.get::<RequestOrigin>().copied();
         let origin = origin.ok_or_else(|| StatusCode::INTERNAL_SERVER_ERROR.into_response())?;
-        let user: User = site.identify(origin.address, &id, &secret).await.map_err(Refused::json)?;
-        let superuser = site.is_superuser(&user).await.map_err(|error| Failure::from(error).json())?;
-        Ok(Self { session: Session::of_request(user, id, superuser) })
+        let user: User = site.authenticate(origin.address, &id, &secret).await.map_err(SignInError::json)?;
+        let superuser = site.is_superuser(&user).await.map_err(|error| PageError::from(error).json())?;
+        Ok(Self { session: WebSession::of_request(user, id, superuser) })
     }
 }
 
-fn answer(value: Result<impl Serialize, Failure>) -> Response {
+fn json_response(value: Result<impl Serialize, PageError>) -> Response {
     match value {
         Ok(value) => axum::Json(value).into_response(),
         Err(failure) => failure.json(),
@@ -54,26 +54,26 @@ fn answer(value: Result<impl Serialize, Failure>) -> Response {
 }
 
 impl Site {
-    async fn assess(&self) -> Result<Arc<Assessment>, Failure> {
-        self.cluster.assess().await.ok_or_else(Failure::stopping)
+    async fn assess(&self) -> Result<Arc<Assessment>, PageError> {
+        self.cluster.assess().await.ok_or_else(PageError::stopping)
     }
 }
 
-pub(super) async fn status(State(site): State<Arc<Site>>, _: Caller) -> Response {
-    answer(site.assess().await.map(|cluster| crate::cluster::public_overview(&cluster)))
+pub(super) async fn status(State(site): State<Arc<Site>>, _: ApiCaller) -> Response {
+    json_response(site.assess().await.map(|cluster| crate::cluster::public_overview(&cluster)))
 }
 
-pub(super) async fn datanodes(State(site): State<Arc<Site>>, _: Caller) -> Response {
-    let known = |cluster: Arc<Assessment>| match &cluster.facts.datanodes {
+pub(super) async fn datanodes(State(site): State<Arc<Site>>, _: ApiCaller) -> Response {
+    let to_reports = |cluster: Arc<Assessment>| match &cluster.facts.datanodes {
         Ok(reports) => Ok(reports.clone()),
-        Err(reason) => Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, reason.clone())),
+        Err(reason) => Err(PageError::new(StatusCode::SERVICE_UNAVAILABLE, reason.clone())),
     };
-    answer(site.assess().await.and_then(known))
+    json_response(site.assess().await.and_then(to_reports))
 }
 
-/// A namenode that does not answer has the reason in place of its status.
+/// The status of a namenode, or the error if it is unreachable.
 #[derive(Serialize)]
-struct Namenode {
+struct NamenodeJson {
     address: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<client::MemberStatus>,
@@ -81,46 +81,46 @@ struct Namenode {
     error: Option<String>,
 }
 
-pub(super) async fn namenodes(State(site): State<Arc<Site>>, _: Caller) -> Response {
-    let listed = site.assess().await.map(|cluster| {
-        let one = |answer: &client::health::Answer| Namenode {
+pub(super) async fn namenodes(State(site): State<Arc<Site>>, _: ApiCaller) -> Response {
+    let namenodes = site.assess().await.map(|cluster| {
+        let to_json = |answer: &client::health::Answer| NamenodeJson {
             address: answer.address.clone(),
             status: answer.status.as_ref().ok().cloned(),
             error: answer.status.as_ref().err().cloned(),
         };
-        cluster.facts.namenodes.iter().map(one).collect::<Vec<_>>()
+        cluster.facts.namenodes.iter().map(to_json).collect::<Vec<_>>()
     });
-    answer(listed)
+    json_response(namenodes)
 }
 
-pub(super) async fn jobs(State(site): State<Arc<Site>>, _: Caller) -> Response {
-    answer(site.jobs().await)
+pub(super) async fn jobs(State(site): State<Arc<Site>>, _: ApiCaller) -> Response {
+    json_response(site.jobs().await)
 }
 
-pub(super) async fn audit(State(site): State<Arc<Site>>, caller: Caller) -> Response {
+pub(super) async fn audit(State(site): State<Arc<Site>>, caller: ApiCaller) -> Response {
     if !caller.session.superuser {
-        return Failure::superusers_only().json();
+        return PageError::superusers_only().json();
     }
-    answer(site.recent_audit(&caller.session).await)
+    json_response(site.recent_audit(&caller.session).await)
 }
 
-/// `path` is for people; `url` has every byte.
+/// A file or directory. `path` is for display, and `url` encodes the exact bytes.
 #[derive(Serialize)]
-struct Object {
+struct FileJson {
     path: String,
     url: String,
     attributes: Attributes,
     #[serde(skip_serializing_if = "Option::is_none")]
     entries: Option<Vec<Entry>>,
-    /// More names follow: ask again with `?after=` and the last one.
+    /// Whether more entries follow. To get them, pass the last name as `?after=`.
     #[serde(skip_serializing_if = "Option::is_none")]
     more: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    blocks: Option<Vec<Block>>,
+    blocks: Option<Vec<BlockJson>>,
 }
 
 #[derive(Serialize)]
-struct Block {
+struct BlockJson {
     block: String,
     generation: u64,
     offset: u64,
@@ -129,23 +129,26 @@ struct Block {
     wanted: u32,
     live: u32,
     unreachable: u32,
-    replicas: Vec<Place>,
-    damaged: Vec<Place>,
+    replicas: Vec<ReplicaJson>,
+    damaged: Vec<ReplicaJson>,
     #[serde(skip_serializing_if = "Option::is_none")]
     stripe: Option<CheckedStripe>,
 }
 
 #[derive(Serialize)]
-struct Place {
+struct ReplicaJson {
     node: u64,
     host: String,
     address: String,
 }
 
-impl From<FileBlock> for Block {
+impl From<FileBlock> for BlockJson {
     fn from((block, stripe): FileBlock) -> Self {
-        let place =
-            |place: client::ReplicaPlace| Place { node: place.node.get(), host: place.host, address: place.address };
+        let place = |place: client::ReplicaPlace| ReplicaJson {
+            node: place.node.get(),
+            host: place.host,
+            address: place.address,
+        };
         Self {
             block: block.block.to_string(),
             generation: block.generation.get(),
@@ -162,13 +165,13 @@ impl From<FileBlock> for Block {
     }
 }
 
-pub(super) async fn root(state: State<Arc<Site>>, caller: Caller, uri: Uri) -> Response {
+pub(super) async fn root(state: State<Arc<Site>>, caller: ApiCaller, uri: Uri) -> Response {
     file(state, caller, uri).await
 }
 
-pub(super) async fn file(State(site): State<Arc<Site>>, caller: Caller, uri: Uri) -> Response {
-    let found = async {
-        let Target { path, after } = Target::of(&uri, "/api/v1/files/")?;
+pub(super) async fn file(State(site): State<Arc<Site>>, caller: ApiCaller, uri: Uri) -> Response {
+    let lookup = async {
+        let RequestPath { path, after } = RequestPath::of(&uri, "/api/v1/files/")?;
         let client = site.client_of(&caller.session).await?;
         let attributes = client.lstat(&path).await?;
         let mut entries = None;
@@ -176,18 +179,18 @@ pub(super) async fn file(State(site): State<Arc<Site>>, caller: Caller, uri: Uri
         let mut blocks = None;
         match attributes.kind {
             Kind::Directory => {
-                let (found, follow) = client.list_page(&path, &after).await?;
-                (entries, more) = (Some(found), Some(follow));
+                let (found, has_more) = client.list_page(&path, &after).await?;
+                (entries, more) = (Some(found), Some(has_more));
             }
             Kind::File => {
                 let (found, _) = site.blocks(&client, &path).await?;
-                blocks = Some(found.into_iter().map(Block::from).collect());
+                blocks = Some(found.into_iter().map(BlockJson::from).collect());
             }
             Kind::Symlink | Kind::Fifo | Kind::Socket | Kind::CharDevice | Kind::BlockDevice => {}
         }
-        let shown = shown(&path.to_bytes());
+        let printable = printable(&path.to_bytes());
         let url = format!("/{}", encode(&path));
-        Ok::<_, Failure>(Object { path: shown, url, attributes, entries, more, blocks })
+        Ok::<_, PageError>(FileJson { path: printable, url, attributes, entries, more, blocks })
     };
-    answer(found.await)
+    json_response(lookup.await)
 }

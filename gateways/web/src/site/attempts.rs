@@ -1,4 +1,4 @@
-//! How often somebody may be wrong about a secret.
+//! Rate limiting of failed sign-ins, by address and by access key.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -6,74 +6,80 @@ use std::time::{Duration, Instant};
 
 use nonpoison::{Mutex, MutexGuard};
 
-/// Failures that are forgiven at once, and how long it takes until one more is.
-const FREE: f64 = 10.0;
-const EACH: Duration = Duration::from_secs(30);
-/// Of so many addresses and keys failures are remembered; past it, everybody waits.
-const MANY: usize = 100_000;
+/// The number of failures that are allowed without a delay.
+const BURST: f64 = 10.0;
+/// The time in which the count of failures decreases by one.
+const DECAY_INTERVAL: Duration = Duration::from_secs(30);
+/// The maximum number of tracked addresses and keys. Beyond it, all attempts are rejected.
+const MAX_TRACKED: usize = 100_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-enum Who {
+enum AttemptSource {
     Address(IpAddr),
     Key(String),
 }
 
-/// Failures that have not faded yet, as of a moment.
+/// A count of failures that decays from the time `at` on.
 #[derive(Debug, Clone, Copy)]
-struct Failures {
+struct FailureCount {
     count: f64,
     at: Instant,
 }
 
-impl Failures {
-    fn now(self, now: Instant) -> f64 {
-        (self.count - (now - self.at).as_secs_f64() / EACH.as_secs_f64()).max(0.0)
+impl FailureCount {
+    fn count_at(self, now: Instant) -> f64 {
+        (self.count - (now - self.at).as_secs_f64() / DECAY_INTERVAL.as_secs_f64()).max(0.0)
     }
 }
 
+/// A leaky bucket of failures for each address and each access key.
 #[derive(Debug, Default)]
-pub(super) struct Attempts(Mutex<HashMap<Who, Failures>>);
+pub(super) struct SignInLimiter(Mutex<HashMap<AttemptSource, FailureCount>>);
 
-impl Attempts {
-    fn known(&self) -> MutexGuard<'_, HashMap<Who, Failures>> {
+impl SignInLimiter {
+    fn counts(&self) -> MutexGuard<'_, HashMap<AttemptSource, FailureCount>> {
         self.0.lock()
     }
 
-    /// Counts an attempt as a failure until it is [`forgive`](Self::forgive)n: many at once are no way around the limit.
-    /// Else, how long to wait.
+    /// Admits an attempt, or returns the time to wait. The attempt counts as a failure until [`Self::record_success`],
+    /// so that concurrent attempts cannot bypass the limit.
     pub(super) fn begin(&self, address: IpAddr, key: &str, now: Instant) -> Result<(), Duration> {
-        let mut known = self.known();
-        if known.len() >= MANY {
-            known.retain(|_, failures| failures.now(now) > 0.0);
+        let mut counts = self.counts();
+        if counts.len() >= MAX_TRACKED {
+            counts.retain(|_, failures| failures.count_at(now) > 0.0);
         }
-        let both = who(address, key);
-        let worst = both.iter().filter_map(|who| known.get(who)).map(|failures| failures.now(now)).fold(0.0, f64::max);
-        if worst + 1.0 > FREE {
-            return Err(EACH.mul_f64(worst + 1.0 - FREE));
+        let sources = sources_of(address, key);
+        let worst = sources
+            .iter()
+            .filter_map(|source| counts.get(source))
+            .map(|failures| failures.count_at(now))
+            .fold(0.0, f64::max);
+        if worst + 1.0 > BURST {
+            return Err(DECAY_INTERVAL.mul_f64(worst + 1.0 - BURST));
         }
-        if known.len() + both.len() > MANY {
-            return Err(EACH);
+        if counts.len() + sources.len() > MAX_TRACKED {
+            return Err(DECAY_INTERVAL);
         }
-        for who in both {
-            let count = known.get(&who).map_or(0.0, |failures| failures.now(now)) + 1.0;
-            known.insert(who, Failures { count, at: now });
+        for source in sources {
+            let count = counts.get(&source).map_or(0.0, |failures| failures.count_at(now)) + 1.0;
+            counts.insert(source, FailureCount { count, at: now });
         }
         Ok(())
     }
 
-    /// The attempt was none of somebody who guesses.
-    pub(super) fn forgive(&self, address: IpAddr, key: &str, now: Instant) {
-        let mut known = self.known();
-        for who in who(address, key) {
-            if let Some(failures) = known.get_mut(&who) {
-                *failures = Failures { count: (failures.now(now) - 1.0).max(0.0), at: now };
+    /// Takes back the failure that [`Self::begin`] counted.
+    pub(super) fn record_success(&self, address: IpAddr, key: &str, now: Instant) {
+        let mut counts = self.counts();
+        for source in sources_of(address, key) {
+            if let Some(failures) = counts.get_mut(&source) {
+                *failures = FailureCount { count: (failures.count_at(now) - 1.0).max(0.0), at: now };
             }
         }
     }
 }
 
-fn who(address: IpAddr, key: &str) -> [Who; 2] {
-    [Who::Address(address.to_canonical()), Who::Key(key.to_owned())]
+fn sources_of(address: IpAddr, key: &str) -> [AttemptSource; 2] {
+    [AttemptSource::Address(address.to_canonical()), AttemptSource::Key(key.to_owned())]
 }
 
 #[cfg(test)]
@@ -81,30 +87,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_failures_are_forgiven_and_time_forgives_one_after_the_other() {
-        let attempts = Attempts::default();
-        let [here, there]: [IpAddr; 2] = ["127.0.0.1", "127.0.0.2"].map(|text| text.parse().expect("an address"));
+    fn failures_are_limited_and_decay_over_time() {
+        let attempts = SignInLimiter::default();
+        let [address, other_address]: [IpAddr; 2] =
+            ["127.0.0.1", "127.0.0.2"].map(|text| text.parse().expect("an address"));
         let now = Instant::now();
         for _ in 0..10 {
-            assert_eq!(attempts.begin(here, "K", now), Ok(()));
+            assert_eq!(attempts.begin(address, "K", now), Ok(()));
         }
-        let wait = attempts.begin(here, "OTHER", now).expect_err("the address has been wrong too often");
-        assert!(wait <= EACH, "{wait:?}");
-        assert!(attempts.begin(there, "K", now).is_err(), "and so has the key");
-        assert_eq!(attempts.begin(there, "OTHER", now), Ok(()));
-        let later = now + EACH + Duration::from_secs(1);
-        assert_eq!(attempts.begin(here, "K", later), Ok(()));
-        assert!(attempts.begin(here, "K", later).is_err());
+        let wait = attempts.begin(address, "OTHER", now).expect_err("the address has been wrong too often");
+        assert!(wait <= DECAY_INTERVAL, "{wait:?}");
+        assert!(attempts.begin(other_address, "K", now).is_err(), "and so has the key");
+        assert_eq!(attempts.begin(other_address, "OTHER", now), Ok(()));
+        let later = now + DECAY_INTERVAL + Duration::from_secs(1);
+        assert_eq!(attempts.begin(address, "K", later), Ok(()));
+        assert!(attempts.begin(address, "K", later).is_err());
     }
 
     #[test]
-    fn whoever_is_right_is_not_held_up() {
-        let attempts = Attempts::default();
-        let here = "127.0.0.1".parse().expect("an address");
+    fn successful_attempts_are_not_limited() {
+        let attempts = SignInLimiter::default();
+        let address = "127.0.0.1".parse().expect("an address");
         let now = Instant::now();
         for _ in 0..100 {
-            assert_eq!(attempts.begin(here, "K", now), Ok(()));
-            attempts.forgive(here, "K", now);
+            assert_eq!(attempts.begin(address, "K", now), Ok(()));
+            attempts.record_success(address, "K", now);
         }
     }
 }

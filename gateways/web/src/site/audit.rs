@@ -1,4 +1,4 @@
-//! `/audit`: what was done last, and by whom.
+//! `/audit`: the most recent entries of the audit log.
 
 use std::sync::Arc;
 
@@ -8,23 +8,23 @@ use axum::response::Response;
 use client::AuditEntry;
 
 use super::Site;
-use super::failure::Failure;
-use super::page::{Frame, moment, ok, shown};
-use super::session::Session;
+use super::failure::PageError;
+use super::page::{PageFrame, format_time, ok, printable};
+use super::session::WebSession;
 
-/// Entries on the page.
-const SHOWN: usize = 200;
+/// The maximum number of entries on the page.
+const MAX_ENTRIES: usize = 200;
 
 #[derive(Template)]
 #[template(path = "audit.html")]
-struct Page {
-    frame: Frame,
-    lines: Vec<Line>,
+struct AuditPage {
+    frame: PageFrame,
+    lines: Vec<AuditRow>,
 }
 
-struct Line {
+struct AuditRow {
     time: String,
-    who: String,
+    user: String,
     from: String,
     operation: String,
     path: String,
@@ -33,20 +33,20 @@ struct Line {
     tone: &'static str,
 }
 
-impl From<&AuditEntry> for Line {
+impl From<&AuditEntry> for AuditRow {
     fn from(entry: &AuditEntry) -> Self {
         let denied = entry.refused.is_some_and(|code| code.kind() == types::ErrorKind::Denied);
         Self {
-            time: moment(entry.time),
-            who: match entry.uid {
+            time: format_time(entry.time),
+            user: match entry.uid {
                 Some(uid) => format!("uid {uid}"),
                 None if entry.by.is_empty() => "operator".to_owned(),
                 None => entry.by.clone(),
             },
             from: entry.from.clone(),
             operation: entry.operation.clone(),
-            path: shown(&entry.path),
-            to: shown(&entry.to),
+            path: printable(&entry.path),
+            to: printable(&entry.to),
             result: entry.refused.map_or_else(|| "ok".to_owned(), |code| code.to_string()),
             tone: match (denied, entry.refused) {
                 (true, _) => "bad",
@@ -58,21 +58,21 @@ impl From<&AuditEntry> for Line {
 }
 
 impl Site {
-    /// What the namenodes remember, the newest first. One that does not answer remembers nothing here.
-    pub(super) async fn recent_audit(&self, session: &Session) -> Result<Vec<AuditEntry>, Failure> {
+    /// Returns the recent entries of all reachable namenodes, newest first.
+    pub(super) async fn recent_audit(&self, session: &WebSession) -> Result<Vec<AuditEntry>, PageError> {
         session.check_confirmed()?;
-        Ok(self.superuser().await?.admin().recent_audit(SHOWN).await?)
+        Ok(self.superuser().await?.admin().recent_audit(MAX_ENTRIES).await?)
     }
 }
 
-pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Response {
+pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> Response {
     if !session.superuser {
-        return Failure::superusers_only().page(&session);
+        return PageError::superusers_only().page(&session);
     }
     match site.recent_audit(&session).await {
         Ok(entries) => {
-            let lines = entries.iter().map(Line::from).collect();
-            ok(&Page { frame: Frame::new("Audit", "audit", &session), lines })
+            let lines = entries.iter().map(AuditRow::from).collect();
+            ok(&AuditPage { frame: PageFrame::new("Audit", "audit", &session), lines })
         }
         Err(failure) => failure.page(&session),
     }

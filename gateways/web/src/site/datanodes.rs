@@ -1,4 +1,4 @@
-//! `/datanodes`: each with its volumes.
+//! `/datanodes`: the datanodes and their volumes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use types::storage_class::Medium;
 use types::{count, thousands};
 
 use super::Site;
-use super::failure::Failure;
-use super::page::{Frame, age, moment, ok, percent, size};
-use super::session::Session;
+use super::failure::PageError;
+use super::page::{PageFrame, age, format_time, ok, percent, size};
+use super::session::WebSession;
 
-/// The datanodes on one page.
-const PAGE: usize = 24;
+/// The number of datanodes on one page.
+const PAGE_SIZE: usize = 24;
 
 #[derive(Template)]
 #[template(path = "datanodes.html")]
-struct Page {
-    frame: Frame,
-    datanodes: Vec<Datanode>,
-    complaint: Option<String>,
+struct DatanodesPage {
+    frame: PageFrame,
+    datanodes: Vec<DatanodeCard>,
+    alert: Option<String>,
     pages: Option<Pagination>,
 }
 
@@ -35,23 +35,23 @@ struct Pagination {
     next: Option<usize>,
 }
 
-struct Datanode {
+struct DatanodeCard {
     number: u64,
     host: String,
     rack: String,
     address: String,
     state: &'static str,
     tone: &'static str,
-    /// What an operator said of it, if it does not simply take part.
+    /// The administrative state; `None` if the datanode is in service.
     service: Option<String>,
-    heard: String,
+    last_heartbeat: String,
     writers: String,
-    volumes: Vec<Volume>,
+    volumes: Vec<VolumeView>,
     /// Directories that could not be opened, and why.
     unavailable: Vec<(String, String)>,
 }
 
-struct Volume {
+struct VolumeView {
     storage: String,
     /// Its directory, or the beginning of its id.
     name: String,
@@ -69,7 +69,7 @@ struct Volume {
     scrub: Option<String>,
 }
 
-impl Datanode {
+impl DatanodeCard {
     fn new(report: &DatanodeReport, details: &[VolumeDetails]) -> Self {
         let shows_media = details.iter().any(|details| details.medium != Medium::default());
         let details: Vec<_> = details.iter().filter(|details| details.node == report.node).collect();
@@ -86,7 +86,7 @@ impl Datanode {
                 Some(format!("leaving{}", left.unwrap_or_default()))
             }
             Service::Decommissioned => Some("decommissioned".to_owned()),
-            Service::Maintenance { until } => Some(format!("maintenance until {}", moment(until))),
+            Service::Maintenance { until } => Some(format!("maintenance until {}", format_time(until))),
         };
         Self {
             number: report.node.get(),
@@ -96,7 +96,7 @@ impl Datanode {
             state,
             tone,
             service,
-            heard: match report.last_heartbeat.as_secs() {
+            last_heartbeat: match report.last_heartbeat.as_secs() {
                 0 => "now".to_owned(),
                 _ => format!("{} ago", age(report.last_heartbeat)),
             },
@@ -105,18 +105,18 @@ impl Datanode {
                 .storages
                 .iter()
                 .map(|storage| {
-                    let found = details.iter().copied().find(|found| found.storage == Some(storage.storage));
-                    Volume::new(storage, found, shows_media)
+                    let volume = details.iter().copied().find(|volume| volume.storage == Some(storage.storage));
+                    VolumeView::new(storage, volume, shows_media)
                 })
                 .collect(),
             unavailable: unavailable
-                .map(|found| (found.path.display().to_string(), found.failure.clone().unwrap_or_default()))
+                .map(|volume| (volume.path.display().to_string(), volume.failure.clone().unwrap_or_default()))
                 .collect(),
         }
     }
 }
 
-impl Volume {
+impl VolumeView {
     fn new(report: &StorageReport, details: Option<&VolumeDetails>, shows_medium: bool) -> Self {
         let [capacity, used, free] = [report.capacity, report.used, report.free].map(|size| size.get());
         let used_percent = percent(used, capacity);
@@ -175,27 +175,27 @@ fn troubled_racks(reports: &[&DatanodeReport]) -> Vec<String> {
 
 pub(super) async fn page(
     State(site): State<Arc<Site>>,
-    session: Session,
+    session: WebSession,
     Query(PageQuery { skip }): Query<PageQuery>,
 ) -> Response {
-    let Some(cluster) = site.cluster.assess().await else { return Failure::stopping().page(&session) };
+    let Some(cluster) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
     let mut reports: Vec<_> = cluster.facts.datanodes.iter().flatten().collect();
     let total = reports.len();
-    let skip = if total > PAGE { skip.min(total - 1) } else { 0 };
-    let end = total.min(skip + PAGE);
-    let pages = (total > PAGE).then(|| {
+    let skip = if total > PAGE_SIZE { skip.min(total - 1) } else { 0 };
+    let end = total.min(skip + PAGE_SIZE);
+    let pages = (total > PAGE_SIZE).then(|| {
         reports.sort_by_key(|report| !needs_attention(report));
         Pagination {
             range: format!("{} to {end} of {total}", skip + 1),
             troubled_racks: troubled_racks(&reports),
-            previous: (skip > 0).then(|| skip.saturating_sub(PAGE)),
+            previous: (skip > 0).then(|| skip.saturating_sub(PAGE_SIZE)),
             next: (end < total).then_some(end),
         }
     });
-    ok(&Page {
-        frame: Frame::new("Datanodes", "datanodes", &session),
-        datanodes: reports[skip..end].iter().map(|report| Datanode::new(report, &cluster.volumes)).collect(),
-        complaint: cluster.facts.datanodes.as_ref().err().cloned(),
+    ok(&DatanodesPage {
+        frame: PageFrame::new("Datanodes", "datanodes", &session),
+        datanodes: reports[skip..end].iter().map(|report| DatanodeCard::new(report, &cluster.volumes)).collect(),
+        alert: cluster.facts.datanodes.as_ref().err().cloned(),
         pages,
     })
 }

@@ -1,4 +1,4 @@
-//! `/files/PATH` of a directory: what is in it, and the forms that add to it.
+//! `/files/PATH` of a directory: its entries, and the forms that add to it.
 
 use std::collections::HashMap;
 
@@ -8,29 +8,29 @@ use axum::response::Response;
 use client::{Attributes, Client, Kind};
 use types::{Path, count};
 
-use super::failure::Failure;
-use super::page::{Frame, mode, moment, owner, render, shown, size};
+use super::failure::PageError;
+use super::page::{PageFrame, format_time, mode, owner, printable, render, size};
 use super::path::{encode, encode_query};
-use super::session::Session;
-use crate::site::form_state::Forms;
-use crate::site::target::{Here, Target, kind, versions_link};
+use super::session::WebSession;
+use crate::site::form_state::FormState;
+use crate::site::target::{PathView, RequestPath, kind, versions_link};
 
 #[derive(Template)]
 #[template(path = "directory.html")]
-struct Page {
-    frame: Frame,
-    here: Here,
-    /// Or why it cannot be read.
-    listing: Result<Listing, String>,
-    /// Not the first page of names.
+struct DirectoryPage {
+    frame: PageFrame,
+    here: PathView,
+    /// The content, or the reason why it cannot be read.
+    listing: Result<ListingView, String>,
+    /// Whether this is a page after the first.
     later: bool,
-    forms: Forms,
+    forms: FormState,
 }
 
-pub(super) struct Listing {
+pub(super) struct ListingView {
     summary: String,
-    entries: Vec<Entry>,
-    /// Where the next page of names is.
+    entries: Vec<DirectoryEntryView>,
+    /// The URL of the next page, if there is one.
     next: Option<String>,
     /// The newest snapshots, if the directory allows them.
     snapshots: Option<Vec<SnapshotLink>>,
@@ -48,13 +48,13 @@ struct SnapshotLink {
 /// The number of snapshots on the page of their directory. `.snapshot` lists all.
 const NEWEST_SNAPSHOTS: usize = 5;
 
-impl Page {
+impl DirectoryPage {
     fn is_writable(&self) -> bool {
         !self.listing.as_ref().is_ok_and(|listing| listing.is_in_snapshot)
     }
 }
 
-struct Entry {
+struct DirectoryEntryView {
     name: String,
     href: String,
     kind: &'static str,
@@ -65,16 +65,16 @@ struct Entry {
     modified: String,
 }
 
-impl Entry {
+impl DirectoryEntryView {
     fn of(directory: &Path, entry: &client::Entry, users: &HashMap<u32, String>) -> Self {
-        let Attributes { kind: of_kind, length, mtime, .. } = entry.attributes;
-        let is_directory = of_kind == Kind::Directory;
+        let Attributes { kind: entry_kind, length, mtime, .. } = entry.attributes;
+        let is_directory = entry_kind == Kind::Directory;
         let href = directory.join(entry.name.clone()).map(|path| format!("/files/{}", encode(&path)));
         Self {
-            name: shown(entry.name.as_bytes()),
-            // A name that makes the path too long cannot be asked for.
+            name: printable(entry.name.as_bytes()),
+            // An entry whose path exceeds the maximum length gets no link.
             href: href.unwrap_or_default(),
-            kind: kind(of_kind),
+            kind: kind(entry_kind),
             is_directory,
             size: match (is_directory, entry.attributes.usage) {
                 (false, _) => size(length.get()),
@@ -83,14 +83,14 @@ impl Entry {
             },
             owner: owner(&entry.attributes, users),
             mode: mode(entry.attributes.mode),
-            modified: moment(mtime),
+            modified: format_time(mtime),
         }
     }
 }
 
-impl Listing {
-    async fn read(client: &Client, target: &Target, attributes: &Attributes) -> Result<Self, Failure> {
-        let Target { path, after } = target;
+impl ListingView {
+    async fn read(client: &Client, target: &RequestPath, attributes: &Attributes) -> Result<Self, PageError> {
+        let RequestPath { path, after } = target;
         let (entries, more) = client.list_page(path, after).await?;
         let users = client.user_names().await?;
         let after =
@@ -107,13 +107,13 @@ impl Listing {
         let link = |snapshot: &client::Snapshot| {
             let segment = encode_query(snapshot.name.as_bytes());
             let href = format!("/files/{}/.snapshot/{segment}", encode(path)).replacen("//", "/", 1);
-            SnapshotLink { name: shown(snapshot.name.as_bytes()), href, created: moment(snapshot.created) }
+            SnapshotLink { name: printable(snapshot.name.as_bytes()), href, created: format_time(snapshot.created) }
         };
         // A namenode of an earlier release does not know the request.
         let allowed = if is_in_snapshot { None } else { client.snapshots(attributes.inode).await.ok().flatten() };
         let snapshots =
             allowed.map(|allowed| allowed.snapshots.iter().rev().take(NEWEST_SNAPSHOTS).map(link).collect());
-        let entries = entries.iter().map(|entry| Entry::of(path, entry, &users)).collect();
+        let entries = entries.iter().map(|entry| DirectoryEntryView::of(path, entry, &users)).collect();
         let versions = if is_in_snapshot { None } else { versions_link(client, path).await };
         Ok(Self { summary, entries, next, snapshots, versions, is_in_snapshot })
     }
@@ -121,25 +121,25 @@ impl Listing {
 
 pub(super) async fn page(
     client: &Client,
-    session: &Session,
-    target: &Target,
+    session: &WebSession,
+    target: &RequestPath,
     attributes: &Attributes,
     status: StatusCode,
-    forms: Forms,
+    forms: FormState,
 ) -> Response {
-    let listing = Listing::read(client, target, attributes).await.map_err(|failure| failure.line);
+    let listing = ListingView::read(client, target, attributes).await.map_err(|failure| failure.message);
     show(session, target, listing, status, forms)
 }
 
-/// The directory, or why it cannot be read.
+/// Renders the page of a directory, with its listing or the error in its place.
 pub(super) fn show(
-    session: &Session,
-    target: &Target,
-    listing: Result<Listing, String>,
+    session: &WebSession,
+    target: &RequestPath,
+    listing: Result<ListingView, String>,
     status: StatusCode,
-    forms: Forms,
+    forms: FormState,
 ) -> Response {
-    let here = Here::of(&target.path);
-    let frame = Frame::new(here.shown.clone(), "files", session);
-    render(status, &Page { frame, here, listing, later: !target.after.is_empty(), forms })
+    let here = PathView::of(&target.path);
+    let frame = PageFrame::new(here.printable.clone(), "files", session);
+    render(status, &DirectoryPage { frame, here, listing, later: !target.after.is_empty(), forms })
 }

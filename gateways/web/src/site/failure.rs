@@ -1,19 +1,19 @@
-//! What goes wrong, as a page and as JSON.
+//! The error type of the handlers.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use types::{Code, ErrorKind};
 
-/// Why there is no page.
+/// A failed request: its HTTP status and the message for the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Failure {
+pub(super) struct PageError {
     pub(super) status: StatusCode,
-    pub(super) line: String,
+    pub(super) message: String,
 }
 
-impl Failure {
-    pub(super) fn new(status: StatusCode, line: impl Into<String>) -> Self {
-        Self { status, line: line.into() }
+impl PageError {
+    pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Self { status, message: message.into() }
     }
 
     pub(super) fn stopping() -> Self {
@@ -21,8 +21,8 @@ impl Failure {
     }
 
     pub(super) fn forged() -> Self {
-        let line = "the form belongs to another session; go back, reload the page and try again";
-        Self::new(StatusCode::FORBIDDEN, line)
+        let message = "the form belongs to another session; go back, reload the page and try again";
+        Self::new(StatusCode::FORBIDDEN, message)
     }
 
     pub(super) fn superusers_only() -> Self {
@@ -33,11 +33,11 @@ impl Failure {
     }
 
     pub(super) fn json(self) -> Response {
-        (self.status, axum::Json(serde_json::json!({ "error": self.line }))).into_response()
+        (self.status, axum::Json(serde_json::json!({ "error": self.message }))).into_response()
     }
 }
 
-impl From<client::Error> for Failure {
+impl From<client::Error> for PageError {
     fn from(error: client::Error) -> Self {
         let status = match (error.code(), error.kind()) {
             (Code::NotFound, _) | (_, ErrorKind::NotFound) => StatusCode::NOT_FOUND,
@@ -48,6 +48,6 @@ impl From<client::Error> for Failure {
             (_, ErrorKind::Retry | ErrorKind::Fenced) => StatusCode::SERVICE_UNAVAILABLE,
             (_, ErrorKind::Corrupt) => StatusCode::BAD_GATEWAY,
         };
-        Self { status, line: error.brief() }
+        Self { status, message: error.brief() }
     }
 }

@@ -5,37 +5,40 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use types::Path;
 
-use crate::site::failure::Failure;
-use crate::site::page::{Frame, render};
-use crate::site::session::Session;
-use crate::site::target::Here;
+use crate::site::failure::PageError;
+use crate::site::page::{PageFrame, render};
+use crate::site::session::WebSession;
+use crate::site::target::PathView;
 
-impl Failure {
-    /// As a page of a session.
-    pub(super) fn page(self, session: &Session) -> Response {
-        let frame = Frame::new("Request failed", "", session);
-        render(self.status, &Page { frame, line: self.line, place: None })
+impl PageError {
+    /// Renders the error for a signed-in user.
+    pub(super) fn page(self, session: &WebSession) -> Response {
+        let frame = PageFrame::new("Request failed", "", session);
+        render(self.status, &ErrorPage { frame, message: self.message, place: None })
     }
 
-    /// The same of a path, with the way back to a directory `above` it.
-    pub(super) fn page_at(self, session: &Session, path: &Path, above: &Path) -> Response {
-        let frame = Frame::new("Request failed", "files", session);
-        render(self.status, &Page { frame, line: self.line, place: Some((Here::of(path), Here::of(above))) })
+    /// Renders an error about `path`, with a link to the directory `ancestor`.
+    pub(super) fn page_at(self, session: &WebSession, path: &Path, ancestor: &Path) -> Response {
+        let frame = PageFrame::new("Request failed", "files", session);
+        render(
+            self.status,
+            &ErrorPage { frame, message: self.message, place: Some((PathView::of(path), PathView::of(ancestor))) },
+        )
     }
 }
 
 #[derive(Template)]
 #[template(path = "failure.html")]
-struct Page {
-    frame: Frame,
-    line: String,
-    /// What was asked for, if it is a path, and the last directory on the way.
-    place: Option<(Here, Here)>,
+struct ErrorPage {
+    frame: PageFrame,
+    message: String,
+    /// The requested path and its deepest existing ancestor, if the request was for a path.
+    place: Option<(PathView, PathView)>,
 }
 
-/// Whoever is not signed in learns nothing of what there is.
-pub(super) async fn nothing_here(session: Option<Session>) -> Response {
-    let failure = Failure::new(StatusCode::NOT_FOUND, "page not found");
+/// Handles unknown routes. Without a session, the response has no body and thus reveals no navigation.
+pub(super) async fn not_found(session: Option<WebSession>) -> Response {
+    let failure = PageError::new(StatusCode::NOT_FOUND, "page not found");
     match session {
         Some(session) => failure.page(&session),
         None => StatusCode::NOT_FOUND.into_response(),

@@ -1,4 +1,4 @@
-//! `/files/PATH` of a file: what it is, and where its blocks are.
+//! `/files/PATH` of a file: its attributes and the locations of its blocks.
 
 use askama::Template;
 use axum::http::StatusCode;
@@ -11,51 +11,51 @@ use client::{
 use types::{NodeId, Path, count};
 
 use super::Site;
-use super::failure::Failure;
-use super::page::{Frame, mode, moment, owner, render, shown, size};
-use super::session::Session;
-use crate::site::form_state::Forms;
-use crate::site::target::{Here, kind, versions_link};
+use super::failure::PageError;
+use super::page::{PageFrame, format_time, mode, owner, printable, render, size};
+use super::session::WebSession;
+use crate::site::form_state::FormState;
+use crate::site::target::{PathView, kind, versions_link};
 
-/// Blocks of one file on a page.
-const BLOCKS: usize = 1000;
+/// The maximum number of blocks on the page.
+const MAX_BLOCKS: usize = 1000;
 
 /// A block, with its stripe if it is erasure-coded.
 pub(super) type FileBlock = (CheckedBlock, Option<CheckedStripe>);
 
 #[derive(Template)]
 #[template(path = "file.html")]
-struct Page {
-    frame: Frame,
-    here: Here,
+struct FilePage {
+    frame: PageFrame,
+    here: PathView,
     facts: Vec<(&'static str, String)>,
     download: Option<String>,
     versions: Option<String>,
-    blocks: Result<Vec<Block>, String>,
-    /// Blocks that are not shown, if any.
+    blocks: Result<Vec<BlockView>, String>,
+    /// The formatted number of omitted blocks, if any.
     more_blocks: Option<String>,
-    forms: Forms,
+    forms: FormState,
     is_in_snapshot: bool,
 }
 
-struct Block {
+struct BlockView {
     id: String,
     range: String,
     tone: &'static str,
     state: String,
-    replicas: Vec<Replica>,
+    replicas: Vec<ReplicaView>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Replica {
+struct ReplicaView {
     host: String,
     address: String,
     tone: &'static str,
-    /// What is wrong with it, if anything is.
-    trouble: &'static str,
+    /// The reason why the replica cannot be read; empty if it is healthy.
+    problem: &'static str,
 }
 
-impl Block {
+impl BlockView {
     fn of(block: &CheckedBlock, stripe: Option<&CheckedStripe>, datanodes: &[DatanodeReport]) -> Self {
         let CheckedBlock { wanted, live, .. } = *block;
         let (tone, state) = match (block.condition(stripe), stripe) {
@@ -68,14 +68,14 @@ impl Block {
             (_, Some(CheckedStripe { data, parity, .. })) => ("good", format!("coded {data}+{parity}")),
             (_, None) => ("good", count(u64::from(live), "replica", "replicas")),
         };
-        let out_of_reach = out_of_reach(block, datanodes);
-        let replica = |place: &ReplicaPlace, tone, trouble| Replica {
+        let unreachable_nodes = unreachable_nodes(block, datanodes);
+        let replica = |place: &ReplicaPlace, tone, problem| ReplicaView {
             host: place.host.clone(),
             address: place.address.clone(),
             tone,
-            trouble,
+            problem,
         };
-        let replicas = block.replicas.iter().map(|place| match out_of_reach.contains(&place.node) {
+        let replicas = block.replicas.iter().map(|place| match unreachable_nodes.contains(&place.node) {
             true => replica(place, "", "unreachable"),
             false => replica(place, "good", ""),
         });
@@ -90,9 +90,10 @@ impl Block {
     }
 }
 
-/// The datanodes whose replicas cannot be read now: as many as the leader counted, those first that are dead.
-fn out_of_reach(block: &CheckedBlock, datanodes: &[DatanodeReport]) -> Vec<NodeId> {
-    let reach = |place: &ReplicaPlace| {
+/// Returns the datanodes whose replicas are unreachable. The leader reports only their number, so this picks dead
+/// datanodes first, then those with a failed volume.
+fn unreachable_nodes(block: &CheckedBlock, datanodes: &[DatanodeReport]) -> Vec<NodeId> {
+    let health_rank = |place: &ReplicaPlace| {
         let report = datanodes.iter().find(|report| report.node == place.node);
         match report {
             Some(report) if report.liveness != Liveness::Dead => {
@@ -102,13 +103,13 @@ fn out_of_reach(block: &CheckedBlock, datanodes: &[DatanodeReport]) -> Vec<NodeI
         }
     };
     let mut places: Vec<&ReplicaPlace> = block.replicas.iter().collect();
-    places.sort_by_key(|place| reach(place));
+    places.sort_by_key(|place| health_rank(place));
     places.into_iter().take(block.unreachable as usize).map(|place| place.node).collect()
 }
 
 impl Site {
-    /// The blocks of a file that the user may read, and how many more there are; or why they are not known.
-    pub(super) async fn blocks(&self, client: &Client, path: &Path) -> Result<(Vec<FileBlock>, u64), Failure> {
+    /// Returns the first blocks of a file and the number of omitted ones. Fails unless the user may read the file.
+    pub(super) async fn blocks(&self, client: &Client, path: &Path) -> Result<(Vec<FileBlock>, u64), PageError> {
         const READ: u32 = 4;
         client.access(path, READ).await?;
         let mut check = client.admin().fsck(path, true, false).await?;
@@ -117,7 +118,7 @@ impl Site {
         while let Some((findings, _)) = check.next_detailed().await? {
             for DetailedFinding { finding, stripe, .. } in findings {
                 match finding.what {
-                    Found::Block(block) if blocks.len() < BLOCKS => blocks.push((block, stripe)),
+                    Found::Block(block) if blocks.len() < MAX_BLOCKS => blocks.push((block, stripe)),
                     Found::Block(_) => more += 1,
                     Found::Broken(_) => {}
                 }
@@ -130,27 +131,27 @@ impl Site {
 pub(super) async fn page(
     site: &Site,
     client: &Client,
-    session: &Session,
+    session: &WebSession,
     path: &Path,
     attributes: &Attributes,
     status: StatusCode,
-    forms: Forms,
+    forms: FormState,
 ) -> Response {
-    let here = Here::of(path);
+    let here = PathView::of(path);
     let is_file = attributes.kind == Kind::File;
-    // The page is also shown with an error of the cluster. The numbers are enough then.
+    // The page must render even if the cluster fails. Owners are then shown as numbers.
     let users = client.user_names().await.unwrap_or_default();
     let mut facts = vec![
         ("kind", kind(attributes.kind).to_owned()),
         ("size", format!("{} ({})", size(attributes.length.get()), count(attributes.length.get(), "byte", "bytes"))),
         ("owner", owner(attributes, &users)),
         ("mode", mode(attributes.mode)),
-        ("modified", moment(attributes.mtime)),
-        ("changed", moment(attributes.ctime)),
+        ("modified", format_time(attributes.mtime)),
+        ("changed", format_time(attributes.ctime)),
         ("inode", attributes.inode.to_string()),
     ];
     if let Some(target) = &attributes.target {
-        facts.push(("link target", shown(target)));
+        facts.push(("link target", printable(target)));
     }
     if is_file {
         facts.push(("replication factor", attributes.replication.to_string()));
@@ -164,18 +165,21 @@ pub(super) async fn page(
             Ok((blocks, more)) => {
                 let cluster = site.cluster.assess().await;
                 let datanodes = cluster.as_deref().map_or(&[][..], datanodes);
-                (Ok(blocks.iter().map(|(block, stripe)| Block::of(block, stripe.as_ref(), datanodes)).collect()), more)
+                (
+                    Ok(blocks.iter().map(|(block, stripe)| BlockView::of(block, stripe.as_ref(), datanodes)).collect()),
+                    more,
+                )
             }
-            Err(failure) => (Err(failure.line), 0),
+            Err(failure) => (Err(failure.message), 0),
         },
         false => (Ok(Vec::new()), 0),
     };
-    let frame = Frame::new(here.shown.clone(), "files", session);
+    let frame = PageFrame::new(here.printable.clone(), "files", session);
     let download = is_file.then(|| format!("/download/{}", here.encoded));
     let more_blocks = (more_blocks > 0).then(|| count(more_blocks, "block", "blocks"));
     let is_in_snapshot = client::is_in_snapshot(attributes.inode);
     let versions = if is_in_snapshot { None } else { versions_link(client, path).await };
-    render(status, &Page { frame, here, facts, download, versions, blocks, more_blocks, forms, is_in_snapshot })
+    render(status, &FilePage { frame, here, facts, download, versions, blocks, more_blocks, forms, is_in_snapshot })
 }
 
 fn datanodes(cluster: &Assessment) -> &[DatanodeReport] {
@@ -190,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replicas_that_cannot_be_read_are_told_from_good_ones() {
+    fn unreachable_and_damaged_replicas_are_marked() {
         let mut datanodes = healthy().datanodes.expect("they are known");
         datanodes[1].liveness = Liveness::Dead;
         let place = |node: u64| ReplicaPlace {
@@ -212,15 +216,15 @@ mod tests {
             found_bad: Vec::new(),
             unverified: Vec::new(),
         };
-        let said = |block: &CheckedBlock, datanodes: &[DatanodeReport]| -> Vec<_> {
-            let of = |replica: Replica| (replica.host, replica.tone, replica.trouble);
-            Block::of(block, None, datanodes).replicas.into_iter().map(of).collect()
+        let replica_states = |block: &CheckedBlock, datanodes: &[DatanodeReport]| -> Vec<_> {
+            let state_of = |replica: ReplicaView| (replica.host, replica.tone, replica.problem);
+            BlockView::of(block, None, datanodes).replicas.into_iter().map(state_of).collect()
         };
         let [one, two, three] = ["dn1", "dn2", "dn3"].map(str::to_owned);
-        let wanted = [(one.clone(), "good", ""), (two, "", "unreachable"), (three, "bad", "damaged")];
-        assert_eq!(said(&block, &datanodes), wanted);
+        let expected = [(one.clone(), "good", ""), (two, "", "unreachable"), (three, "bad", "damaged")];
+        assert_eq!(replica_states(&block, &datanodes), expected);
         datanodes[0].storages[0].failed = true;
         block.unreachable = 2;
-        assert_eq!(said(&block, &datanodes)[0], (one, "", "unreachable"), "its volume has failed");
+        assert_eq!(replica_states(&block, &datanodes)[0], (one, "", "unreachable"), "its volume has failed");
     }
 }

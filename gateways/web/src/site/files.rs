@@ -1,4 +1,4 @@
-//! `/files/PATH`: paths in URLs, and the page of what is there.
+//! `/files/PATH`: dispatches to the page of a file or of a directory.
 
 use std::sync::Arc;
 
@@ -8,38 +8,45 @@ use axum::response::Response;
 use client::Client;
 use types::Path;
 
-use super::failure::Failure;
-use super::session::Session;
+use super::failure::PageError;
+use super::session::WebSession;
 use super::{Site, directory, file};
-use crate::site::form_state::Forms;
-use crate::site::target::Target;
+use crate::site::form_state::FormState;
+use crate::site::target::RequestPath;
 
 impl Site {
-    /// The user's own connection (invariant 2).
-    pub(super) async fn client_of(&self, session: &Session) -> Result<Client, Failure> {
+    /// Returns a client that acts as the session's user (invariant 2). Fails if the session's key could not be
+    /// confirmed.
+    pub(super) async fn client_of(&self, session: &WebSession) -> Result<Client, PageError> {
         session.check_confirmed()?;
         Ok(self.superuser().await?.as_user(session.user.clone()))
     }
 }
 
-pub(super) async fn root(state: State<Arc<Site>>, session: Session, uri: Uri) -> Response {
+pub(super) async fn root(state: State<Arc<Site>>, session: WebSession, uri: Uri) -> Response {
     page(state, session, uri).await
 }
 
-pub(super) async fn page(State(site): State<Arc<Site>>, session: Session, uri: Uri) -> Response {
-    match Target::of(&uri, "/files/") {
-        Ok(target) => show(&site, &session, target, StatusCode::OK, Forms::default()).await,
+pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession, uri: Uri) -> Response {
+    match RequestPath::of(&uri, "/files/") {
+        Ok(target) => show(&site, &session, target, StatusCode::OK, FormState::default()).await,
         Err(failure) => failure.page(&session),
     }
 }
 
-/// The page of a path. After a form that did not work it is there in any case.
-pub(super) async fn show(site: &Site, session: &Session, target: Target, status: StatusCode, forms: Forms) -> Response {
-    let unread = |failure: Failure, above: &Path| match forms.has_complaint() {
-        true => Err(failure.line),
-        false => Ok(failure.page_at(session, &target.path, above)),
+/// Renders the page of a path. After a rejected form it does so even if the path cannot be read, to preserve the input.
+pub(super) async fn show(
+    site: &Site,
+    session: &WebSession,
+    target: RequestPath,
+    status: StatusCode,
+    forms: FormState,
+) -> Response {
+    let error_page = |failure: PageError, ancestor: &Path| match forms.has_error() {
+        true => Err(failure.message),
+        false => Ok(failure.page_at(session, &target.path, ancestor)),
     };
-    let unread = match site.client_of(session).await {
+    let response = match site.client_of(session).await {
         Ok(client) => match client.lstat(&target.path).await {
             Ok(attributes) if attributes.is_directory() => {
                 return directory::page(&client, session, &target, &attributes, status, forms).await;
@@ -47,15 +54,15 @@ pub(super) async fn show(site: &Site, session: &Session, target: Target, status:
             Ok(attributes) => {
                 return file::page(site, &client, session, &target.path, &attributes, status, forms).await;
             }
-            Err(error) => unread(error.into(), &last_directory(&client, &target.path).await),
+            Err(error) => error_page(error.into(), &deepest_directory(&client, &target.path).await),
         },
-        Err(failure) => unread(failure, &Path::root()),
+        Err(failure) => error_page(failure, &Path::root()),
     };
-    unread.unwrap_or_else(|reason| directory::show(session, &target, Err(reason), status, forms))
+    response.unwrap_or_else(|reason| directory::show(session, &target, Err(reason), status, forms))
 }
 
-/// The last directory on the way to a path that is there.
-async fn last_directory(client: &Client, path: &Path) -> Path {
+/// Returns the longest prefix of `path` that is an existing directory.
+async fn deepest_directory(client: &Client, path: &Path) -> Path {
     let mut last = Path::root();
     for name in path.names() {
         match last.join(name.clone()) {

@@ -2,7 +2,7 @@
 
 /// The submitted values of a form, and the reason why they were rejected.
 #[derive(Default)]
-pub(super) struct Forms {
+pub(super) struct FormState {
     pub(super) upload: Vec<String>,
     pub(super) overwrite: bool,
     pub(super) new_directory: Option<String>,
@@ -12,9 +12,9 @@ pub(super) struct Forms {
     pub(super) to: Option<String>,
 }
 
-impl Forms {
-    /// Whether one of them did not work.
-    pub(super) fn has_complaint(&self) -> bool {
+impl FormState {
+    /// Returns whether any form was rejected.
+    pub(super) fn has_error(&self) -> bool {
         !self.upload.is_empty() || self.new_directory.is_some() || self.snapshot.is_some() || self.change.is_some()
     }
 }

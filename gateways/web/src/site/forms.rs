@@ -1,4 +1,4 @@
-//! The forms on the pages of files and directories. After one that did not work, the page is shown again with what was typed.
+//! The forms on the pages of files and directories. A rejected form is shown again with its input.
 
 use std::sync::Arc;
 
@@ -11,26 +11,26 @@ use serde::Deserialize;
 use types::Path;
 
 use super::Site;
-use super::failure::Failure;
+use super::failure::PageError;
 use super::files::show;
-use super::page::shown;
+use super::page::printable;
 use super::path::encode;
-use super::session::Session;
-use crate::site::form_state::Forms;
-use crate::site::target::{Target, child};
+use super::session::WebSession;
+use crate::site::form_state::FormState;
+use crate::site::target::{RequestPath, child};
 
-/// Somebody loads the address of a form again: there is only its page to see.
-pub(super) async fn page_of_form(_: Session, uri: Uri) -> Response {
+/// Redirects a GET of a form's URL, as after a reload, to the page that contains the form.
+pub(super) async fn redirect_to_page(_: WebSession, uri: Uri) -> Response {
     let path = uri.path().trim_start_matches('/').split_once('/').map_or("", |(_, path)| path);
     Redirect::to(&format!("/files/{path}")).into_response()
 }
 
-fn to_page(path: &Path) -> Response {
+fn redirect_to(path: &Path) -> Response {
     Redirect::to(&format!("/files/{}", encode(path))).into_response()
 }
 
 #[derive(Deserialize)]
-pub(super) struct NewDirectory {
+pub(super) struct MkdirForm {
     form_token: String,
     directory: Option<String>,
     name: String,
@@ -38,125 +38,130 @@ pub(super) struct NewDirectory {
 
 pub(super) async fn make_directory(
     State(site): State<Arc<Site>>,
-    session: Session,
+    session: WebSession,
     uri: Uri,
-    Form(form): Form<NewDirectory>,
+    Form(form): Form<MkdirForm>,
 ) -> Response {
-    let mut target = match Target::of(&uri, "/make-directory/") {
+    let mut target = match RequestPath::of(&uri, "/make-directory/") {
         Ok(target) => target,
         Err(failure) => return failure.page(&session),
     };
-    let made = async {
+    let created = async {
         session.check(&form.form_token)?;
-        form.directory.as_deref().map_or(Ok(()), |directory| target.name(directory))?;
+        form.directory.as_deref().map_or(Ok(()), |directory| target.set_path(directory))?;
         let path = child(&target.path, form.name.as_bytes())?;
         let client = site.client_of(&session).await?;
         client.mkdir(&path, MkdirOptions { mode: 0o755, ..MkdirOptions::default() }).await?;
-        Ok::<_, Failure>(path)
+        Ok::<_, PageError>(path)
     };
-    match made.await {
-        Ok(path) => to_page(&path),
-        Err(Failure { status, line }) => {
-            let complaint = match status {
-                StatusCode::CONFLICT => format!("{} already exists: choose another name", shown(form.name.as_bytes())),
-                _ => line,
+    match created.await {
+        Ok(path) => redirect_to(&path),
+        Err(PageError { status, message }) => {
+            let reason = match status {
+                StatusCode::CONFLICT => {
+                    format!("{} already exists: choose another name", printable(form.name.as_bytes()))
+                }
+                _ => message,
             };
-            let forms = Forms { new_directory: Some(complaint), name: form.name, ..Forms::default() };
+            let forms = FormState { new_directory: Some(reason), name: form.name, ..FormState::default() };
             show(&site, &session, target, status, forms).await
         }
     }
 }
 
 #[derive(Deserialize)]
-pub(super) struct NewSnapshot {
+pub(super) struct SnapshotForm {
     form_token: String,
     name: String,
 }
 
 pub(super) async fn take_snapshot(
     State(site): State<Arc<Site>>,
-    session: Session,
+    session: WebSession,
     uri: Uri,
-    Form(form): Form<NewSnapshot>,
+    Form(form): Form<SnapshotForm>,
 ) -> Response {
-    let target = match Target::of(&uri, "/take-snapshot/") {
+    let target = match RequestPath::of(&uri, "/take-snapshot/") {
         Ok(target) => target,
         Err(failure) => return failure.page(&session),
     };
-    let taken = async {
+    let created = async {
         session.check(&form.form_token)?;
-        Ok::<_, Failure>(site.client_of(&session).await?.create_snapshot(&target.path, &form.name).await?)
+        Ok::<_, PageError>(site.client_of(&session).await?.create_snapshot(&target.path, &form.name).await?)
     };
-    match taken.await {
-        Ok(_) => to_page(&target.path),
-        Err(Failure { status, line }) => {
-            show(&site, &session, target, status, Forms { snapshot: Some(line), ..Forms::default() }).await
+    match created.await {
+        Ok(_) => redirect_to(&target.path),
+        Err(PageError { status, message }) => {
+            show(&site, &session, target, status, FormState { snapshot: Some(message), ..FormState::default() }).await
         }
     }
 }
 
 #[derive(Deserialize)]
-pub(super) struct Move {
+pub(super) struct RenameForm {
     form_token: String,
     to: String,
 }
 
-/// Gives a file or directory another path. What is there is never replaced.
+/// Renames a file or directory. An existing destination is never replaced.
 pub(super) async fn rename(
     State(site): State<Arc<Site>>,
-    session: Session,
+    session: WebSession,
     uri: Uri,
-    Form(form): Form<Move>,
+    Form(form): Form<RenameForm>,
 ) -> Response {
-    let target = match Target::of(&uri, "/rename/") {
+    let target = match RequestPath::of(&uri, "/rename/") {
         Ok(target) => target,
         Err(failure) => return failure.page(&session),
     };
     let moved = async {
         session.check(&form.form_token)?;
-        let wrong = |error| Failure::new(StatusCode::BAD_REQUEST, format!("{}: {error}", shown(form.to.as_bytes())));
-        let to = Path::parse(form.to.as_bytes()).map_err(wrong)?;
+        let bad_request =
+            |error| PageError::new(StatusCode::BAD_REQUEST, format!("{}: {error}", printable(form.to.as_bytes())));
+        let to = Path::parse(form.to.as_bytes()).map_err(bad_request)?;
         site.client_of(&session).await?.rename(&target.path, &to, false).await?;
-        Ok::<_, Failure>(to)
+        Ok::<_, PageError>(to)
     };
     match moved.await {
-        Ok(to) => to_page(&to),
-        Err(Failure { status, line }) => {
-            let complaint = match status {
-                StatusCode::CONFLICT => format!("{} already exists: choose another path", shown(form.to.as_bytes())),
-                _ => line,
+        Ok(to) => redirect_to(&to),
+        Err(PageError { status, message }) => {
+            let reason = match status {
+                StatusCode::CONFLICT => {
+                    format!("{} already exists: choose another path", printable(form.to.as_bytes()))
+                }
+                _ => message,
             };
-            let forms = Forms { change: Some(complaint), to: Some(form.to), ..Forms::default() };
+            let forms = FormState { change: Some(reason), to: Some(form.to), ..FormState::default() };
             show(&site, &session, target, status, forms).await
         }
     }
 }
 
 #[derive(Deserialize)]
-pub(super) struct Removal {
+pub(super) struct RemoveForm {
     form_token: String,
 }
 
-/// Moves a file, or a directory with all that is in it, to the trash of the user.
+/// Moves a file or a directory tree to the user's trash.
 pub(super) async fn remove(
     State(site): State<Arc<Site>>,
-    session: Session,
+    session: WebSession,
     uri: Uri,
-    Form(form): Form<Removal>,
+    Form(form): Form<RemoveForm>,
 ) -> Response {
-    let target = match Target::of(&uri, "/remove/") {
+    let target = match RequestPath::of(&uri, "/remove/") {
         Ok(target) => target,
         Err(failure) => return failure.page(&session),
     };
     let removed = async {
         session.check(&form.form_token)?;
         site.client_of(&session).await?.trash(&target.path, true).await?;
-        Ok::<_, Failure>(target.path.split_last().map_or_else(Path::root, |(above, _)| above))
+        Ok::<_, PageError>(target.path.split_last().map_or_else(Path::root, |(parent, _)| parent))
     };
     match removed.await {
-        Ok(above) => to_page(&above),
-        Err(Failure { status, line }) => {
-            show(&site, &session, target, status, Forms { change: Some(line), ..Forms::default() }).await
+        Ok(parent) => redirect_to(&parent),
+        Err(PageError { status, message }) => {
+            show(&site, &session, target, status, FormState { change: Some(message), ..FormState::default() }).await
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `/jobs`: background work, to be paused and ended.
+//! `/jobs`: lists, pauses and cancels jobs.
 
 use std::sync::Arc;
 
@@ -12,33 +12,33 @@ use serde::Deserialize;
 use types::{JobId, thousands};
 
 use super::Site;
-use super::failure::Failure;
-use super::page::{Frame, age, moment, percent, render, shown, size};
-use super::session::Session;
+use super::failure::PageError;
+use super::page::{PageFrame, age, format_time, percent, printable, render, size};
+use super::session::WebSession;
 
 #[derive(Template)]
 #[template(path = "jobs.html")]
-struct Page {
-    frame: Frame,
-    running: Vec<Shown>,
-    ended: Vec<Shown>,
-    /// Whether the user may pause and end them.
-    may: bool,
-    /// Why something that was asked of a job did not happen.
-    complaint: Option<String>,
+struct JobsPage {
+    frame: PageFrame,
+    running: Vec<JobCard>,
+    ended: Vec<JobCard>,
+    /// Whether the user may pause and cancel jobs.
+    may_control: bool,
+    /// The error of the action that the user just requested.
+    alert: Option<String>,
 }
 
-struct Shown {
+struct JobCard {
     number: u64,
-    what: String,
-    who: String,
-    why: String,
+    description: String,
+    owner: String,
+    reason: String,
     state: &'static str,
     tone: &'static str,
     paused: bool,
     /// Whether it can be paused.
-    pauses: bool,
-    /// What follows when it is cancelled.
+    is_pausable: bool,
+    /// The consequence of cancelling, shown in the confirmation.
     if_cancelled: &'static str,
     percent: u64,
     progress: String,
@@ -47,12 +47,12 @@ struct Shown {
     started: String,
     ended: String,
     result: String,
-    /// What holds a datanode back: a name and a reason each.
+    /// The name and reason of each item that blocks a drain.
     held: Vec<(String, String)>,
     more_held: u64,
 }
 
-fn what(plan: &JobPlan) -> String {
+fn describe(plan: &JobPlan) -> String {
     match plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {
             let percent = f64::from(*threshold_permille) / 10.0;
@@ -60,14 +60,14 @@ fn what(plan: &JobPlan) -> String {
         }
         JobPlan::Decommission { node } => format!("decommission datanode {}", node.get()),
         JobPlan::Maintenance { node, until } => {
-            format!("maintenance of datanode {} until {}", node.get(), moment(*until))
+            format!("maintenance of datanode {} until {}", node.get(), format_time(*until))
         }
         JobPlan::Scrub { node: Some(node), .. } => format!("scrub datanode {}", node.get()),
         JobPlan::Scrub { node: None, .. } => "scrub all datanodes".to_owned(),
     }
 }
 
-/// How far it is, in its unit.
+/// Formats the progress in bytes or blocks. Returns an empty string if the job has no measurable progress.
 fn progress(job: &Job) -> String {
     if job.total == 0 {
         return String::new();
@@ -79,13 +79,13 @@ fn progress(job: &Job) -> String {
     }
 }
 
-impl From<&Job> for Shown {
+impl From<&Job> for JobCard {
     fn from(job: &Job) -> Self {
         Self {
             number: job.id.get(),
-            what: what(&job.plan),
-            who: job.owner.clone(),
-            why: job.reason.clone(),
+            description: describe(&job.plan),
+            owner: job.owner.clone(),
+            reason: job.reason.clone(),
             state: job.state.word(),
             tone: match job.state {
                 JobState::Running => "lead",
@@ -95,7 +95,7 @@ impl From<&Job> for Shown {
                 JobState::Cancelled => "",
             },
             paused: job.state == JobState::Paused,
-            pauses: matches!(job.plan, JobPlan::Balance { .. }),
+            is_pausable: matches!(job.plan, JobPlan::Balance { .. }),
             if_cancelled: match job.plan {
                 JobPlan::Balance { .. } => "Replicas that were already moved stay where they are.",
                 JobPlan::Decommission { .. } => "The datanode returns to service and receives new blocks.",
@@ -108,76 +108,76 @@ impl From<&Job> for Shown {
             progress: progress(job),
             eta: job.eta.map(age),
             note: job.note.clone(),
-            started: moment(job.started),
-            ended: moment(job.changed),
+            started: format_time(job.started),
+            ended: format_time(job.changed),
             result: job.result.clone().unwrap_or_default(),
-            held: job.held.iter().map(|held| (shown(held.name().as_bytes()), held.why())).collect(),
+            held: job.held.iter().map(|held| (printable(held.name().as_bytes()), held.why())).collect(),
             more_held: job.held_total.saturating_sub(job.held.len() as u64),
         }
     }
 }
 
 impl Site {
-    pub(super) async fn jobs(&self) -> Result<Vec<Job>, Failure> {
+    pub(super) async fn jobs(&self) -> Result<Vec<Job>, PageError> {
         Ok(self.superuser().await?.admin().jobs().await?)
     }
 }
 
-pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Response {
+pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> Response {
     show(&site, &session, None).await
 }
 
-async fn show(site: &Site, session: &Session, complaint: Option<Failure>) -> Response {
+async fn show(site: &Site, session: &WebSession, alert: Option<PageError>) -> Response {
     let jobs = match site.jobs().await {
         Ok(jobs) => jobs,
-        Err(failure) => return complaint.unwrap_or(failure).page(session),
+        Err(failure) => return alert.unwrap_or(failure).page(session),
     };
     let (ended, running): (Vec<&Job>, Vec<&Job>) = jobs.iter().partition(|job| job.state.has_ended());
-    let status = complaint.as_ref().map_or(StatusCode::OK, |failure| failure.status);
-    let page = Page {
-        frame: Frame::new("Jobs", "jobs", session),
-        running: running.into_iter().map(Shown::from).collect(),
+    let status = alert.as_ref().map_or(StatusCode::OK, |failure| failure.status);
+    let page = JobsPage {
+        frame: PageFrame::new("Jobs", "jobs", session),
+        running: running.into_iter().map(JobCard::from).collect(),
         // The newest first.
-        ended: ended.into_iter().rev().map(Shown::from).collect(),
-        may: session.superuser,
-        complaint: complaint.map(|failure| failure.line),
+        ended: ended.into_iter().rev().map(JobCard::from).collect(),
+        may_control: session.superuser,
+        alert: alert.map(|failure| failure.message),
     };
     render(status, &page)
 }
 
-/// What somebody asks of a job.
+/// The form that pauses, resumes or cancels a job.
 #[derive(Deserialize)]
-pub(super) struct Order {
+pub(super) struct JobForm {
     form_token: String,
     job: u64,
     action: String,
 }
 
-pub(super) async fn control(State(site): State<Arc<Site>>, session: Session, Form(order): Form<Order>) -> Response {
-    match order.carry_out(&site, &session).await {
+pub(super) async fn control(State(site): State<Arc<Site>>, session: WebSession, Form(form): Form<JobForm>) -> Response {
+    match form.execute(&site, &session).await {
         Ok(()) => Redirect::to("/jobs").into_response(),
         Err(failure) => show(&site, &session, Some(failure)).await,
     }
 }
 
-impl Order {
-    async fn carry_out(&self, site: &Site, session: &Session) -> Result<(), Failure> {
+impl JobForm {
+    async fn execute(&self, site: &Site, session: &WebSession) -> Result<(), PageError> {
         session.check(&self.form_token)?;
         if !session.superuser {
-            return Err(Failure::superusers_only());
+            return Err(PageError::superusers_only());
         }
         let action = match self.action.as_str() {
             "pause" => JobAction::Pause,
             "resume" => JobAction::Resume,
             "cancel" => JobAction::Cancel,
             other => {
-                return Err(Failure::new(StatusCode::BAD_REQUEST, format!("unknown job action {other:?}")));
+                return Err(PageError::new(StatusCode::BAD_REQUEST, format!("unknown job action {other:?}")));
             }
         };
         session.check_confirmed()?;
         let admin = site.superuser().await?.admin();
-        let who = format!("uid {} ({})", session.user.uid, session.access_key);
-        Ok(admin.on_behalf_of(who).control_job(JobId::new(self.job), action).await?)
+        let requester = format!("uid {} ({})", session.user.uid, session.access_key);
+        Ok(admin.on_behalf_of(requester).control_job(JobId::new(self.job), action).await?)
     }
 }
 
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_is_told_with_its_progress() {
+    fn job_card_shows_progress() {
         let job = Job {
             id: JobId::new(7),
             plan: JobPlan::Balance { threshold_permille: 25, bandwidth: ByteSize::mib(100) },
@@ -207,15 +207,18 @@ mod tests {
             held: Vec::new(),
             held_total: 0,
         };
-        let shown = Shown::from(&job);
-        assert_eq!(shown.what, "balance within 2.5%, 100MiB per second");
+        let card = JobCard::from(&job);
+        assert_eq!(card.description, "balance within 2.5%, 100MiB per second");
         assert_eq!(
-            (shown.percent, shown.progress.as_str(), shown.eta.as_deref()),
+            (card.percent, card.progress.as_str(), card.eta.as_deref()),
             (25, "1.00MiB of 4.00MiB", Some("61 s"))
         );
         let leaving = Job { plan: JobPlan::Decommission { node: NodeId::new(3) }, done: 1000, total: 0, ..job };
-        let shown = Shown::from(&leaving);
-        assert_eq!((shown.what.as_str(), shown.percent, shown.progress.as_str()), ("decommission datanode 3", 0, ""));
-        assert!(!shown.pauses, "a button that is always refused is none");
+        let card = JobCard::from(&leaving);
+        assert_eq!(
+            (card.description.as_str(), card.percent, card.progress.as_str()),
+            ("decommission datanode 3", 0, "")
+        );
+        assert!(!card.is_pausable, "a button that is always refused is none");
     }
 }

@@ -9,20 +9,20 @@ use client::health::Answer;
 use types::thousands;
 
 use super::Site;
-use super::failure::Failure;
-use super::page::{Frame, ok, size};
-use super::session::Session;
+use super::failure::PageError;
+use super::page::{PageFrame, ok, size};
+use super::session::WebSession;
 
 #[derive(Template)]
 #[template(path = "namenodes.html")]
-struct Page {
-    frame: Frame,
+struct NamenodesPage {
+    frame: PageFrame,
     leader: Option<String>,
     term: u64,
-    members: Vec<Member>,
+    members: Vec<NamenodeCard>,
 }
 
-struct Member {
+struct NamenodeCard {
     name: String,
     address: String,
     state: &'static str,
@@ -40,23 +40,23 @@ struct Member {
     written: String,
 }
 
-pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Response {
-    let Some(cluster) = site.cluster.assess().await else { return Failure::stopping().page(&session) };
+pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> Response {
+    let Some(cluster) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
     let facts = &cluster.facts;
     let leader = facts.leader();
-    let known = leader.or_else(|| facts.namenodes.iter().find_map(|answer| answer.status.as_ref().ok()));
+    let group = leader.or_else(|| facts.namenodes.iter().find_map(|answer| answer.status.as_ref().ok()));
     let member = |answer: &Answer| {
         let address = answer.address.clone();
-        let named = known.and_then(|known| known.members.iter().find(|member| member.address == address));
+        let configured = group.and_then(|group| group.members.iter().find(|member| member.address == address));
         match &answer.status {
             Ok(status) => {
-                let leads = facts.claimed_leader().is_some_and(|leader| leader.node == status.node);
-                let votes = known.and_then(|known| known.members.iter().find(|member| member.node == status.node));
-                Member {
+                let is_leader = facts.claimed_leader().is_some_and(|leader| leader.node == status.node);
+                let votes = group.and_then(|group| group.members.iter().find(|member| member.node == status.node));
+                NamenodeCard {
                     name: format!("nn{}", status.node.get()),
                     address,
-                    state: if leads { "leader" } else { "follower" },
-                    tone: if leads { "lead" } else { "good" },
+                    state: if is_leader { "leader" } else { "follower" },
+                    tone: if is_leader { "lead" } else { "good" },
                     votes: votes.is_none_or(|member| member.voter),
                     stalled: status.stalled,
                     error: None,
@@ -73,12 +73,12 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
                     written: size(status.log.bytes),
                 }
             }
-            Err(error) => Member {
-                name: named.map_or_else(|| "?".to_owned(), |member| format!("nn{}", member.node.get())),
+            Err(error) => NamenodeCard {
+                name: configured.map_or_else(|| "?".to_owned(), |member| format!("nn{}", member.node.get())),
                 address,
                 state: "unreachable",
                 tone: "bad",
-                votes: named.is_none_or(|member| member.voter),
+                votes: configured.is_none_or(|member| member.voter),
                 stalled: false,
                 error: Some(error.clone()),
                 term: String::new(),
@@ -92,10 +92,10 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
             },
         }
     };
-    let mut members: Vec<Member> = facts.namenodes.iter().map(member).collect();
+    let mut members: Vec<NamenodeCard> = facts.namenodes.iter().map(member).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
-    ok(&Page {
-        frame: Frame::new("Namenodes", "namenodes", &session),
+    ok(&NamenodesPage {
+        frame: PageFrame::new("Namenodes", "namenodes", &session),
         leader: leader.map(|leader| format!("nn{}", leader.node.get())),
         term: facts
             .namenodes

@@ -11,14 +11,14 @@ use types::{count, thousands};
 
 use super::Site;
 use super::coding::{CodingCard, MediaCard};
-use super::failure::Failure;
-use super::page::{Frame, age, moment, ok, percent, size, tone};
-use super::session::Session;
+use super::failure::PageError;
+use super::page::{PageFrame, age, format_time, ok, percent, size, tone};
+use super::session::WebSession;
 
 #[derive(Template)]
 #[template(path = "overview.html")]
-struct Page {
-    frame: Frame,
+struct OverviewPage {
+    frame: PageFrame,
     word: &'static str,
     tone: &'static str,
     reasons: Vec<String>,
@@ -29,19 +29,19 @@ struct Page {
     leader: Option<String>,
     term: u64,
     commit: String,
-    nodes: Option<Nodes>,
+    nodes: Option<DatanodesCard>,
     files: String,
     content: String,
     sessions: String,
     margin: Option<String>,
-    members: Vec<Member>,
-    space: Option<Space>,
-    blocks: Option<Blocks>,
+    members: Vec<NamenodeRow>,
+    space: Option<SpaceCard>,
+    blocks: Option<RedundancyCard>,
     coding: Option<CodingCard>,
     media: Option<MediaCard>,
 }
 
-struct Member {
+struct NamenodeRow {
     name: String,
     address: String,
     state: &'static str,
@@ -49,38 +49,38 @@ struct Member {
     detail: String,
 }
 
-struct Nodes {
+struct DatanodesCard {
     alive: String,
     suspect: String,
     dead: String,
     any_dead: bool,
 }
 
-struct Space {
+struct SpaceCard {
     used: String,
     free: String,
     capacity: String,
     used_percent: u64,
-    /// By others than Ashlar too.
+    /// The percentage that is not free, including files outside Ashlar.
     taken_percent: u64,
     others: Option<String>,
-    /// What removed files still take.
+    /// The space that removed files still occupy, by category.
     removed: Vec<String>,
 }
 
-struct Blocks {
-    /// Each with its name, and the style that it has unless it is zero.
+struct RedundancyCard {
+    /// The label, value and CSS class of each counter. A zero has no class.
     numbers: [(&'static str, String, &'static str); 4],
     scanned: String,
     age: String,
 }
 
-/// What removed files still take, and how long.
+/// Describes the space that removed files still occupy, and when it is freed.
 fn removed(occupancy: &Occupancy) -> Vec<String> {
     let trash = (occupancy.trash > 0).then(|| format!("{} in the trash", size(occupancy.trash)));
     let deleted = occupancy.deleted_until.map(|until| {
         let bytes = if occupancy.deleted == 0 { "replicas".to_owned() } else { size(occupancy.deleted) };
-        format!("{bytes} deleted, free by {}", moment(until))
+        format!("{bytes} deleted, free by {}", format_time(until))
     });
     let in_stripes = (occupancy.in_stripes > 0).then(|| format!("{} deleted in stripes", size(occupancy.in_stripes)));
     let overwritten = (occupancy.overwritten > 0).then(|| format!("{} overwritten", size(occupancy.overwritten)));
@@ -88,12 +88,12 @@ fn removed(occupancy: &Occupancy) -> Vec<String> {
     trash.into_iter().chain(deleted).chain(in_stripes).chain(overwritten).chain(snapshots).collect()
 }
 
-pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Response {
-    let Some(cluster) = site.cluster.assess().await else { return Failure::stopping().page(&session) };
+pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> Response {
+    let Some(cluster) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
     let DetailedOverview {
         overview, occupancy, writable, writable_coded, margin, erasure_coding, media, findings, ..
     } = crate::cluster::public_overview(&cluster);
-    let members = overview.members.iter().map(|member| Member {
+    let members = overview.members.iter().map(|member| NamenodeRow {
         name: member.node.map_or_else(|| "?".to_owned(), |node| format!("nn{node}")),
         address: member.address.clone(),
         state: member.state,
@@ -112,7 +112,7 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
     let space = overview.space.as_ref().map(|space| {
         let used_percent = percent(space.used, space.capacity);
         let taken = percent(space.capacity.saturating_sub(space.free), space.capacity);
-        Space {
+        SpaceCard {
             used: size(space.used),
             free: size(space.free),
             capacity: size(space.capacity),
@@ -122,7 +122,7 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
             removed: occupancy.as_ref().map(removed).unwrap_or_default(),
         }
     });
-    let blocks = overview.redundancy.as_ref().map(|blocks| Blocks {
+    let blocks = overview.redundancy.as_ref().map(|blocks| RedundancyCard {
         numbers: [
             ("under-replicated", blocks.under_replicated, "warn-text"),
             ("damaged replicas", blocks.corrupt_replicas, "warn-text"),
@@ -133,7 +133,7 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
         scanned: thousands(blocks.scanned_blocks),
         age: age(Duration::from_millis(blocks.scan_age_ms)),
     });
-    let nodes = overview.datanodes.as_ref().map(|nodes| Nodes {
+    let nodes = overview.datanodes.as_ref().map(|nodes| DatanodesCard {
         alive: thousands(nodes.alive),
         suspect: thousands(nodes.suspect),
         dead: thousands(nodes.dead),
@@ -145,8 +145,8 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Res
         size(overview.bytes),
         count(overview.blocks, "block", "blocks")
     );
-    ok(&Page {
-        frame: Frame::new("Overview", "overview", &session),
+    ok(&OverviewPage {
+        frame: PageFrame::new("Overview", "overview", &session),
         word: overview.health.word(),
         tone: tone(overview.health),
         margin: margin.map(|margin| margin.to_string()),

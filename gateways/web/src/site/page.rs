@@ -1,4 +1,4 @@
-//! What all pages have in common, and how things are said on them.
+//! The layout that all pages share, and the formatting of values.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,38 +10,38 @@ use client::Attributes;
 use client::health::Health;
 use types::{ByteSize, Timestamp};
 
-use super::session::Session;
+use super::session::WebSession;
 
-/// The frame around a page.
-pub(super) struct Frame {
+/// The data of the layout around a page: title, navigation and user.
+pub(super) struct PageFrame {
     pub(super) title: String,
-    /// Which of the tabs it belongs to.
+    /// The name of the active tab; empty if there is none.
     pub(super) tab: &'static str,
-    pub(super) user: Option<Who>,
+    pub(super) user: Option<SignedInUser>,
 }
 
-pub(super) struct Who {
+pub(super) struct SignedInUser {
     pub(super) uid: u32,
     pub(super) access_key: String,
     pub(super) form_token: String,
     pub(super) superuser: bool,
 }
 
-impl Frame {
-    pub(super) fn new(title: impl Into<String>, tab: &'static str, session: &Session) -> Self {
-        let Session { user, access_key, form_token, superuser, .. } = session;
+impl PageFrame {
+    pub(super) fn new(title: impl Into<String>, tab: &'static str, session: &WebSession) -> Self {
+        let WebSession { user, access_key, form_token, superuser, .. } = session;
         let access_key = access_key.clone();
         let form_token = form_token.clone();
-        let user = Some(Who { uid: user.uid, access_key, form_token, superuser: *superuser });
+        let user = Some(SignedInUser { uid: user.uid, access_key, form_token, superuser: *superuser });
         Self { title: title.into(), tab, user }
     }
 
-    /// Of a page for whoever is not signed in.
-    pub(super) fn outside(title: impl Into<String>) -> Self {
+    /// Returns the frame for a visitor who is not signed in.
+    pub(super) fn anonymous(title: impl Into<String>) -> Self {
         Self { title: title.into(), tab: "", user: None }
     }
 
-    /// A tab of this name, for the attribute of its link.
+    /// Returns whether `tab` is the active tab.
     pub(super) fn is(&self, tab: &str) -> bool {
         self.tab == tab
     }
@@ -65,7 +65,7 @@ pub(super) fn ok(template: &impl Template) -> Response {
     render(StatusCode::OK, template)
 }
 
-/// The style of a word.
+/// Returns the CSS class of a health state.
 pub(super) const fn tone(health: Health) -> &'static str {
     match health {
         Health::Healthy => "good",
@@ -78,12 +78,12 @@ pub(super) fn size(bytes: u64) -> String {
     ByteSize::new(bytes).human()
 }
 
-/// Of a whole, between 0 and 100.
+/// Returns `part` as a percentage of `whole`, rounded down and at most 100; 0 if `whole` is 0.
 pub(super) fn percent(part: u64, whole: u64) -> u64 {
     if whole == 0 { 0 } else { u64::try_from(u128::from(part) * 100 / u128::from(whole)).unwrap_or(100).min(100) }
 }
 
-/// `3 s`, `5 min`, `2 h`, `3 days`
+/// Formats a duration in one unit: `3 s`, `5 min`, `2 h` or `3 days`.
 pub(super) fn age(age: Duration) -> String {
     let seconds = age.as_secs();
     match seconds {
@@ -94,14 +94,14 @@ pub(super) fn age(age: Duration) -> String {
     }
 }
 
-/// `2026-05-14 09:30:21 UTC`
-pub(super) fn moment(time: Timestamp) -> String {
+/// Formats a time as `2026-05-14 09:30:21 UTC`.
+pub(super) fn format_time(time: Timestamp) -> String {
     let at = std::time::UNIX_EPOCH + Duration::from_nanos(time.nanos());
     let text = humantime::format_rfc3339_seconds(at).to_string();
     text.replace('T', " ").replace('Z', " UTC")
 }
 
-/// `rwxr-x---`
+/// Formats permission bits as `rwxr-x---`.
 pub(super) fn mode(mode: u32) -> String {
     let special = [(0o4000, 2, 's', 'S'), (0o2000, 5, 's', 'S'), (0o1000, 8, 't', 'T')];
     let mut text: Vec<char> =
@@ -114,9 +114,8 @@ pub(super) fn mode(mode: u32) -> String {
     text.into_iter().collect()
 }
 
-/// A name for people: bytes that are no text, and letters that would be obeyed rather than shown, are written out. That it
-/// is no markup is the templates' business.
-pub(super) fn shown(bytes: &[u8]) -> String {
+/// Formats a name for display, escaping invalid UTF-8 and control characters. The templates escape HTML.
+pub(super) fn printable(bytes: &[u8]) -> String {
     types::Printable::new(bytes).to_string()
 }
 
@@ -130,19 +129,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_said_as_people_say_them() {
+    fn values_are_formatted_for_display() {
         assert_eq!([0, 50, 100, 200].map(|part| percent(part, 200)), [0, 25, 50, 100]);
         assert_eq!((percent(7, 0), percent(u64::MAX, u64::MAX)), (0, 100));
         let ages = [0, 5, 119, 120, 7_200, 86_400, 172_800].map(|seconds| age(Duration::from_secs(seconds)));
         assert_eq!(ages, ["0 s", "5 s", "119 s", "2 min", "2 h", "24 h", "2 days"]);
         assert_eq!([0o755, 0o4640, 0o1777, 0].map(mode), ["rwxr-xr-x", "rwSr-----", "rwxrwxrwt", "---------"]);
-        assert_eq!(moment(Timestamp::from_nanos(1_500_000_000_000_000_000)), "2017-07-14 02:40:00 UTC");
+        assert_eq!(format_time(Timestamp::from_nanos(1_500_000_000_000_000_000)), "2017-07-14 02:40:00 UTC");
     }
 
     #[test]
-    fn a_name_is_shown_whole_and_obeyed_by_nobody() {
-        assert_eq!(shown(b"a\xff<b>\n"), "a\\xff<b>\\n");
-        assert_eq!(shown("gpj\u{202e}exe".as_bytes()), "gpj\\u{202e}exe");
-        assert_eq!(shown("n\u{e9}".as_bytes()), "n\u{e9}");
+    fn control_characters_in_names_are_escaped() {
+        assert_eq!(printable(b"a\xff<b>\n"), "a\\xff<b>\\n");
+        assert_eq!(printable("gpj\u{202e}exe".as_bytes()), "gpj\\u{202e}exe");
+        assert_eq!(printable("n\u{e9}".as_bytes()), "n\u{e9}");
     }
 }

@@ -1,4 +1,4 @@
-//! Who is signed in. Sessions live in this process: whoever goes to another namenode signs in there.
+//! The sessions of signed-in users. They are local to this process, so each namenode requires its own sign-in.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -16,35 +16,37 @@ use subtle::ConstantTimeEq as _;
 use types::Code;
 
 use super::Site;
-use super::failure::Failure;
+use super::failure::PageError;
 use super::path::encode_query;
-use crate::origin::Origin;
+use crate::origin::RequestOrigin;
 
 const COOKIE_NAME: &str = "ashlar_session";
-/// With TLS. Browsers take a cookie with this prefix from this very host only: no other one of the domain can set it.
+/// The cookie's name with TLS. Browsers accept its prefix only from the exact host, so other hosts of the domain cannot
+/// set it.
 const ENCRYPTED_COOKIE_NAME: &str = "__Host-ashlar_session";
-/// Sessions at a time; the one that was silent for longest goes first.
-const MANY: usize = 1000;
-/// Bytes of a token.
-const TOKEN: usize = 32;
-/// Longer than an election, and short enough for an operator who looks at an outage.
-const CONFIRMATION: Duration = Duration::from_millis(2500);
+/// The maximum number of sessions. The least recently used one is evicted first.
+const MAX_SESSIONS: usize = 1000;
+/// The number of random bytes in a token.
+const TOKEN_BYTES: usize = 32;
+/// The timeout for looking up a session's key: longer than an election, but short enough to keep pages usable in an
+/// outage.
+const KEY_LOOKUP_TIMEOUT: Duration = Duration::from_millis(2500);
 
-/// One browser of a user.
+/// The sign-in of one user in one browser.
 #[derive(Clone)]
-pub(crate) struct Session {
+pub(crate) struct WebSession {
     pub(crate) user: User,
     pub(crate) access_key: String,
-    /// To be found in every request that changes something.
+    /// The CSRF token, which every request that changes something must carry.
     pub(crate) form_token: String,
-    /// Whether it may do what root may.
+    /// Whether the user is root or a member of the supergroup.
     pub(crate) superuser: bool,
-    /// Why the key could not be looked up for this request, if so.
+    /// The error, if the key could not be looked up for this request.
     unconfirmed: Option<String>,
-    used: Instant,
+    last_used: Instant,
 }
 
-impl fmt::Debug for Session {
+impl fmt::Debug for WebSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Session")
             .field("user", &self.user)
@@ -53,42 +55,44 @@ impl fmt::Debug for Session {
     }
 }
 
-impl Session {
-    /// Of one request that carries its key: nothing is changed by it.
+impl WebSession {
+    /// Returns a session for one request that carries an access key. It has no form token, so it cannot change
+    /// anything.
     pub(super) fn of_request(user: User, access_key: String, superuser: bool) -> Self {
-        Self { user, access_key, form_token: String::new(), superuser, unconfirmed: None, used: Instant::now() }
+        Self { user, access_key, form_token: String::new(), superuser, unconfirmed: None, last_used: Instant::now() }
     }
 
-    /// Refuses a form that was not made for this session (invariant 3 of the site).
-    pub(super) fn check(&self, form_token: &str) -> Result<(), Failure> {
-        if self.vouches_for(form_token) { Ok(()) } else { Err(Failure::forged()) }
+    /// Rejects a form that lacks this session's token (invariant 3 of the site).
+    pub(super) fn check(&self, form_token: &str) -> Result<(), PageError> {
+        if self.has_form_token(form_token) { Ok(()) } else { Err(PageError::forged()) }
     }
 
     /// Refuses unless the key was found valid for this request (invariant 6 of the site).
-    pub(super) fn check_confirmed(&self) -> Result<(), Failure> {
-        self.unconfirmed.clone().map_or(Ok(()), |reason| Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, reason)))
+    pub(super) fn check_confirmed(&self) -> Result<(), PageError> {
+        self.unconfirmed.clone().map_or(Ok(()), |reason| Err(PageError::new(StatusCode::SERVICE_UNAVAILABLE, reason)))
     }
 
-    pub(crate) fn vouches_for(&self, form_token: &str) -> bool {
+    pub(crate) fn has_form_token(&self, form_token: &str) -> bool {
         !self.form_token.is_empty() && bool::from(self.form_token.as_bytes().ct_eq(form_token.as_bytes()))
     }
 }
 
-pub(super) struct Sessions {
+/// The open sessions, by the token in their cookie.
+pub(super) struct SessionStore {
     timeout: Duration,
-    open: Mutex<HashMap<String, Session>>,
+    open: Mutex<HashMap<String, WebSession>>,
 }
 
-impl Sessions {
+impl SessionStore {
     pub(super) fn new(timeout: Duration) -> Self {
         Self { timeout, open: Mutex::default() }
     }
 
-    fn open(&self) -> MutexGuard<'_, HashMap<String, Session>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, WebSession>> {
         self.open.lock()
     }
 
-    /// Opens a session: its cookie.
+    /// Opens a session and returns its `Set-Cookie` value.
     pub(super) fn begin(
         &self,
         user: User,
@@ -96,34 +100,38 @@ impl Sessions {
         superuser: bool,
         encrypted: bool,
     ) -> Result<HeaderValue, getrandom::Error> {
-        let token = draw()?;
-        let form_token = draw()?;
+        let token = random_token()?;
+        let form_token = random_token()?;
         let now = Instant::now();
-        let mut open = self.open();
-        open.retain(|_, session| now - session.used < self.timeout);
-        if open.len() >= MANY
-            && let Some(oldest) = open.iter().min_by_key(|(_, session)| session.used).map(|(token, _)| token.clone())
+        let mut open = self.lock();
+        open.retain(|_, session| now - session.last_used < self.timeout);
+        if open.len() >= MAX_SESSIONS
+            && let Some(oldest) =
+                open.iter().min_by_key(|(_, session)| session.last_used).map(|(token, _)| token.clone())
         {
             open.remove(&oldest);
         }
-        open.insert(token.clone(), Session { user, access_key, form_token, superuser, unconfirmed: None, used: now });
+        open.insert(
+            token.clone(),
+            WebSession { user, access_key, form_token, superuser, unconfirmed: None, last_used: now },
+        );
         Ok(cookie(&token, encrypted, ""))
     }
 
-    /// The session of a request. It lives on from now.
-    pub(super) fn find(&self, headers: &HeaderMap, encrypted: bool) -> Option<Session> {
+    /// Returns the unexpired session of a request, and resets its idle time.
+    pub(super) fn find(&self, headers: &HeaderMap, encrypted: bool) -> Option<WebSession> {
         let token = token(headers, encrypted)?;
-        let mut open = self.open();
-        // Tokens are drawn from 256 bits: how long the map takes says nothing of use.
-        let session = open.get_mut(&token).filter(|session| session.used.elapsed() < self.timeout)?;
-        session.used = Instant::now();
+        let mut open = self.lock();
+        // The lookup need not take constant time: its duration does not help to guess 256 random bits.
+        let session = open.get_mut(&token).filter(|session| session.last_used.elapsed() < self.timeout)?;
+        session.last_used = Instant::now();
         Some(session.clone())
     }
 
-    /// Ends the session of a request: a cookie that takes its place.
+    /// Ends the session of a request, and returns the `Set-Cookie` value that deletes its cookie.
     pub(super) fn end(&self, headers: &HeaderMap, encrypted: bool) -> HeaderValue {
         if let Some(token) = token(headers, encrypted) {
-            self.open().remove(&token);
+            self.lock().remove(&token);
         }
         cookie("", encrypted, "; Max-Age=0")
     }
@@ -131,22 +139,22 @@ impl Sessions {
 
 impl Site {
     /// Returns the session of a request, with the present rights of its key. Ends it if the key is gone or its user is disabled.
-    pub(super) async fn session_of(&self, parts: &Parts) -> Option<Session> {
-        let encrypted = parts.extensions.get::<Origin>()?.encrypted;
+    pub(super) async fn session_of(&self, parts: &Parts) -> Option<WebSession> {
+        let encrypted = parts.extensions.get::<RequestOrigin>()?.encrypted;
         let session = self.sessions.find(&parts.headers, encrypted)?;
         match self.rights_of(&session.access_key).await {
-            Ok(Some((user, superuser))) => Some(Session { user, superuser, ..session }),
+            Ok(Some((user, superuser))) => Some(WebSession { user, superuser, ..session }),
             Ok(None) => {
                 self.sessions.end(&parts.headers, encrypted);
                 None
             }
-            Err(error) => Some(Session { unconfirmed: Some(error.to_string()), ..session }),
+            Err(error) => Some(WebSession { unconfirmed: Some(error.to_string()), ..session }),
         }
     }
 
     /// Returns the user of a valid key, and whether that is a superuser.
     async fn rights_of(&self, id: &str) -> Result<Option<(User, bool)>, client::Error> {
-        match self.superuser().await?.with_op_timeout(CONFIRMATION).objects().access_key(id).await {
+        match self.superuser().await?.with_op_timeout(KEY_LOOKUP_TIMEOUT).objects().access_key(id).await {
             Ok(key) if key.disabled => Ok(None),
             Ok(key) => Ok(Some((key.user.clone(), self.is_superuser(&key.user).await?))),
             Err(error) if error.code() == Code::NotFound => Ok(None),
@@ -155,46 +163,46 @@ impl Site {
     }
 }
 
-fn name(encrypted: bool) -> &'static str {
+fn cookie_name(encrypted: bool) -> &'static str {
     if encrypted { ENCRYPTED_COOKIE_NAME } else { COOKIE_NAME }
 }
 
 fn cookie(token: &str, encrypted: bool, rest: &str) -> HeaderValue {
     let secure = if encrypted { "; Secure" } else { "" };
-    let text = format!("{}={token}; Path=/; SameSite=Strict; HttpOnly{secure}{rest}", name(encrypted));
+    let text = format!("{}={token}; Path=/; SameSite=Strict; HttpOnly{secure}{rest}", cookie_name(encrypted));
     HeaderValue::from_str(&text).expect("hexadecimal digits are legal in a header")
 }
 
 fn token(headers: &HeaderMap, encrypted: bool) -> Option<String> {
     let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut pairs = cookies.flat_map(|text| text.split(';')).filter_map(|pair| pair.trim().split_once('='));
-    let (_, token) = pairs.find(|(found, _)| *found == name(encrypted))?;
-    (token.len() == 2 * TOKEN).then(|| token.to_owned())
+    let (_, token) = pairs.find(|(found, _)| *found == cookie_name(encrypted))?;
+    (token.len() == 2 * TOKEN_BYTES).then(|| token.to_owned())
 }
 
-fn draw() -> Result<String, getrandom::Error> {
-    let mut bytes = [0; TOKEN];
+fn random_token() -> Result<String, getrandom::Error> {
+    let mut bytes = [0; TOKEN_BYTES];
     getrandom::fill(&mut bytes)?;
     Ok(hex::encode(bytes))
 }
 
-/// Whoever has no session is sent to sign in, and back.
-impl FromRequestParts<Arc<Site>> for Session {
+/// Redirects a request without a session to the sign-in page, which then returns to the requested page.
+impl FromRequestParts<Arc<Site>> for WebSession {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Response> {
         site.session_of(parts).await.ok_or_else(|| {
-            let back = match parts.method {
+            let return_to = match parts.method {
                 Method::GET | Method::HEAD => parts.uri.path_and_query().map(|path| path.as_str().to_owned()),
-                // Where the form was.
+                // Return to the page that contains the form.
                 _ => parts.headers.get(REFERER).and_then(path_of),
             };
-            sign_in_first(back.as_deref()).into_response()
+            redirect_to_sign_in(return_to.as_deref()).into_response()
         })
     }
 }
 
-impl OptionalFromRequestParts<Arc<Site>> for Session {
+impl OptionalFromRequestParts<Arc<Site>> for WebSession {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Option<Self>, Response> {
@@ -202,20 +210,20 @@ impl OptionalFromRequestParts<Arc<Site>> for Session {
     }
 }
 
-/// The path of the page that a form was on. Whatever site that names, the way back stays on this one.
+/// Returns the path and query of a referrer. The host is dropped, so that the redirect stays on this site.
 fn path_of(referer: &HeaderValue) -> Option<String> {
     let uri: Uri = referer.to_str().ok()?.parse().ok()?;
     Some(uri.path_and_query()?.as_str().to_owned())
 }
 
-fn sign_in_first(back: Option<&str>) -> Redirect {
-    match back {
+fn redirect_to_sign_in(return_to: Option<&str>) -> Redirect {
+    match return_to {
         None | Some("/") => Redirect::to("/sign-in"),
         Some(path) => Redirect::to(&format!("/sign-in?next={}", encode_query(path.as_bytes()))),
     }
 }
 
-/// Sets the cookie on an answer.
+/// Adds a cookie to a response.
 pub(super) fn with_cookie(mut response: Response, cookie: HeaderValue) -> Response {
     response.headers_mut().append(SET_COOKIE, cookie);
     response
@@ -237,15 +245,17 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_found_by_its_cookie_until_it_ends() {
-        let sessions = Sessions::new(Duration::from_secs(60));
+    fn cookie_identifies_session_until_sign_out() {
+        let sessions = SessionStore::new(Duration::from_secs(60));
         let cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("drawn");
         let text = cookie.to_str().expect("text");
         assert!(text.contains("HttpOnly") && text.contains("SameSite=Strict") && text.contains("Path=/"), "{text}");
         let headers = headers(&cookie);
         let session = sessions.find(&headers, false).expect("signed in");
         assert_eq!((session.user.uid, session.access_key.as_str()), (7, "K"));
-        assert!(session.vouches_for(&session.form_token) && !session.vouches_for("") && !session.vouches_for("x"));
+        assert!(
+            session.has_form_token(&session.form_token) && !session.has_form_token("") && !session.has_form_token("x")
+        );
         assert!(!format!("{session:?}").contains(&session.form_token), "tokens are not for logs");
         assert!(sessions.end(&headers, false).to_str().expect("text").contains("Max-Age=0"));
         assert!(sessions.find(&headers, false).is_none());
@@ -254,8 +264,8 @@ mod tests {
 
     /// Another host of the domain can set a cookie with the plain name.
     #[test]
-    fn with_tls_the_cookie_is_for_this_host_and_for_tls_alone() {
-        let sessions = Sessions::new(Duration::from_secs(60));
+    fn tls_cookie_is_secure_and_host_only() {
+        let sessions = SessionStore::new(Duration::from_secs(60));
         let cookie = sessions.begin(user(), "K".to_owned(), false, true).expect("drawn");
         let text = cookie.to_str().expect("text");
         assert!(text.starts_with("__Host-ashlar_session=") && text.contains("; Secure"), "{text}");
@@ -265,16 +275,16 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_session_ends_and_their_number_is_bounded() {
-        let sessions = Sessions::new(Duration::ZERO);
+    fn sessions_expire_and_are_bounded() {
+        let sessions = SessionStore::new(Duration::ZERO);
         let cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("drawn");
         assert!(sessions.find(&headers(&cookie), false).is_none());
-        let sessions = Sessions::new(Duration::from_secs(60));
+        let sessions = SessionStore::new(Duration::from_secs(60));
         let first = sessions.begin(user(), "K".to_owned(), false, false).expect("drawn");
-        for _ in 0..MANY {
+        for _ in 0..MAX_SESSIONS {
             sessions.begin(user(), "K".to_owned(), false, false).expect("drawn");
         }
-        assert_eq!(sessions.open().len(), MANY);
+        assert_eq!(sessions.lock().len(), MAX_SESSIONS);
         assert!(sessions.find(&headers(&first), false).is_none(), "the oldest had to go");
     }
 }

@@ -18,18 +18,18 @@ use tracing::{info, warn};
 use types::Code;
 
 use super::Site;
-use super::failure::Failure;
-use super::page::{Frame, ok, render};
-use super::session::{Session, with_cookie};
-use crate::origin::Origin;
+use super::failure::PageError;
+use super::page::{PageFrame, ok, render};
+use super::session::{WebSession, with_cookie};
+use crate::origin::RequestOrigin;
 
 #[derive(Template)]
 #[template(path = "sign-in.html")]
-struct Page {
-    frame: Frame,
+struct SignInPage {
+    frame: PageFrame,
     next: String,
     access_key: String,
-    complaint: Option<String>,
+    alert: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -39,48 +39,48 @@ pub(super) struct SignInQuery {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Submitted {
+pub(super) struct SignInForm {
     access_key: String,
     secret_key: String,
     #[serde(default)]
     next: String,
 }
 
-/// Why nobody is signed in.
+/// The reason why a sign-in failed.
 #[derive(Debug)]
-pub(super) enum Refused {
-    /// No such key, or another secret: which of them is not told.
-    Wrong,
-    /// Wait for so many seconds.
-    TooOften(u64),
-    Failed(Failure),
+pub(super) enum SignInError {
+    /// The key is unknown or disabled, or the secret is wrong. The caller cannot distinguish these cases.
+    InvalidCredentials,
+    /// The rate limit is reached; the value is the number of seconds to wait.
+    RateLimited(u64),
+    Failed(PageError),
 }
 
-impl Refused {
+impl SignInError {
     fn status(&self) -> StatusCode {
         match self {
-            Self::Wrong => StatusCode::UNAUTHORIZED,
-            Self::TooOften(_) => StatusCode::TOO_MANY_REQUESTS,
+            Self::InvalidCredentials => StatusCode::UNAUTHORIZED,
+            Self::RateLimited(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::Failed(failure) => failure.status,
         }
     }
 
-    fn line(&self) -> String {
+    fn message(&self) -> String {
         match self {
-            Self::Wrong => "invalid access key or secret key".to_owned(),
-            Self::TooOften(seconds) => format!("too many attempts; try again in {seconds} s"),
-            Self::Failed(failure) => failure.line.clone(),
+            Self::InvalidCredentials => "invalid access key or secret key".to_owned(),
+            Self::RateLimited(seconds) => format!("too many attempts; try again in {seconds} s"),
+            Self::Failed(failure) => failure.message.clone(),
         }
     }
 
     pub(super) fn json(self) -> Response {
         let status = self.status();
-        let line = self.line();
-        self.with_time(Failure::new(status, line).json())
+        let message = self.message();
+        self.with_retry_after(PageError::new(status, message).json())
     }
 
-    fn with_time(&self, mut response: Response) -> Response {
-        if let Self::TooOften(seconds) = self {
+    fn with_retry_after(&self, mut response: Response) -> Response {
+        if let Self::RateLimited(seconds) = self {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(*seconds));
         }
         response
@@ -88,41 +88,41 @@ impl Refused {
 }
 
 impl Site {
-    /// The user behind an access key, if the secret is its (invariant 5).
-    pub(super) async fn identify(&self, from: SocketAddr, id: &str, secret: &str) -> Result<User, Refused> {
+    /// Verifies the secret of an access key and returns the key's user (invariant 5).
+    pub(super) async fn authenticate(&self, from: SocketAddr, id: &str, secret: &str) -> Result<User, SignInError> {
         if let Err(wait) = self.attempts.begin(from.ip(), id, Instant::now()) {
-            return Err(Refused::TooOften(wait.as_secs() + 1));
+            return Err(SignInError::RateLimited(wait.as_secs() + 1));
         }
-        let client = self.superuser().await.map_err(|error| Refused::Failed(error.into()))?;
+        let client = self.superuser().await.map_err(|error| SignInError::Failed(error.into()))?;
         let found = match client.objects().access_key(id).await {
             Ok(found) => Some(found),
             Err(error) if matches!(error.code(), Code::NotFound | Code::InvalidArgument) => None,
-            Err(error) => return Err(Refused::Failed(error.into())),
+            Err(error) => return Err(SignInError::Failed(error.into())),
         };
-        let known = found.as_ref().and_then(|key| match self.sealing.open(id, &key.sealed) {
-            Ok(known) => Some(known),
+        let expected = found.as_ref().and_then(|key| match self.sealing.open(id, &key.sealed) {
+            Ok(expected) => Some(expected),
             Err(error) => {
                 warn!(access_key = id, %error, "cannot decrypt a secret");
                 None
             }
         });
-        // A key that is not there takes the same steps.
-        let known = Sha256::digest(known.as_ref().map_or("", |known| known.as_str()));
-        let same = bool::from(known.as_slice().ct_eq(Sha256::digest(secret).as_slice()));
-        // One of a disabled user is as good as none.
-        match found.filter(|key| same && !secret.is_empty() && !key.disabled) {
+        // An unknown key goes through the same comparison.
+        let expected = Sha256::digest(expected.as_ref().map_or("", |expected| expected.as_str()));
+        let is_match = bool::from(expected.as_slice().ct_eq(Sha256::digest(secret).as_slice()));
+        // The key of a disabled user is treated as unknown.
+        match found.filter(|key| is_match && !secret.is_empty() && !key.disabled) {
             Some(key) => {
-                self.attempts.forgive(from.ip(), id, Instant::now());
+                self.attempts.record_success(from.ip(), id, Instant::now());
                 Ok(key.user)
             }
             None => {
                 warn!(%from, access_key = id, "sign-in failed");
-                Err(Refused::Wrong)
+                Err(SignInError::InvalidCredentials)
             }
         }
     }
 
-    /// Whether a user may do what root may.
+    /// Returns whether a user is root or a member of the supergroup.
     pub(super) async fn is_superuser(&self, user: &User) -> Result<bool, client::Error> {
         if user.uid == 0 {
             return Ok(true);
@@ -132,34 +132,34 @@ impl Site {
     }
 }
 
-/// A place on this site, and no other.
-fn inside(next: &str) -> &str {
-    let legal = next.starts_with('/') && !next.starts_with("//") && !next.contains(['\\', '\r', '\n']);
-    if legal { next } else { "/" }
+/// Returns `next` if it is a path on this site, and `/` otherwise.
+fn local_path(next: &str) -> &str {
+    let is_local = next.starts_with('/') && !next.starts_with("//") && !next.contains(['\\', '\r', '\n']);
+    if is_local { next } else { "/" }
 }
 
-pub(super) async fn page(session: Option<Session>, Query(asked): Query<SignInQuery>) -> Response {
-    let next = inside(&asked.next).to_owned();
+pub(super) async fn page(session: Option<WebSession>, Query(query): Query<SignInQuery>) -> Response {
+    let next = local_path(&query.next).to_owned();
     if session.is_some() {
         return Redirect::to(&next).into_response();
     }
-    ok(&Page { frame: Frame::outside("Sign in"), next, access_key: String::new(), complaint: None })
+    ok(&SignInPage { frame: PageFrame::anonymous("Sign in"), next, access_key: String::new(), alert: None })
 }
 
 pub(super) async fn submit(
     State(site): State<Arc<Site>>,
-    Extension(Origin { address: from, encrypted, .. }): Extension<Origin>,
-    Form(submitted): Form<Submitted>,
+    Extension(RequestOrigin { address: from, encrypted, .. }): Extension<RequestOrigin>,
+    Form(form): Form<SignInForm>,
 ) -> Response {
-    let Submitted { access_key, secret_key, next } = submitted;
+    let SignInForm { access_key, secret_key, next } = form;
     let access_key = access_key.trim().to_owned();
-    let next = inside(&next).to_owned();
+    let next = local_path(&next).to_owned();
     let signed_in = async {
-        let user = site.identify(from, &access_key, secret_key.trim()).await?;
-        let superuser = site.is_superuser(&user).await.map_err(|error| Refused::Failed(error.into()))?;
+        let user = site.authenticate(from, &access_key, secret_key.trim()).await?;
+        let superuser = site.is_superuser(&user).await.map_err(|error| SignInError::Failed(error.into()))?;
         info!(%from, access_key, uid = user.uid, "signed in");
         site.sessions.begin(user, access_key.clone(), superuser, encrypted).map_err(|error| {
-            Refused::Failed(Failure::new(
+            SignInError::Failed(PageError::new(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 format!("no source of randomness: {error}"),
             ))
@@ -167,28 +167,28 @@ pub(super) async fn submit(
     };
     match signed_in.await {
         Ok(cookie) => with_cookie(Redirect::to(&next).into_response(), cookie),
-        Err(refused) => {
-            let complaint = Some(refused.line());
-            let page = Page { frame: Frame::outside("Sign in"), next, access_key, complaint };
-            refused.with_time(render(refused.status(), &page))
+        Err(rejection) => {
+            let alert = Some(rejection.message());
+            let page = SignInPage { frame: PageFrame::anonymous("Sign in"), next, access_key, alert };
+            rejection.with_retry_after(render(rejection.status(), &page))
         }
     }
 }
 
 #[derive(Deserialize)]
-pub(super) struct Token {
+pub(super) struct SignOutForm {
     form_token: String,
 }
 
-pub(super) async fn leave(
+pub(super) async fn sign_out(
     State(site): State<Arc<Site>>,
-    session: Session,
-    Extension(origin): Extension<Origin>,
+    session: WebSession,
+    Extension(origin): Extension<RequestOrigin>,
     headers: HeaderMap,
-    Form(token): Form<Token>,
+    Form(form): Form<SignOutForm>,
 ) -> Response {
-    if !session.vouches_for(&token.form_token) {
-        return Failure::forged().page(&session);
+    if !session.has_form_token(&form.form_token) {
+        return PageError::forged().page(&session);
     }
     with_cookie(Redirect::to("/sign-in").into_response(), site.sessions.end(&headers, origin.encrypted))
 }
@@ -198,8 +198,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_is_sent_to_another_site() {
-        for (next, there) in [
+    fn redirect_stays_on_this_site() {
+        for (next, expected) in [
             ("/files/a?b=c", "/files/a?b=c"),
             ("//evil.example/", "/"),
             ("https://evil.example/", "/"),
@@ -207,7 +207,7 @@ mod tests {
             ("/a\r\nset-cookie: x", "/"),
             ("", "/"),
         ] {
-            assert_eq!(inside(next), there);
+            assert_eq!(local_path(next), expected);
         }
     }
 }

@@ -4,33 +4,33 @@ use axum::http::{StatusCode, Uri};
 use client::{Client, Kind};
 use types::{Name, Path};
 
-use crate::site::failure::Failure;
-use crate::site::page::shown;
+use crate::site::failure::PageError;
+use crate::site::page::printable;
 use crate::site::path::{decode, encode};
 
-/// A path, and the way to it.
-pub(super) struct Here {
-    pub(super) shown: String,
-    /// The path as it stands in URLs.
+/// A path in the forms that templates need, with its breadcrumbs.
+pub(super) struct PathView {
+    pub(super) printable: String,
+    /// The percent-encoded path, without its leading slash.
     pub(super) encoded: String,
     pub(super) crumbs: Vec<(String, String)>,
-    /// The path as somebody can type it; empty if nobody can.
+    /// The path as the value of a text field; empty if it contains unprintable bytes.
     pub(super) typed: String,
 }
 
-impl Here {
+impl PathView {
     pub(super) fn of(path: &Path) -> Self {
         let mut crumbs = vec![("/".to_owned(), "/files/".to_owned())];
-        let mut at = Path::root();
+        let mut prefix = Path::root();
         for name in path.names() {
-            // A part of a legal path is legal.
-            let Ok(joined) = at.join(name.clone()) else { break };
-            at = joined;
-            crumbs.push((shown(name.as_bytes()), format!("/files/{}", encode(&at))));
+            // A prefix of a valid path is valid.
+            let Ok(joined) = prefix.join(name.clone()) else { break };
+            prefix = joined;
+            crumbs.push((printable(name.as_bytes()), format!("/files/{}", encode(&prefix))));
         }
-        let shown = shown(&path.to_bytes());
-        let typed = String::from_utf8(path.to_bytes()).ok().filter(|text| *text == shown).unwrap_or_default();
-        Self { shown, encoded: encode(path), crumbs, typed }
+        let printable = printable(&path.to_bytes());
+        let typed = String::from_utf8(path.to_bytes()).ok().filter(|text| *text == printable).unwrap_or_default();
+        Self { printable, encoded: encode(path), crumbs, typed }
     }
 }
 
@@ -50,36 +50,38 @@ pub(super) const fn kind(kind: Kind) -> &'static str {
     }
 }
 
-/// What a request is about: the bytes behind the prefix of its URL, and where the names of a later page begin.
-pub(super) struct Target {
+/// The path that follows the route's prefix in a URL, and the name after which a listing resumes.
+pub(super) struct RequestPath {
     pub(super) path: Path,
     pub(super) after: Vec<u8>,
 }
 
-impl Target {
-    pub(super) fn of(uri: &Uri, prefix: &str) -> Result<Self, Failure> {
+impl RequestPath {
+    pub(super) fn of(uri: &Uri, prefix: &str) -> Result<Self, PageError> {
         let rest = uri.path().strip_prefix(prefix).unwrap_or_default();
         let after =
             uri.query().into_iter().flat_map(|query| query.split('&')).find_map(|pair| pair.strip_prefix("after="));
         Ok(Self { path: parse(rest)?, after: after.map(decode).unwrap_or_default() })
     }
 
-    /// Has a form mean another directory than its URL says: programs that know only `/upload` and `/make-directory` name it
-    /// in a field.
-    pub(super) fn name(&mut self, directory: &str) -> Result<(), Failure> {
+    /// Replaces the path with the value of a form field. Programs that post to plain `/upload` or `/make-directory`
+    /// name the directory this way.
+    pub(super) fn set_path(&mut self, directory: &str) -> Result<(), PageError> {
         self.path = parse(directory)?;
         Ok(())
     }
 }
 
-/// A path as it stands in URLs.
-fn parse(encoded: &str) -> Result<Path, Failure> {
+/// Parses a percent-encoded path that lacks its leading slash.
+fn parse(encoded: &str) -> Result<Path, PageError> {
     let bytes = [b"/", &decode(encoded)[..]].concat();
-    Path::parse(&bytes).map_err(|error| Failure::new(StatusCode::BAD_REQUEST, format!("{}: {error}", shown(&bytes))))
+    Path::parse(&bytes)
+        .map_err(|error| PageError::new(StatusCode::BAD_REQUEST, format!("{}: {error}", printable(&bytes))))
 }
 
-/// A name in a directory: one name, whatever it says.
-pub(super) fn child(directory: &Path, name: &[u8]) -> Result<Path, Failure> {
-    let wrong = |error: types::PathError| Failure::new(StatusCode::BAD_REQUEST, format!("{}: {error}", shown(name)));
-    directory.join(Name::new(name).map_err(wrong)?).map_err(wrong)
+/// Appends `name` to `directory`. Fails unless it is a single valid component.
+pub(super) fn child(directory: &Path, name: &[u8]) -> Result<Path, PageError> {
+    let bad_request =
+        |error: types::PathError| PageError::new(StatusCode::BAD_REQUEST, format!("{}: {error}", printable(name)));
+    directory.join(Name::new(name).map_err(bad_request)?).map_err(bad_request)
 }

@@ -1,4 +1,4 @@
-//! The site without a cluster behind it: what is told to whom, and how.
+//! Tests of access control and escaping, without a cluster.
 
 use axum::body::Body;
 use axum::http::header::{COOKIE, LOCATION, SET_COOKIE};
@@ -8,9 +8,9 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
 use super::*;
-use crate::origin::Origin;
+use crate::origin::RequestOrigin;
 
-/// A site of a cluster that nobody can reach.
+/// Returns a site whose cluster is unreachable.
 fn site() -> Arc<Site> {
     let dir = tempfile::tempdir().expect("a directory");
     let sealing = SealingKey::create(&dir.path().join("secrets.key")).expect("made");
@@ -21,11 +21,11 @@ fn site() -> Arc<Site> {
     Site::new(config, cluster, sealing, Duration::from_secs(60))
 }
 
-fn origin() -> Origin {
-    Origin { address: ([127, 0, 0, 1], 9).into(), encrypted: false, trusted: false }
+fn origin() -> RequestOrigin {
+    RequestOrigin { address: ([127, 0, 0, 1], 9).into(), encrypted: false, trusted: false }
 }
 
-/// A session as it would be after signing in: its cookie and its form token.
+/// Opens a session, and returns its cookie and form token.
 fn sign_in(site: &Site, uid: u32) -> (String, String) {
     let user = User { uid, gid: uid, groups: Vec::new() };
     let cookie = site.sessions.begin(user, "KEY".to_owned(), uid == 0, false).expect("drawn");
@@ -36,7 +36,7 @@ fn sign_in(site: &Site, uid: u32) -> (String, String) {
     (cookie, token)
 }
 
-async fn ask(site: &Arc<Site>, method: &str, path: &str, cookie: Option<&str>, form: &str) -> (StatusCode, Response) {
+async fn send(site: &Arc<Site>, method: &str, path: &str, cookie: Option<&str>, form: &str) -> (StatusCode, Response) {
     let mut request = Request::builder().method(method).uri(path);
     if let Some(cookie) = cookie {
         request = request.header(COOKIE, cookie);
@@ -55,19 +55,20 @@ async fn text(response: Response) -> String {
     String::from_utf8(bytes.to_vec()).expect("text")
 }
 
-/// Invariant 1.
+/// Checks invariant 1 for every route and method.
 #[tokio::test]
-async fn without_a_session_every_route_leads_to_signing_in() {
+async fn every_route_requires_a_session() {
     let (site, other) = (site(), site());
     let (ended, token) = sign_in(&site, 0);
-    ask(&site, "POST", "/sign-out", Some(&ended), &format!("form_token={token}")).await;
+    send(&site, "POST", "/sign-out", Some(&ended), &format!("form_token={token}")).await;
     let invented = format!("ashlar_session={}", "0".repeat(64));
     let (foreign, _) = sign_in(&other, 0);
     let paths = routes().into_iter().map(|(path, _)| path.replace("{*path}", "a/b"));
     for path in paths.filter(|path| path != "/sign-in" && !path.starts_with("/assets/")) {
         for cookie in [None, Some(&*invented), Some(&*ended), Some(&*foreign)] {
             for method in ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"] {
-                let (status, response) = ask(&site, method, &path, cookie, &format!("form_token={token}&name=d")).await;
+                let (status, response) =
+                    send(&site, method, &path, cookie, &format!("form_token={token}&name=d")).await;
                 let is_refused = match response.headers().get(LOCATION).map(|to| to.to_str().expect("text")) {
                     // Loading the address of a form again leads to its page.
                     Some(to) => to.starts_with("/sign-in") || (method != "POST" && to.starts_with("/files")),
@@ -80,20 +81,21 @@ async fn without_a_session_every_route_leads_to_signing_in() {
 }
 
 #[tokio::test]
-async fn nothing_changes_without_the_token_of_the_session() {
+async fn changes_require_the_form_token() {
     let site = site();
     let (cookie, token) = sign_in(&site, 0);
     for form in ["form_token=&name=d", &format!("form_token={}&name=d", "0".repeat(64))] {
-        let (status, response) = ask(&site, "POST", "/make-directory/", Some(&cookie), form).await;
+        let (status, response) = send(&site, "POST", "/make-directory/", Some(&cookie), form).await;
         assert_eq!(status, StatusCode::FORBIDDEN, "invariant 3");
         assert!(text(response).await.contains("belongs to another session"));
-        let (status, _) = ask(&site, "POST", "/sign-out", Some(&cookie), form).await;
+        let (status, _) = send(&site, "POST", "/sign-out", Some(&cookie), form).await;
         assert_eq!(status, StatusCode::FORBIDDEN, "invariant 3");
     }
-    let (status, response) = ask(&site, "POST", "/sign-out", Some(&cookie), &format!("form_token={token}")).await;
-    let gone = response.headers().get(SET_COOKIE).expect("the cookie goes").to_str().expect("text").to_owned();
-    assert!(status.is_redirection() && gone.contains("Max-Age=0"), "{gone}");
-    let (status, _) = ask(&site, "GET", "/sign-in", Some(&cookie), "").await;
+    let (status, response) = send(&site, "POST", "/sign-out", Some(&cookie), &format!("form_token={token}")).await;
+    let expired_cookie =
+        response.headers().get(SET_COOKIE).expect("the cookie goes").to_str().expect("text").to_owned();
+    assert!(status.is_redirection() && expired_cookie.contains("Max-Age=0"), "{expired_cookie}");
+    let (status, _) = send(&site, "GET", "/sign-in", Some(&cookie), "").await;
     assert_eq!(status, StatusCode::OK, "nobody is signed in any more");
 }
 
@@ -101,77 +103,77 @@ async fn nothing_changes_without_the_token_of_the_session() {
 async fn audit_is_for_superusers() {
     let site = site();
     let (cookie, _) = sign_in(&site, 1000);
-    let (status, response) = ask(&site, "GET", "/audit", Some(&cookie), "").await;
+    let (status, response) = send(&site, "GET", "/audit", Some(&cookie), "").await;
     assert_eq!(status, StatusCode::FORBIDDEN);
     assert!(!text(response).await.contains("href=\"/audit\""), "and there is no tab for it");
-    let (status, _) = ask(&site, "GET", "/api/v1/audit", Some(&cookie), "").await;
+    let (status, _) = send(&site, "GET", "/api/v1/audit", Some(&cookie), "").await;
     assert_eq!(status, StatusCode::FORBIDDEN);
 }
 
 #[tokio::test]
-async fn jobs_are_controlled_by_superusers_and_with_the_token() {
+async fn job_control_requires_superuser_and_form_token() {
     let site = site();
     let (cookie, token) = sign_in(&site, 1000);
     let form = format!("form_token={token}&job=1&action=cancel");
-    let (status, _) = ask(&site, "POST", "/jobs", Some(&cookie), &form).await;
+    let (status, _) = send(&site, "POST", "/jobs", Some(&cookie), &form).await;
     assert_eq!(status, StatusCode::FORBIDDEN);
     let (cookie, token) = sign_in(&site, 0);
-    let (status, _) = ask(&site, "POST", "/jobs", Some(&cookie), "form_token=x&job=1&action=cancel").await;
+    let (status, _) = send(&site, "POST", "/jobs", Some(&cookie), "form_token=x&job=1&action=cancel").await;
     assert_eq!(status, StatusCode::FORBIDDEN, "invariant 3");
     let (status, _) =
-        ask(&site, "POST", "/jobs", Some(&cookie), &format!("form_token={token}&job=1&action=burn")).await;
+        send(&site, "POST", "/jobs", Some(&cookie), &format!("form_token={token}&job=1&action=burn")).await;
     assert_eq!(status, StatusCode::BAD_REQUEST);
 }
 
 #[tokio::test]
-async fn every_answer_forbids_what_no_page_needs() {
+async fn responses_carry_security_headers() {
     let site = site();
     let (cookie, _) = sign_in(&site, 0);
     for path in ["/sign-in", "/", "/no/such", "/assets/page.js"] {
-        let (_, response) = ask(&site, "GET", path, Some(&cookie), "").await;
+        let (_, response) = send(&site, "GET", path, Some(&cookie), "").await;
         let policy = response.headers().get(CONTENT_SECURITY_POLICY).expect("a policy").to_str().expect("text");
         assert!(policy.contains("default-src 'none'") && !policy.contains("unsafe"), "{path}: {policy}");
         assert_eq!(response.headers().get(X_CONTENT_TYPE_OPTIONS).expect("set"), "nosniff");
     }
-    // An answer to who is signed in is kept by nobody.
-    let (_, response) = ask(&site, "GET", "/", Some(&cookie), "").await;
+    // Responses to a signed-in user must not be cached.
+    let (_, response) = send(&site, "GET", "/", Some(&cookie), "").await;
     assert_eq!(response.headers().get(CACHE_CONTROL).expect("set"), "no-store");
 }
 
 #[tokio::test]
-async fn a_cluster_that_nobody_reaches_is_shown_as_that() {
+async fn unreachable_cluster_is_shown_as_unavailable() {
     let site = site();
     let (cookie, _) = sign_in(&site, 0);
-    let (status, response) = ask(&site, "GET", "/", Some(&cookie), "").await;
+    let (status, response) = send(&site, "GET", "/", Some(&cookie), "").await;
     let page = text(response).await;
     assert_eq!(status, StatusCode::OK);
     assert!(page.contains("unavailable") && page.contains("no namenode answers"), "{page}");
-    let (status, _) = ask(&site, "GET", "/namenodes", Some(&cookie), "").await;
+    let (status, _) = send(&site, "GET", "/namenodes", Some(&cookie), "").await;
     assert_eq!(status, StatusCode::OK);
 }
 
 #[tokio::test]
-async fn names_in_urls_are_no_markup() {
+async fn names_from_urls_are_escaped() {
     let site = site();
     let (cookie, _) = sign_in(&site, 0);
     for name in
         ["%3Cscript%3Ealert(1)%3C/script%3E/..", "%22%3E%3Cimg%20src=x%3E", "%FF%FE", "%00", "%0d%0aset-cookie:x"]
     {
-        let (_, response) = ask(&site, "GET", &format!("/files/{name}"), Some(&cookie), "").await;
+        let (_, response) = send(&site, "GET", &format!("/files/{name}"), Some(&cookie), "").await;
         assert!(response.headers().get(SET_COOKIE).is_none());
         let page = text(response).await;
         assert!(!page.contains("<script>alert") && !page.contains("<img src=x"), "invariant 4: {page}");
     }
-    let (_, response) = ask(&site, "GET", "/sign-in?next=%22%3E%3Cscript%3E", None, "").await;
+    let (_, response) = send(&site, "GET", "/sign-in?next=%22%3E%3Cscript%3E", None, "").await;
     assert!(!text(response).await.contains("\"><script>"), "invariant 4");
 }
 
 #[tokio::test]
-async fn after_an_error_the_place_and_what_was_typed_are_still_there() {
+async fn rejected_form_keeps_path_and_input() {
     let site = site();
     let (cookie, token) = sign_in(&site, 0);
     let form = format!("form_token={token}&name=%3Ci%3E+%22new%22");
-    let (status, response) = ask(&site, "POST", "/make-directory/photos/2026", Some(&cookie), &form).await;
+    let (status, response) = send(&site, "POST", "/make-directory/photos/2026", Some(&cookie), &form).await;
     let page = text(response).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{page}");
     for part in
@@ -179,14 +181,14 @@ async fn after_an_error_the_place_and_what_was_typed_are_still_there() {
     {
         assert!(page.contains(part), "{part} is not in {page}");
     }
-    let (_, response) = ask(&site, "GET", "/make-directory/photos/2026", Some(&cookie), "").await;
+    let (_, response) = send(&site, "GET", "/make-directory/photos/2026", Some(&cookie), "").await;
     assert_eq!(response.headers().get(LOCATION).expect("a way"), "/files/photos/2026", "to who loads it again");
-    let (_, response) = ask(&site, "GET", "/files/photos/2026", Some(&cookie), "").await;
+    let (_, response) = send(&site, "GET", "/files/photos/2026", Some(&cookie), "").await;
     assert!(text(response).await.contains("href=\"/files/photos\""), "the way up is there");
 }
 
 #[tokio::test]
-async fn who_must_sign_in_anew_comes_back_to_the_form() {
+async fn sign_in_returns_to_the_page_of_the_form() {
     let site = site();
     let mut request = Request::post("/make-directory/a").body(Body::empty()).expect("legal");
     request.headers_mut().insert("referer", "http://127.0.0.1:8030/files/a?after=b".parse().expect("legal"));

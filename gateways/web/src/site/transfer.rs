@@ -1,4 +1,4 @@
-//! Files down and up.
+//! Downloads and uploads of files.
 
 use std::sync::Arc;
 
@@ -13,36 +13,36 @@ use futures::stream;
 use types::{Path, count};
 
 use super::Site;
-use super::failure::Failure;
+use super::failure::PageError;
 use super::files::show;
-use super::page::shown;
+use super::page::printable;
 use super::path::{decode, encode, encode_query};
-use super::session::Session;
-use crate::site::form_state::Forms;
-use crate::site::target::{Target, child};
+use super::session::WebSession;
+use crate::site::form_state::FormState;
+use crate::site::target::{RequestPath, child};
 
-/// Bytes of a field that is no file.
-const FIELD: usize = 16 << 10;
-/// Files that are named of those that could not be stored.
-const COMPLAINTS: usize = 10;
+/// The maximum size in bytes of a form field other than a file.
+const MAX_FIELD_BYTES: usize = 16 << 10;
+/// The maximum number of failed files that the page lists.
+const MAX_LISTED_ERRORS: usize = 10;
 
-pub(super) async fn download(State(site): State<Arc<Site>>, session: Session, uri: Uri) -> Response {
+pub(super) async fn download(State(site): State<Arc<Site>>, session: WebSession, uri: Uri) -> Response {
     let opened = async {
-        let Target { path, .. } = Target::of(&uri, "/download/")?;
+        let RequestPath { path, .. } = RequestPath::of(&uri, "/download/")?;
         let reader = site.client_of(&session).await?.open_pinned(&path).await?;
-        Ok::<_, Failure>((path, reader))
+        Ok::<_, PageError>((path, reader))
     };
     match opened.await {
-        Ok((path, reader)) => sent(&path, reader),
+        Ok((path, reader)) => file_response(&path, reader),
         Err(failure) => failure.page(&session),
     }
 }
 
-fn sent(path: &Path, reader: FileReader) -> Response {
+fn file_response(path: &Path, reader: FileReader) -> Response {
     let length = reader.attributes().length.get();
     let name = path.last().map_or(&b"file"[..], |name| name.as_bytes());
     let chunks = stream::try_unfold(reader, |mut reader| async move {
-        // An error here cuts the body short of its length, which the browser tells.
+        // An error ends the body before its announced length, so the browser reports a failed download.
         reader.next_chunk().await.map(|chunk| chunk.map(|chunk| (chunk, reader)))
     });
     attachment(name, length, Body::from_stream(chunks))
@@ -59,69 +59,70 @@ pub(super) fn attachment(name: &[u8], length: u64, body: Body) -> Response {
     response
 }
 
-/// The name under which a browser saves a file, and a plainer one for programs that know ASCII alone. In both, bytes that
-/// are no text have a sign in their place.
+/// Returns the `Content-Disposition` of a download, with the name in UTF-8 and an ASCII fallback. Both replace invalid
+/// bytes with a placeholder.
 fn disposition(name: &[u8]) -> HeaderValue {
     let text = String::from_utf8_lossy(name);
-    let is_plain = |letter: char| (letter.is_ascii_graphic() || letter == ' ') && !"\"\\%".contains(letter);
-    let plain: String = text.chars().map(|letter| if is_plain(letter) { letter } else { '_' }).collect();
+    let is_plain = |character: char| (character.is_ascii_graphic() || character == ' ') && !"\"\\%".contains(character);
+    let plain: String = text.chars().map(|character| if is_plain(character) { character } else { '_' }).collect();
     let header = format!("attachment; filename=\"{plain}\"; filename*=UTF-8''{}", encode_query(text.as_bytes()));
     HeaderValue::from_str(&header).expect("printable ASCII is legal in a header")
 }
 
-fn cut(error: &MultipartError) -> Failure {
-    Failure::new(StatusCode::BAD_REQUEST, format!("cannot read the upload: {error}"))
+fn read_error(error: &MultipartError) -> PageError {
+    PageError::new(StatusCode::BAD_REQUEST, format!("cannot read the upload: {error}"))
 }
 
-/// What became of a form.
+/// The options and results of an upload form, collected while it is read.
 #[derive(Default)]
-struct Upload {
-    vouched: bool,
+struct UploadForm {
+    has_valid_token: bool,
     overwrite: bool,
     stored: u64,
-    failures: Vec<Failure>,
+    failures: Vec<PageError>,
 }
 
-/// Takes a form with the fields `form_token`, maybe `directory` and `overwrite`, and files, each maybe after a `name`.
-pub(super) async fn upload(State(site): State<Arc<Site>>, session: Session, uri: Uri, form: Multipart) -> Response {
-    let mut target = match Target::of(&uri, "/upload/") {
+/// Handles an upload form: `form_token`, optionally `directory` and `overwrite`, then the files, each optionally
+/// preceded by a `name`.
+pub(super) async fn upload(State(site): State<Arc<Site>>, session: WebSession, uri: Uri, form: Multipart) -> Response {
+    let mut target = match RequestPath::of(&uri, "/upload/") {
         Ok(target) => target,
         Err(failure) => return failure.page(&session),
     };
-    let mut upload = Upload::default();
-    // A browser reads no answer before it has sent everything: what cannot be stored is read all the same.
-    if let Err(failure) = upload.take(&site, &session, &mut target, form).await {
+    let mut upload = UploadForm::default();
+    // A browser reads the response only after it has sent the whole request, so rejected files are read too.
+    if let Err(failure) = upload.receive(&site, &session, &mut target, form).await {
         upload.failures.push(failure);
     }
-    let Upload { overwrite, stored, failures, .. } = upload;
-    let Some(Failure { status, .. }) = failures.first() else {
+    let UploadForm { overwrite, stored, failures, .. } = upload;
+    let Some(PageError { status, .. }) = failures.first() else {
         return Redirect::to(&format!("/files/{}", encode(&target.path))).into_response();
     };
     let status = *status;
-    let more = failures.len().saturating_sub(COMPLAINTS) as u64;
-    let mut complaints: Vec<String> = failures.into_iter().take(COMPLAINTS).map(|failure| failure.line).collect();
+    let more = failures.len().saturating_sub(MAX_LISTED_ERRORS) as u64;
+    let mut errors: Vec<String> = failures.into_iter().take(MAX_LISTED_ERRORS).map(|failure| failure.message).collect();
     if more > 0 {
-        complaints.push(format!("and {} more", count(more, "file", "files")));
+        errors.push(format!("and {} more", count(more, "file", "files")));
     }
     if stored > 0 {
-        complaints.push(format!("{} stored", count(stored, "other file is", "other files are")));
+        errors.push(format!("{} stored", count(stored, "other file is", "other files are")));
     }
-    show(&site, &session, target, status, Forms { upload: complaints, overwrite, ..Forms::default() }).await
+    show(&site, &session, target, status, FormState { upload: errors, overwrite, ..FormState::default() }).await
 }
 
-impl Upload {
-    async fn take(
+impl UploadForm {
+    async fn receive(
         &mut self,
         site: &Site,
-        session: &Session,
-        target: &mut Target,
+        session: &WebSession,
+        target: &mut RequestPath,
         mut form: Multipart,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), PageError> {
         let mut name = None;
-        while let Some(field) = form.next_field().await.map_err(|error| cut(&error))? {
+        while let Some(field) = form.next_field().await.map_err(|error| read_error(&error))? {
             match field.name().unwrap_or_default() {
-                "form_token" => self.vouched = session.vouches_for(&text(field).await?),
-                "directory" => target.name(&text(field).await?)?,
+                "form_token" => self.has_valid_token = session.has_form_token(&text(field).await?),
+                "directory" => target.set_path(&text(field).await?)?,
                 "overwrite" => self.overwrite = text(field).await? == "yes",
                 "name" => name = Some(decode(&text(field).await?)),
                 "file" => {
@@ -132,13 +133,13 @@ impl Upload {
                     }
                 }
                 other => {
-                    let line = format!("the form has an unknown field {other:?}");
-                    return Err(Failure::new(StatusCode::BAD_REQUEST, line));
+                    let message = format!("the form has an unknown field {other:?}");
+                    return Err(PageError::new(StatusCode::BAD_REQUEST, message));
                 }
             }
         }
         match self.stored == 0 && self.failures.is_empty() {
-            true => Err(Failure::new(StatusCode::BAD_REQUEST, "no file was selected")),
+            true => Err(PageError::new(StatusCode::BAD_REQUEST, "no file was selected")),
             false => Ok(()),
         }
     }
@@ -146,32 +147,32 @@ impl Upload {
     async fn store(
         &self,
         site: &Site,
-        session: &Session,
+        session: &WebSession,
         directory: &Path,
         name: &[u8],
         field: Field<'_>,
-    ) -> Result<(), Failure> {
-        // Invariant 3, before a byte is stored.
-        if !self.vouched {
-            return Err(Failure::forged());
+    ) -> Result<(), PageError> {
+        // The token must be checked before any byte is stored (invariant 3).
+        if !self.has_valid_token {
+            return Err(PageError::forged());
         }
         if name.is_empty() {
-            return Err(Failure::new(StatusCode::BAD_REQUEST, "no file was selected"));
+            return Err(PageError::new(StatusCode::BAD_REQUEST, "no file was selected"));
         }
         let path = child(directory, name)?;
         let stored = store(&site.client_of(session).await?, &path, self.overwrite, field).await;
         stored.map_err(|failure| match failure.status {
             StatusCode::CONFLICT if !self.overwrite => {
-                let way_out = "to overwrite it, select the replace option and upload it again";
-                Failure::new(failure.status, format!("{} already exists: {way_out}", shown(name)))
+                let remedy = "to overwrite it, select the replace option and upload it again";
+                PageError::new(failure.status, format!("{} already exists: {remedy}", printable(name)))
             }
             _ => failure,
         })
     }
 }
 
-/// The name of a file as a browser sends it without a script: with `%22` for a quotation mark, `%0D` and `%0A` for the ends
-/// of lines, and nothing else encoded. The whole directory is sent by some, separated by slashes.
+/// Returns the file name of a multipart field. Without a script, browsers encode only quotation marks (`%22`) and line
+/// ends (`%0D`, `%0A`). Some also send the directory, which is removed.
 fn file_name(headers: &HeaderMap) -> Vec<u8> {
     const MARK: &[u8] = b"filename=\"";
     let header = headers.get(CONTENT_DISPOSITION).map_or(&b""[..], HeaderValue::as_bytes);
@@ -196,22 +197,22 @@ fn file_name(headers: &HeaderMap) -> Vec<u8> {
     decoded
 }
 
-async fn text(mut field: Field<'_>) -> Result<String, Failure> {
+async fn text(mut field: Field<'_>) -> Result<String, PageError> {
     let mut bytes = Vec::new();
-    while let Some(chunk) = field.chunk().await.map_err(|error| cut(&error))? {
-        if bytes.len() + chunk.len() > FIELD {
-            return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "a form field is too long"));
+    while let Some(chunk) = field.chunk().await.map_err(|error| read_error(&error))? {
+        if bytes.len() + chunk.len() > MAX_FIELD_BYTES {
+            return Err(PageError::new(StatusCode::PAYLOAD_TOO_LARGE, "a form field is too long"));
         }
         bytes.extend_from_slice(&chunk);
     }
-    String::from_utf8(bytes).map_err(|_| Failure::new(StatusCode::BAD_REQUEST, "a form field is not text"))
+    String::from_utf8(bytes).map_err(|_| PageError::new(StatusCode::BAD_REQUEST, "a form field is not text"))
 }
 
-/// Nobody sees half of a file: it has its name when it is whole, and none when the browser goes away.
-async fn store(client: &Client, path: &Path, overwrite: bool, field: Field<'_>) -> Result<(), Failure> {
+/// Stores a file atomically: it appears when it is complete, and not at all if the browser disconnects.
+async fn store(client: &Client, path: &Path, overwrite: bool, field: Field<'_>) -> Result<(), PageError> {
     let options = CreateOptions { overwrite, atomic: true, ..CreateOptions::default() };
     let mut writer = client.create(path, options).await?;
-    match fill(&mut writer, field).await {
+    match copy_field(&mut writer, field).await {
         Ok(()) => {
             writer.close().await?;
             Ok(())
@@ -225,8 +226,8 @@ async fn store(client: &Client, path: &Path, overwrite: bool, field: Field<'_>) 
     }
 }
 
-async fn fill(writer: &mut FileWriter, mut field: Field<'_>) -> Result<(), Failure> {
-    while let Some(chunk) = field.chunk().await.map_err(|error| cut(&error))? {
+async fn copy_field(writer: &mut FileWriter, mut field: Field<'_>) -> Result<(), PageError> {
+    while let Some(chunk) = field.chunk().await.map_err(|error| read_error(&error))? {
         writer.write(chunk).await?;
     }
     Ok(())
@@ -237,14 +238,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_uploads_are_as_the_browser_has_them() {
-        let sent = |name: &str| {
+    fn upload_file_names_are_decoded() {
+        let parse = |name: &str| {
             let mut headers = HeaderMap::new();
             let value = format!("form-data; name=\"file\"; filename=\"{name}\"");
             headers.insert(CONTENT_DISPOSITION, HeaderValue::from_bytes(value.as_bytes()).expect("legal"));
             file_name(&headers)
         };
-        for (name, wanted) in [
+        for (name, expected) in [
             ("a b;c=<d>#100%.txt", "a b;c=<d>#100%.txt"),
             ("say %22so%22%0D%0A.txt", "say \"so\"\r\n.txt"),
             ("back\\slash\\", "back\\slash\\"),
@@ -252,19 +253,19 @@ mod tests {
             ("%", "%"),
             ("", ""),
         ] {
-            assert_eq!(sent(name), wanted.as_bytes(), "{name}");
+            assert_eq!(parse(name), expected.as_bytes(), "{name}");
         }
         assert_eq!(file_name(&HeaderMap::new()), b"");
     }
 
     #[test]
-    fn a_download_has_a_name_that_every_browser_can_read() {
-        for (name, wanted) in [
+    fn download_name_has_ascii_fallback() {
+        for (name, expected) in [
             (&b"a b.txt"[..], "attachment; filename=\"a b.txt\"; filename*=UTF-8''a%20b.txt"),
             (b"\"x\"\r\n%41\\", "attachment; filename=\"_x____41_\"; filename*=UTF-8''%22x%22%0D%0A%2541%5C"),
             (b"no \xff text", "attachment; filename=\"no _ text\"; filename*=UTF-8''no%20%EF%BF%BD%20text"),
         ] {
-            assert_eq!(disposition(name), wanted);
+            assert_eq!(disposition(name), expected);
         }
     }
 }

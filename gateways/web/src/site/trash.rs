@@ -1,4 +1,4 @@
-//! `/trash`: what the user has removed, to have it back or to remove it for good.
+//! `/trash`: lists the user's trash, restores items and empties it.
 
 use std::sync::Arc;
 
@@ -12,24 +12,24 @@ use serde::Deserialize;
 use types::TrashId;
 
 use super::Site;
-use super::failure::Failure;
-use super::page::{Frame, moment, render, shown, size};
+use super::failure::PageError;
+use super::page::{PageFrame, format_time, printable, render, size};
 use super::path::encode;
-use super::session::Session;
+use super::session::WebSession;
 
-/// Items on the page, the newest first.
-const SHOWN: usize = 500;
+/// The maximum number of items on the page, which shows the newest.
+const MAX_ITEMS: usize = 500;
 
 #[derive(Template)]
 #[template(path = "trash.html")]
-struct Page {
-    frame: Frame,
-    items: Vec<Item>,
+struct TrashPage {
+    frame: PageFrame,
+    items: Vec<TrashItemView>,
     more: bool,
-    complaint: Option<String>,
+    alert: Option<String>,
 }
 
-struct Item {
+struct TrashItemView {
     number: u64,
     from: String,
     size: String,
@@ -37,81 +37,86 @@ struct Item {
     due: String,
 }
 
-impl From<&TrashItem> for Item {
+impl From<&TrashItem> for TrashItemView {
     fn from(item: &TrashItem) -> Self {
         let attributes = &item.attributes;
         Self {
             number: item.item.get(),
-            from: item.from.path().map_or_else(|| item.from.to_string(), |path| shown(&path.to_bytes())),
+            from: item.from.path().map_or_else(|| item.from.to_string(), |path| printable(&path.to_bytes())),
             size: size(attributes.usage.map_or(attributes.length.get(), |usage| usage.bytes)),
-            removed: moment(item.removed),
-            due: moment(item.due),
+            removed: format_time(item.removed),
+            due: format_time(item.due),
         }
     }
 }
 
 impl Site {
-    async fn trash_of(&self, session: &Session) -> Result<Vec<TrashItem>, Failure> {
+    async fn trash_of(&self, session: &WebSession) -> Result<Vec<TrashItem>, PageError> {
         let client = self.client_of(session).await?;
         let (mut items, mut more) = client.trash_page(Some(session.user.uid), None).await?;
         while more {
-            let (mut page, follow) = client.trash_page(Some(session.user.uid), items.last()).await?;
+            let (mut page, has_more) = client.trash_page(Some(session.user.uid), items.last()).await?;
             items.append(&mut page);
-            more = follow;
+            more = has_more;
         }
         Ok(items)
     }
 }
 
-pub(super) async fn page(State(site): State<Arc<Site>>, session: Session) -> Response {
+pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> Response {
     show(&site, &session, None).await
 }
 
-async fn show(site: &Site, session: &Session, complaint: Option<Failure>) -> Response {
+async fn show(site: &Site, session: &WebSession, alert: Option<PageError>) -> Response {
     let items = match site.trash_of(session).await {
         Ok(items) => items,
-        Err(failure) => return complaint.unwrap_or(failure).page(session),
+        Err(failure) => return alert.unwrap_or(failure).page(session),
     };
-    let status = complaint.as_ref().map_or(StatusCode::OK, |failure| failure.status);
-    let page = Page {
-        frame: Frame::new("Trash", "files", session),
-        items: items.iter().rev().take(SHOWN).map(Item::from).collect(),
-        more: items.len() > SHOWN,
-        complaint: complaint.map(|failure| failure.line),
+    let status = alert.as_ref().map_or(StatusCode::OK, |failure| failure.status);
+    let page = TrashPage {
+        frame: PageFrame::new("Trash", "files", session),
+        items: items.iter().rev().take(MAX_ITEMS).map(TrashItemView::from).collect(),
+        more: items.len() > MAX_ITEMS,
+        alert: alert.map(|failure| failure.message),
     };
     render(status, &page)
 }
 
-/// What somebody asks of an item, or of all.
+/// The form that restores an item or empties the trash.
 #[derive(Deserialize)]
-pub(super) struct Order {
+pub(super) struct TrashForm {
     form_token: String,
     /// `restore`, or `empty` for the whole trash.
     action: String,
     item: Option<u64>,
 }
 
-pub(super) async fn control(State(site): State<Arc<Site>>, session: Session, Form(order): Form<Order>) -> Response {
-    let done = async {
-        session.check(&order.form_token)?;
+pub(super) async fn control(
+    State(site): State<Arc<Site>>,
+    session: WebSession,
+    Form(form): Form<TrashForm>,
+) -> Response {
+    let outcome = async {
+        session.check(&form.form_token)?;
         let client = site.client_of(&session).await?;
         let uid = session.user.uid;
-        match (order.action.as_str(), order.item) {
+        match (form.action.as_str(), form.item) {
             ("restore", Some(item)) => {
                 let items = site.trash_of(&session).await?;
                 client.restore_trash(uid, TrashId::new(item), None, true).await?;
-                let from = items.iter().find(|known| known.item.get() == item).and_then(|item| item.from.path());
+                let from =
+                    items.iter().find(|candidate| candidate.item.get() == item).and_then(|item| item.from.path());
                 let from = from.map(encode);
-                Ok::<_, Failure>(format!("/files/{}", from.unwrap_or_default()))
+                Ok::<_, PageError>(format!("/files/{}", from.unwrap_or_default()))
             }
             ("empty", None) => {
                 client.empty_trash(uid, None).await?;
                 Ok("/trash".to_owned())
             }
-            _ => Err(Failure::new(StatusCode::BAD_REQUEST, "unknown trash action")),
+            _ => Err(PageError::new(StatusCode::BAD_REQUEST, "unknown trash action")),
         }
     };
-    match done.await {
+    match outcome.await {
         Ok(next) => Redirect::to(&next).into_response(),
         Err(failure) => show(&site, &session, Some(failure)).await,
     }

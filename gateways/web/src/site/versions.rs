@@ -15,29 +15,29 @@ use serde::Deserialize;
 use types::{Path, VersionId};
 
 use super::Site;
-use super::failure::Failure;
-use super::page::{Frame, moment, render, shown, size};
+use super::failure::PageError;
+use super::page::{PageFrame, format_time, printable, render, size};
 use super::path::{decode, encode, encode_query};
-use super::session::Session;
-use super::target::{Here, Target};
+use super::session::WebSession;
+use super::target::{PathView, RequestPath};
 use super::transfer::attachment;
 
 const PREFIX: &str = "/versions/";
-const PAGE: u32 = 200;
+const PAGE_SIZE: u32 = 200;
 
 #[derive(Template)]
 #[template(path = "versions.html")]
 struct VersionsPage {
-    frame: Frame,
-    here: Here,
-    rows: Vec<VersionRow>,
+    frame: PageFrame,
+    here: PathView,
+    rows: Vec<VersionView>,
     next: Option<String>,
-    complaint: Option<String>,
+    alert: Option<String>,
 }
 
-struct VersionRow {
+struct VersionView {
     key: String,
-    /// The key as it stands in URLs and forms.
+    /// The percent-encoded key, for URLs and forms.
     encoded_key: String,
     id: String,
     size: String,
@@ -47,15 +47,15 @@ struct VersionRow {
     is_marker: bool,
 }
 
-impl VersionRow {
+impl VersionView {
     fn of(item: &VersionItem) -> Option<Self> {
         let version = item.version?;
         Some(Self {
-            key: shown(&item.key),
+            key: printable(&item.key),
             encoded_key: encode_query(&item.key),
             id: version.id.label(),
             size: size(item.length.get()),
-            modified: moment(version.modified),
+            modified: format_time(version.modified),
             lock: describe_lock(version.lock),
             is_latest: version.is_latest,
             is_marker: version.is_delete_marker,
@@ -66,15 +66,18 @@ impl VersionRow {
 fn describe_lock(lock: ObjectLock) -> String {
     let retention = lock.retention.map(|retention| {
         let mode = if retention.mode == RetentionMode::Compliance { "compliance" } else { "governance" };
-        format!("{mode} until {}", moment(retention.until))
+        format!("{mode} until {}", format_time(retention.until))
     });
     let hold = (lock.legal_hold == Some(true)).then(|| "legal hold".to_owned());
     retention.into_iter().chain(hold).collect::<Vec<_>>().join(", ")
 }
 
-async fn bucket_of(client: &Client, path: &Path) -> Result<(String, Vec<u8>), Failure> {
+async fn bucket_of(client: &Client, path: &Path) -> Result<(String, Vec<u8>), PageError> {
     let missing = || {
-        Failure::new(StatusCode::NOT_FOUND, format!("{} is not in a bucket with versioning", shown(&path.to_bytes())))
+        PageError::new(
+            StatusCode::NOT_FOUND,
+            format!("{} is not in a bucket with versioning", printable(&path.to_bytes())),
+        )
     };
     client.objects().versioned_bucket_of(path).await?.ok_or_else(missing)
 }
@@ -83,23 +86,24 @@ fn parameter<'a>(uri: &'a Uri, name: &str) -> Option<&'a str> {
     uri.query()?.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
 }
 
-fn parse_id(text: &str) -> Result<VersionId, Failure> {
-    VersionId::from_label(text).ok_or_else(|| Failure::new(StatusCode::BAD_REQUEST, "the id of the version is invalid"))
+fn parse_id(text: &str) -> Result<VersionId, PageError> {
+    VersionId::from_label(text)
+        .ok_or_else(|| PageError::new(StatusCode::BAD_REQUEST, "the id of the version is invalid"))
 }
 
-pub(super) async fn page(State(site): State<Arc<Site>>, session: Session, uri: Uri) -> Response {
+pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession, uri: Uri) -> Response {
     show(&site, &session, &uri, None).await
 }
 
-async fn show(site: &Site, session: &Session, uri: &Uri, complaint: Option<Failure>) -> Response {
+async fn show(site: &Site, session: &WebSession, uri: &Uri, alert: Option<PageError>) -> Response {
     let listed = async {
-        let Target { path, after } = Target::of(uri, PREFIX)?;
+        let RequestPath { path, after } = RequestPath::of(uri, PREFIX)?;
         let client = site.client_of(session).await?;
         let (bucket, key) = bucket_of(&client, &path).await?;
         let is_directory = client.lstat(&path).await.is_ok_and(|found| found.is_directory());
         let prefix = if is_directory && !key.is_empty() { [&key[..], b"/"].concat() } else { key.clone() };
         let after_version = parameter(uri, "version").map(parse_id).transpose()?;
-        let list = ListKeys { prefix, delimiter: Vec::new(), after, max: PAGE };
+        let list = ListKeys { prefix, delimiter: Vec::new(), after, max: PAGE_SIZE };
         let mut page = client.objects().list_versions_with_locks(&bucket, list, after_version).await?;
         // The key of a file is also a prefix of the keys that follow it.
         if !is_directory
@@ -109,21 +113,21 @@ async fn show(site: &Site, session: &Session, uri: &Uri, complaint: Option<Failu
             page.items.retain(|item| item.key == key);
             page.more = false;
         }
-        Ok::<_, Failure>((path, page))
+        Ok::<_, PageError>((path, page))
     };
     let (path, page) = match listed.await {
         Ok(listed) => listed,
-        Err(failure) => return complaint.unwrap_or(failure).page(session),
+        Err(failure) => return alert.unwrap_or(failure).page(session),
     };
-    let here = Here::of(&path);
-    let rows: Vec<VersionRow> = page.items.iter().filter_map(VersionRow::of).collect();
+    let here = PathView::of(&path);
+    let rows: Vec<VersionView> = page.items.iter().filter_map(VersionView::of).collect();
     let next = rows
         .last()
         .filter(|_| page.more)
         .map(|last| format!("{PREFIX}{}?after={}&version={}", here.encoded, last.encoded_key, last.id));
-    let status = complaint.as_ref().map_or(StatusCode::OK, |failure| failure.status);
-    let frame = Frame::new(format!("Versions of {}", here.shown), "files", session);
-    render(status, &VersionsPage { frame, here, rows, next, complaint: complaint.map(|failure| failure.line) })
+    let status = alert.as_ref().map_or(StatusCode::OK, |failure| failure.status);
+    let frame = PageFrame::new(format!("Versions of {}", here.printable), "files", session);
+    render(status, &VersionsPage { frame, here, rows, next, alert: alert.map(|failure| failure.message) })
 }
 
 #[derive(Deserialize)]
@@ -136,17 +140,17 @@ pub(super) struct RestoreForm {
 
 pub(super) async fn restore(
     State(site): State<Arc<Site>>,
-    session: Session,
+    session: WebSession,
     uri: Uri,
     Form(form): Form<RestoreForm>,
 ) -> Response {
     let restored = async {
         session.check(&form.form_token)?;
-        let Target { path, .. } = Target::of(&uri, PREFIX)?;
+        let RequestPath { path, .. } = RequestPath::of(&uri, PREFIX)?;
         let client = site.client_of(&session).await?;
         let (bucket, _) = bucket_of(&client, &path).await?;
         client.objects().restore_version(&bucket, &decode(&form.key), Some(parse_id(&form.version)?)).await?;
-        Ok::<_, Failure>(path)
+        Ok::<_, PageError>(path)
     };
     match restored.await {
         Ok(path) => Redirect::to(&format!("{PREFIX}{}", encode(&path))).into_response(),
@@ -154,17 +158,17 @@ pub(super) async fn restore(
     }
 }
 
-pub(super) async fn download(State(site): State<Arc<Site>>, session: Session, uri: Uri) -> Response {
+pub(super) async fn download(State(site): State<Arc<Site>>, session: WebSession, uri: Uri) -> Response {
     let key = decode(parameter(&uri, "key").unwrap_or_default());
     let opened = async {
-        let Target { path, .. } = Target::of(&uri, "/download-version/")?;
+        let RequestPath { path, .. } = RequestPath::of(&uri, "/download-version/")?;
         let id = parse_id(parameter(&uri, "version").unwrap_or_default())?;
         let client = site.client_of(&session).await?;
         let (bucket, _) = bucket_of(&client, &path).await?;
         let found = client.objects().open_version(&bucket, &key, Some(id), false).await?;
-        found
-            .value
-            .ok_or_else(|| Failure::new(StatusCode::NOT_FOUND, "that version is a delete marker, which has no content"))
+        found.value.ok_or_else(|| {
+            PageError::new(StatusCode::NOT_FOUND, "that version is a delete marker, which has no content")
+        })
     };
     let reader = match opened.await {
         Ok(reader) => reader,
