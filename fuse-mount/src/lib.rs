@@ -15,4 +15,4 @@ mod tree;
 pub use host::keeper::Keeper;
 pub use host::read_ahead::raise as raise_read_ahead;
 pub use model::options::{AccessTimes, Durability, Options, PathChecks, Refused};
-pub use session::{Mount, MountError, PATIENCE};
+pub use session::{Mount, MountError, UNMOUNT_TIMEOUT};

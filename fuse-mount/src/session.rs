@@ -1,4 +1,4 @@
-//! A mount from its beginning to its end.
+//! The life cycle of a mount: mounting, handover and unmounting.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,27 +11,27 @@ use fuser::{MountOption, Session, SessionACL};
 use tokio::sync::oneshot;
 
 use crate::coherence::Coherence;
-use crate::handles::files::Files;
+use crate::handles::files::FileTable;
 use crate::host::keeper::KeeperLink;
 use crate::host::mount_point::{HELPER, detach, resolve};
 use crate::host::predecessor::SessionRecords;
 use crate::host::watchdog::Watchdog;
 use crate::host::{connection, read_ahead};
 use crate::kernel::intake::Intake;
-use crate::kernel::mounted::Mounted;
-use crate::model::attributes::Numbers;
+use crate::kernel::mounted::MountedFilesystem;
+use crate::model::attributes::KernelIds;
 use crate::model::options::{Durability, Options, PathChecks, Refused};
 use crate::model::personal::PersonalIds;
 use crate::model::users::UserMap;
 use crate::succession::{self, Succession};
-use crate::tree::names::Names;
+use crate::tree::names::MountedTree;
 
-/// How long programs that use files of a mount keep it from ending.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+/// The time for which an unmount waits for programs to close their files.
+pub const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a mount that ends tries to report its losses.
-const LAST_REPORT: Duration = Duration::from_secs(2);
+const LOSS_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a handover waits for the requests in progress. A wait for a lock may never end.
-const LAST_REQUESTS: Duration = Duration::from_secs(5);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum MountError {
@@ -53,17 +53,17 @@ pub enum MountError {
     PathChecksNeedSuperuser,
 }
 
-/// A mounted file system. It stays until somebody unmounts it, even when this is dropped.
+/// A mounted file system. Dropping this value does not unmount it.
 #[derive(Debug)]
 pub struct Mount {
     point: PathBuf,
-    files: Arc<Files>,
+    files: Arc<FileTable>,
     intake: Arc<Intake>,
     threads: usize,
     keeper: Option<KeeperLink>,
     /// Names this mount in reports to the leader.
     description: Arc<str>,
-    /// The threads that take requests have ended.
+    /// Receives the result when the threads that read requests have exited.
     ended: oneshot::Receiver<io::Result<()>>,
 }
 
@@ -79,24 +79,24 @@ impl Mount {
             return Err(MountError::NotDirectory(options.subdir));
         }
         let path_checks = path_checks(&client, root.inode, options.path_checks).await?;
-        let failed = |source| MountError::Mount { point: point.to_owned(), source };
-        let mut above = Vec::new();
+        let mount_error = |source| MountError::Mount { point: point.to_owned(), source };
+        let mut ancestors = Vec::new();
         let mut path = options.subdir.clone();
         while let Some((directory, _)) = path.split_last() {
-            above.push(client.stat(&directory).await?.inode);
+            ancestors.push(client.stat(&directory).await?.inode);
             path = directory;
         }
-        may_mount()?;
+        check_prerequisites()?;
         let at = point.to_owned();
         let terms = succession::terms(client.cluster(), root.inode, &options);
         let succession = match options.keeper.clone() {
-            Some(socket) => Some(blocking(move || Succession::begin(socket, &at, terms)).await.map_err(failed)?),
+            Some(socket) => Some(blocking(move || Succession::begin(socket, &at, terms)).await.map_err(mount_error)?),
             None => None,
         };
         // Before mounting: afterwards the path cannot be resolved until the mount is served.
         let point = &match &succession {
             Some(succession) => succession.point.clone(),
-            None => resolve(point).map_err(failed)?,
+            None => resolve(point).map_err(mount_error)?,
         };
         if let Some(records) = SessionRecords::new(&client, point) {
             records.end_predecessors().await;
@@ -110,18 +110,19 @@ impl Mount {
         let users = UserMap::new(client.acting_user().clone(), client.acts_for(), local.uid, options.root_squash)
             .with_path_checks(path_checks);
         let personal = users.only_user().map(|user| PersonalIds::new(user, &local));
-        let numbers = Numbers { root: root.inode, personal };
-        let (coherence, notices) = Coherence::new(&client, users.clone(), (numbers, above), options.attr_timeout);
+        let numbers = KernelIds { root: root.inode, personal };
+        let (coherence, notices) = Coherence::new(&client, users.clone(), (numbers, ancestors), options.attr_timeout);
         coherence.register_locator();
         let writers = succession.as_ref().map(|succession| succession.writers.clone());
-        let files = Arc::new(Files::new(client.clone(), coherence.clone(), &options, writers));
-        let names = Names::new(client, files.clone(), (root, numbers), users);
-        let filesystem = Mounted::new(names, files.clone());
+        let files = Arc::new(FileTable::new(client.clone(), coherence.clone(), &options, writers));
+        let names = MountedTree::new(client, files.clone(), (root, numbers), users);
+        let filesystem = MountedFilesystem::new(names, files.clone());
         let intake = filesystem.intake.clone();
         let at = point.to_owned();
-        let (session, keeper) = blocking(move || connect(filesystem, &at, config, succession)).await.map_err(failed)?;
+        let (session, keeper) =
+            blocking(move || connect(filesystem, &at, config, succession)).await.map_err(mount_error)?;
         let is_resumable = keeper.is_some();
-        coherence.serve(session.notifier(), notices).map_err(failed)?;
+        coherence.serve(session.notifier(), notices).map_err(mount_error)?;
         if let Err(error) = read_ahead::raise(point) {
             tracing::debug!(%error, "cannot raise the read-ahead of the kernel");
         }
@@ -134,7 +135,7 @@ impl Mount {
             drop(watchdog);
             drop(sender.send(served));
         };
-        std::thread::Builder::new().name("fuse".to_owned()).spawn(run).map_err(failed)?;
+        std::thread::Builder::new().name("fuse".to_owned()).spawn(run).map_err(mount_error)?;
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let description: Arc<str> = format!("the mount on {host}:{}", point.display()).into();
         files.write_back.report_as(description.clone());
@@ -145,7 +146,7 @@ impl Mount {
         &self.point
     }
 
-    /// Waits until somebody has unmounted it. Tells of how many files something was lost that had been written, since it was
+    /// Waits until the file system is unmounted. Returns the number of files that lost written data since it was
     /// mounted; the log names them.
     pub async fn ended(&mut self) -> io::Result<usize> {
         let served = (&mut self.ended).await.map_err(io::Error::other).flatten();
@@ -155,11 +156,11 @@ impl Mount {
     }
 
     async fn store_remaining_data(&self) -> usize {
-        self.files.accesses.tell().await;
+        self.files.accesses.flush().await;
         let lost = self.files.write_back.drain().await;
-        // The log and the exit code have them in any case.
+        // The log and the exit code report the losses even if this fails.
         let _ = tokio::time::timeout(
-            LAST_REPORT,
+            LOSS_REPORT_TIMEOUT,
             self.files.write_back.losses().publish(&self.files.client, &self.description),
         )
         .await;
@@ -177,8 +178,10 @@ impl Mount {
         // Most data is stored first, while programs are still served.
         self.files.write_back.drain().await;
         let coherence = self.files.coherence.clone();
-        drop(tokio::time::timeout(LAST_REQUESTS, tokio::task::spawn_blocking(move || coherence.stop_notices())).await);
-        let closed = tokio::time::timeout(LAST_REQUESTS, self.intake.close(self.point.clone(), self.threads)).await;
+        drop(
+            tokio::time::timeout(HANDOVER_TIMEOUT, tokio::task::spawn_blocking(move || coherence.stop_notices())).await,
+        );
+        let closed = tokio::time::timeout(HANDOVER_TIMEOUT, self.intake.close(self.point.clone(), self.threads)).await;
         let lost = self.store_remaining_data().await;
         if let Some(writers) = self.files.writers.as_ref().filter(|_| closed.is_ok() && lost == 0) {
             writers.erase_own_handles();
@@ -186,14 +189,14 @@ impl Mount {
         lost
     }
 
-    /// Writes what is left, and unmounts. The name is gone at once; programs that still use files here are served until they
-    /// close them, for at most [`PATIENCE`], and get errors when this process ends. Tells what [`Self::ended`] does.
+    /// Stores all dirty data and unmounts lazily. Programs with open files are served for at most [`UNMOUNT_TIMEOUT`],
+    /// and get errors when this process ends. Returns the same as [`Self::ended`].
     pub async fn unmount(mut self) -> io::Result<usize> {
-        // Whatever ends this process while it waits for others finds nothing left to write.
+        // Store first, so that nothing is lost if this process is killed while it waits.
         self.files.write_back.drain().await;
         let point = self.point.clone();
         blocking(move || detach(&point)).await?;
-        match tokio::time::timeout(PATIENCE, self.ended()).await {
+        match tokio::time::timeout(UNMOUNT_TIMEOUT, self.ended()).await {
             Ok(ended) => ended,
             Err(_) => {
                 tracing::warn!(point = %self.point.display(), "unmounting while programs still use files; they will get errors");
@@ -209,11 +212,11 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 
 /// Mounts the file system, or resumes the mount of a predecessor.
 fn connect(
-    filesystem: Mounted,
+    filesystem: MountedFilesystem,
     point: &Path,
     config: fuser::Config,
     succession: Option<Succession>,
-) -> io::Result<(Session<Mounted>, Option<KeeperLink>)> {
+) -> io::Result<(Session<MountedFilesystem>, Option<KeeperLink>)> {
     let offer = filesystem.offer.clone();
     let session = match succession.as_ref().and_then(|succession| succession.inherited.as_ref()) {
         Some(inherited) => connection::resume(filesystem, &inherited.connection, inherited.offer, config)?,
@@ -247,8 +250,8 @@ async fn path_checks(
     Ok(checks)
 }
 
-/// Found out before the cluster is asked, so that the reason is told and not its consequence.
-fn may_mount() -> Result<(), MountError> {
+/// Checks the prerequisites of mounting, so that the error names the cause instead of a failed system call.
+fn check_prerequisites() -> Result<(), MountError> {
     if !Path::new("/dev/fuse").exists() {
         return Err(MountError::NoDevice);
     }
@@ -263,12 +266,12 @@ fn may_mount() -> Result<(), MountError> {
 
 fn config(options: &Options) -> fuser::Config {
     let mut config = fuser::Config::default();
-    let unless = |what, allowed, refused| if options.refused.contains(&what) { refused } else { allowed };
+    let unless = |feature, allowed, refused| if options.refused.contains(&feature) { refused } else { allowed };
     config.mount_options = vec![
         MountOption::FSName(options.device.clone().unwrap_or_else(|| format!("{}:{}", options.source, options.subdir))),
-        // Not `Subtype`: that is kept from the kernel where no helper mounts.
+        // `Subtype` would reach the kernel only when the helper mounts.
         MountOption::CUSTOM("subtype=ashlar".to_owned()),
-        // The kernel checks too: what it can refuse by itself never comes here.
+        // The kernel checks permissions too, and rejects what it can without a request.
         MountOption::DefaultPermissions,
         unless(Refused::Privileges, MountOption::Suid, MountOption::NoSuid),
         unless(Refused::Devices, MountOption::Dev, MountOption::NoDev),

@@ -28,7 +28,7 @@ pub(crate) fn terms(cluster: ClusterId, root: InodeId, options: &Options) -> Str
 
 /// The connection of a predecessor.
 #[derive(Debug)]
-pub(crate) struct Inheritance {
+pub(crate) struct InheritedConnection {
     pub(crate) connection: OwnedFd,
     pub(crate) offer: KernelOffer,
     claim: UnixStream,
@@ -41,7 +41,7 @@ pub(crate) struct Succession {
     terms: String,
     /// The canonical path.
     pub(crate) point: PathBuf,
-    pub(crate) inherited: Option<Inheritance>,
+    pub(crate) inherited: Option<InheritedConnection>,
     pub(crate) writers: Arc<WriterLedger>,
 }
 
@@ -57,7 +57,7 @@ impl Succession {
             match (parse_state(&deposit.state, &terms), <[OwnedFd; 2]>::try_from(deposit.descriptors)) {
                 (Some(offer), Ok([connection, writers])) => {
                     let writers = Arc::new(WriterLedger::open(File::from(writers))?);
-                    let inherited = Some(Inheritance { connection, offer, claim });
+                    let inherited = Some(InheritedConnection { connection, offer, claim });
                     return Ok(Self { socket, terms, point, inherited, writers });
                 }
                 _ => {

@@ -1,16 +1,19 @@
-//! What the kernel keeps of names, attributes and pages, and how it loses that when others change it.
+//! Keeps the kernel's caches of names, attributes and pages coherent with the changes of other clients.
 //!
-//! Directories in use are watched, and with them the files in them. What is watched the kernel may keep for long; of other
-//! things it asks again soon.
+//! The mount watches the directories in use, and through them their files. Watched entries get a long cache lifetime
+//! and are invalidated when they change. All others get a short lifetime.
 //!
 //! Invariants, cited by tests:
-//! 1. The kernel keeps for long only what is watched: a name and a file through their directory, a directory itself.
-//! 2. Nothing is kept for long that was asked for before it was watched, or before the last news of it.
-//! 3. News follows the answers that it overtook: an answer is given with the lock held, and news is first noted under it.
-//! 4. A directory that is watched no more is forgotten by the kernel first, with what is in it.
-//! 5. What is noted here is bounded, except by a count for each inode that the kernel holds. Past the bound, the oldest names are given
-//!    up, and the directories that were used least lately; while all of these are in use, no other is watched.
-//! 6. Of a directory that was made here, and that nobody else has changed, at least the names that are in it are noted.
+//! 1. Only watched entries get the long lifetime: names and files through their directory, and a directory through its
+//!    own watch.
+//! 2. A reply gets the long lifetime only if it was requested after the watch began and after the last notification.
+//! 3. An invalidation reaches the kernel after the replies that it outdates: replies are sent under the lock, and a
+//!    notification is first recorded under it.
+//! 4. A directory and its entries are invalidated before its watch ends.
+//! 5. The state is bounded, except for a count for each inode that the kernel holds. At the limit, the oldest names and
+//!    the least recently used directories are evicted. While all directories are in use, no further one is watched.
+//! 6. For a directory that this mount created and no other client has changed, the recorded names include all that
+//!    exist.
 
 mod absent;
 mod kept;
@@ -36,77 +39,78 @@ use types::{InodeId, Name, SNAPSHOT_DIRECTORY};
 pub(crate) use write_back::Ticket;
 use write_back::{Actor, AttributeCache};
 
-use kept::{Notice, State};
-pub(crate) use notices::Notices;
-use notices::{NOTICES, pass_on};
-pub(crate) use slot::Slot;
+use kept::{CacheState, KernelNotice};
+pub(crate) use notices::NoticeQueues;
+use notices::{QUEUE_CAPACITY, send_notices};
+pub(crate) use slot::DentryKey;
 use watches::yield_idle;
 
-use crate::model::attributes::Numbers;
+use crate::model::attributes::KernelIds;
 use crate::model::users::UserMap;
 
-/// How often the leader is asked at most, while everything else is answered here.
-const PROBED: Duration = Duration::from_secs(1);
-/// Directories above each other that are looked at for quotas.
-const DEEPEST: usize = 256;
-/// Of what is not watched, or if the mount keeps nothing for longer.
-const SHORT: Duration = Duration::from_secs(1);
+/// The minimum interval between probes of the leader while requests are served from caches.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of ancestors that are checked for quotas.
+const MAX_ANCESTORS: usize = 256;
+/// The cache lifetime of unwatched entries, unless `attr_timeout` is shorter.
+const SHORT_LIFETIME: Duration = Duration::from_secs(1);
 
-/// What the kernel was told of a directory, from its first entry to the last.
+/// A listing that the kernel has received from its first entry to its last.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CompleteListing {
-    /// When the first was asked for.
+    /// The ticket of the request for the first page.
     pub(crate) ticket: Ticket,
-    /// Since when the kernel has the attributes of all.
+    /// The time since which the kernel has had the attributes of all entries.
     pub(crate) since: Instant,
     pub(crate) entries: u64,
 }
 
-/// How long the kernel may keep an answer.
+/// The times for which the kernel may cache the parts of a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Lifetimes {
     pub(crate) name: Duration,
     pub(crate) attributes: Duration,
 }
 
+/// Grants cache lifetimes to the kernel, and invalidates its caches when the cluster reports changes.
 #[derive(Debug)]
 pub(crate) struct Coherence {
     client: Client,
     users: UserMap,
-    numbers: Numbers,
-    /// Directories above what is mounted, the nearest first.
+    numbers: KernelIds,
+    /// The ancestors of the mounted directory, nearest first.
     above_root: Vec<InodeId>,
     long: Duration,
     short: Duration,
-    /// Of names that nothing has.
+    /// The lifetime of negative dentries.
     absent: Duration,
-    state: Mutex<State>,
+    state: Mutex<CacheState>,
     watcher: Arc<Watcher>,
-    /// Somebody learned whether a directory is watched.
-    told: Notify,
+    /// Notified when a watch request succeeds or fails.
+    watch_decided: Notify,
     runtime: tokio::runtime::Handle,
     notifier: OnceLock<Notifier>,
     /// Locked for reading while a notice is passed to the kernel.
     passes_notices: RwLock<bool>,
-    /// When the leader was last asked whether it is there.
-    probed: Mutex<Instant>,
-    names: mpsc::Sender<Notice>,
-    pages: mpsc::Sender<Notice>,
-    given_up: mpsc::Sender<Notice>,
+    /// The time of the last probe of the leader.
+    last_probe: Mutex<Instant>,
+    names: mpsc::Sender<KernelNotice>,
+    pages: mpsc::Sender<KernelNotice>,
+    evicted: mpsc::Sender<KernelNotice>,
     _stop: DropGuard,
 }
 
 impl Coherence {
-    /// Must be called on a runtime.
+    /// Starts listening for changes, and returns the queues for [`Self::serve`]. Must be called on a runtime.
     pub(crate) fn new(
         client: &Client,
         users: UserMap,
-        (numbers, above_root): (Numbers, Vec<InodeId>),
+        (numbers, above_root): (KernelIds, Vec<InodeId>),
         lifetime: Duration,
-    ) -> (Arc<Self>, Notices) {
-        let (names, names_receiver) = mpsc::channel(NOTICES);
-        let (pages, pages_receiver) = mpsc::channel(NOTICES);
-        let (given_up, given_up_receiver) = mpsc::channel(NOTICES);
+    ) -> (Arc<Self>, NoticeQueues) {
+        let (names, names_receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let (pages, pages_receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let (evicted, given_up_receiver) = mpsc::channel(QUEUE_CAPACITY);
         let stop = CancellationToken::new();
         let coherence = Arc::new(Self {
             client: client.clone(),
@@ -114,18 +118,18 @@ impl Coherence {
             numbers,
             above_root,
             long: lifetime,
-            short: lifetime.min(SHORT),
+            short: lifetime.min(SHORT_LIFETIME),
             absent: lifetime.min(absent::lifetime(&kernel_release())),
             state: Mutex::default(),
             watcher: Arc::new(client.watcher()),
-            told: Notify::new(),
+            watch_decided: Notify::new(),
             runtime: tokio::runtime::Handle::current(),
             notifier: OnceLock::new(),
             passes_notices: RwLock::new(true),
-            probed: Mutex::new(Instant::now()),
+            last_probe: Mutex::new(Instant::now()),
             names,
             pages,
-            given_up,
+            evicted,
             _stop: stop.clone().drop_guard(),
         });
         let listener = listen(Arc::downgrade(&coherence), coherence.watcher.clone());
@@ -137,16 +141,16 @@ impl Coherence {
                 () = yielder => {}
             }
         });
-        (coherence, Notices { names: names_receiver, pages: pages_receiver, given_up: given_up_receiver })
+        (coherence, NoticeQueues { names: names_receiver, pages: pages_receiver, evicted: given_up_receiver })
     }
 
-    /// Passes news on to the kernel from now on.
-    pub(crate) fn serve(self: &Arc<Self>, notifier: Notifier, notices: Notices) -> std::io::Result<()> {
-        let Notices { names, pages, given_up } = notices;
-        for (name, receiver) in [("fuse-names", names), ("fuse-pages", pages), ("fuse-room", given_up)] {
+    /// Starts the threads that send invalidations to the kernel.
+    pub(crate) fn serve(self: &Arc<Self>, notifier: Notifier, notices: NoticeQueues) -> std::io::Result<()> {
+        let NoticeQueues { names, pages, evicted } = notices;
+        for (name, receiver) in [("fuse-names", names), ("fuse-pages", pages), ("fuse-room", evicted)] {
             let notifier = notifier.clone();
             let coherence = Arc::downgrade(self);
-            let run = move || pass_on(receiver, &notifier, &coherence);
+            let run = move || send_notices(receiver, &notifier, &coherence);
             std::thread::Builder::new().name(name.to_owned()).spawn(run)?;
         }
         self.notifier.get_or_init(|| notifier);
@@ -158,7 +162,7 @@ impl Coherence {
         *self.passes_notices.write() = false;
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, CacheState> {
         self.state.lock()
     }
 
@@ -166,12 +170,13 @@ impl Coherence {
         self.lock().places.get(&directory).map(|place| self.users.actor_for_directory(place.owner)).unwrap_or_default()
     }
 
-    /// Returns the client with which the mount itself looks at a directory.
+    /// Returns the client for the mount's own requests about a directory.
     pub(crate) fn client_for(&self, directory: InodeId) -> Client {
         self.actor_for(directory).client(&self.client)
     }
 
-    /// Has the kernel send the pages of a file that were changed through a mapping. It also drops the cached ones.
+    /// Makes the kernel write back the pages of a file that were changed through a mapping. This also drops the cached
+    /// pages.
     pub(crate) async fn write_out_pages(&self, inode: InodeId) {
         let (Some(notifier), number) = (self.notifier.get().cloned(), self.numbers.to_kernel(inode)) else { return };
         // The call blocks until this mount has replied to the writes.
@@ -181,42 +186,43 @@ impl Coherence {
         }
     }
 
-    /// A directory was made through this mount: until others change it, it is known what is not in it.
-    pub(crate) fn made_directory(self: &Arc<Self>, directory: InodeId) {
+    /// Records a directory that this mount created. Until another client changes it, lookups of missing names need no
+    /// request.
+    pub(crate) fn record_new_directory(self: &Arc<Self>, directory: InodeId) {
         let mut state = self.lock();
-        self.want(&mut state, directory);
+        self.ensure_watch(&mut state, directory);
         if state.directories.contains_key(&directory) {
-            state.own.made(directory);
+            state.own.track(directory);
         }
     }
 
-    /// To be told before something of that name is asked to be made through this mount.
-    pub(crate) fn making(&self, slot: &Slot) {
-        self.lock().own.making(slot);
+    /// Records a name that this mount is about to create. Must be called before the request is sent (invariant 6).
+    pub(crate) fn record_creation(&self, slot: &DentryKey) {
+        self.lock().own.record_creation(slot);
     }
 
-    /// A name was taken away through this mount.
-    pub(crate) fn removed(&self, slot: &Slot) {
-        self.lock().own.removed(slot);
-        self.moved(std::slice::from_ref(slot));
+    /// Records that this mount has removed a name.
+    pub(crate) fn record_removal(&self, slot: &DentryKey) {
+        self.lock().own.record_removal(slot);
+        self.record_move(std::slice::from_ref(slot));
     }
 
-    /// Whether it is certain that there is no such name, though there might be.
-    pub(crate) fn is_absent(&self, slot: &Slot) -> bool {
+    /// Returns whether a name is valid and known not to exist.
+    pub(crate) fn is_absent(&self, slot: &DentryKey) -> bool {
         self.lock().own.is_absent(slot) && Name::new(&slot.name).is_ok() && slot.name != SNAPSHOT_DIRECTORY.as_bytes()
     }
 
-    /// Whether a name stands for something else than a directory, for sure.
-    pub(crate) fn is_file(&self, slot: &Slot) -> bool {
+    /// Returns whether a name is known to refer to something other than a directory.
+    pub(crate) fn is_file(&self, slot: &DentryKey) -> bool {
         self.lock().is_file(slot)
     }
 
-    /// Has the kernel drop something in its own time, in this order (invariant 4).
-    fn notify_later(&self, queue: &mpsc::Sender<Notice>, notices: Vec<Notice>) {
+    /// Queues notices in the background, preserving their order (invariant 4).
+    fn notify_later(&self, queue: &mpsc::Sender<KernelNotice>, notices: Vec<KernelNotice>) {
         let queue = queue.clone();
         self.runtime.spawn(async move {
             for notice in notices {
-                // Nobody takes it once nothing is mounted any more.
+                // The queue closes at unmount.
                 if queue.send(notice).await.is_err() {
                     return;
                 }
@@ -224,53 +230,53 @@ impl Coherence {
         });
     }
 
-    fn make_room_for_names(&self, state: &mut State) {
-        let given_up = state.give_up_oldest();
-        if !given_up.is_empty() {
-            self.notify_later(&self.given_up, given_up);
+    fn evict_names(&self, state: &mut CacheState) {
+        let evicted = state.evict_oldest();
+        if !evicted.is_empty() {
+            self.notify_later(&self.evicted, evicted);
         }
     }
 
-    /// The kernel has dropped a name for which there was no room.
-    fn given_up(&self) {
-        self.lock().leaving -= 1;
+    /// Records that the kernel has dropped an evicted name.
+    fn finish_eviction(&self) {
+        self.lock().evicting -= 1;
     }
 
-    /// Answers a request for a name with what has it.
-    pub(crate) fn tell_entry(
+    /// Calls `reply` with the lifetimes of an entry, under the lock (invariant 3).
+    pub(crate) fn reply_entry(
         self: &Arc<Self>,
         ticket: Ticket,
-        slot: &Slot,
+        slot: &DentryKey,
         attributes: &Attributes,
         reply: impl FnOnce(Lifetimes),
     ) {
         let mut state = self.lock();
         if attributes.kind == Kind::Directory {
-            self.want(&mut state, attributes.inode);
+            self.ensure_watch(&mut state, attributes.inode);
         }
-        self.make_room_for_names(&mut state);
+        self.evict_names(&mut state);
         reply(self.lifetimes(state.grant(ticket, slot, attributes, Instant::now())));
     }
 
-    /// Answers a request for a name that nothing has: with how long the kernel may keep that, if it may at all.
-    pub(crate) fn tell_absent(&self, ticket: Ticket, slot: &Slot, reply: impl FnOnce(Option<Duration>)) {
+    /// Calls `reply` with the lifetime of a negative dentry, or with `None` if the kernel must not cache it.
+    pub(crate) fn reply_absent(&self, ticket: Ticket, slot: &DentryKey, reply: impl FnOnce(Option<Duration>)) {
         let mut state = self.lock();
         let now = Instant::now();
         let lifetime = self.absent;
-        let is_kept = self.long > self.short && state.grant_absence(ticket, slot, now, now + lifetime);
-        reply(is_kept.then_some(lifetime));
+        let is_long_lived = self.long > self.short && state.grant_absence(ticket, slot, now, now + lifetime);
+        reply(is_long_lived.then_some(lifetime));
     }
 
-    /// Answers with entries of one directory, all of them asked for at once.
-    pub(crate) fn tell_entries(&self, ticket: Ticket, directory: InodeId, answer: impl FnOnce(PendingReply<'_>)) {
+    /// Calls `reply` to send entries of one directory that were all requested at `ticket`.
+    pub(crate) fn reply_entries(&self, ticket: Ticket, directory: InodeId, reply: impl FnOnce(PendingReply<'_>)) {
         let mut state = self.lock();
         let now = Instant::now();
-        self.make_room_for_names(&mut state);
-        answer(PendingReply { coherence: self, state, ticket, directory, now });
+        self.evict_names(&mut state);
+        reply(PendingReply { coherence: self, state, ticket, directory, now });
     }
 
-    /// Answers with attributes.
-    pub(crate) fn tell_attributes(
+    /// Calls `reply` with the lifetime of attributes that were requested at `ticket`.
+    pub(crate) fn reply_attributes(
         self: &Arc<Self>,
         ticket: Ticket,
         attributes: &Attributes,
@@ -278,25 +284,25 @@ impl Coherence {
     ) {
         let mut state = self.lock();
         if attributes.kind == Kind::Directory {
-            self.want(&mut state, attributes.inode);
+            self.ensure_watch(&mut state, attributes.inode);
             if let Some(place) = state.places.get_mut(&attributes.inode) {
                 (place.has_quota, place.owner) = (attributes.quota.is_some(), (attributes.uid, attributes.gid));
             }
         }
-        let is_kept = state.grant_attributes(ticket, attributes, Instant::now());
-        reply(if is_kept { self.long } else { self.short });
+        let is_long_lived = state.grant_attributes(ticket, attributes, Instant::now());
+        reply(if is_long_lived { self.long } else { self.short });
     }
 
     fn lifetimes(&self, (name, attributes): (bool, bool)) -> Lifetimes {
-        let lifetime = |is_kept| if is_kept { self.long } else { self.short };
+        let lifetime = |is_long_lived| if is_long_lived { self.long } else { self.short };
         Lifetimes { name: lifetime(name), attributes: lifetime(attributes) }
     }
 
-    /// Answers a request to open a file: whether the kernel may use the pages that it has.
-    pub(crate) fn tell_opened(&self, inode: InodeId, ticket: Ticket, reply: impl FnOnce(bool)) {
+    /// Calls `reply` with whether the kernel may keep its cached pages of a file that is being opened.
+    pub(crate) fn reply_opened(&self, inode: InodeId, ticket: Ticket, reply: impl FnOnce(bool)) {
         let mut state = self.lock();
         if !state.lookups.contains_key(&inode) {
-            // The kernel has them from a predecessor, and has missed all changes since.
+            // The kernel got this inode from a predecessor, and has missed all changes since.
             self.drop_attributes([inode]);
         }
         let is_fresh = state.is_fresh(inode, ticket);
@@ -307,61 +313,65 @@ impl Coherence {
         reply(has_pages);
     }
 
-    /// To be called for what is answered without a request. Who asks for nothing else would not notice for long that no news comes any
-    /// more.
+    /// Probes the leader, at most once a second. Call it when serving from a cache: a mount that sends no requests
+    /// would be slow to notice that notifications have stopped.
     pub(crate) fn probe(&self) {
         let now = Instant::now();
-        let mut probed = self.probed.lock();
-        if now.duration_since(*probed) >= PROBED {
-            *probed = now;
+        let mut last_probe = self.last_probe.lock();
+        if now.duration_since(*last_probe) >= PROBE_INTERVAL {
+            *last_probe = now;
             let client = self.client.clone();
-            // Its outcome shows as the loss of the connection, if any.
+            // A failure surfaces as the loss of the connection.
             self.runtime.spawn(async move { client.probe().await });
         }
     }
 
-    /// Whether attributes that were requested then are still the same, as far as is told, and not changed through this mount either.
+    /// Returns whether there was neither a notification nor a local change of the attributes since `ticket`.
     pub(crate) fn is_unchanged(&self, inode: InodeId, ticket: Ticket) -> bool {
         self.lock().is_unchanged(inode, ticket)
     }
 
-    /// This mount changes the attributes of an inode by something else than a write, until the guard is dropped.
-    pub(crate) fn changing(&self, inode: InodeId) -> ChangedAttributes<'_> {
-        self.lock().changing(inode);
-        ChangedAttributes { coherence: self, inode }
+    /// Marks the attributes of an inode as changing until the guard is dropped. Writes do not use this.
+    pub(crate) fn mark_changing(&self, inode: InodeId) -> AttributeChangeGuard<'_> {
+        self.lock().mark_changing(inode);
+        AttributeChangeGuard { coherence: self, inode }
     }
 
-    /// To be told before and after extended attributes or access control lists are changed through this mount.
-    pub(crate) fn changing_xattrs(&self, inode: InodeId) {
-        self.lock().changing_xattrs(inode);
+    /// Records a local change of extended attributes or access control lists. Must be called both before and after it.
+    pub(crate) fn mark_xattrs_changing(&self, inode: InodeId) {
+        self.lock().mark_xattrs_changing(inode);
     }
 
-    /// Whether it is certain that something has neither extended attributes nor access control lists; of what is not watched, whether it
-    /// had none a moment ago.
+    /// Returns whether an inode is known to have neither extended attributes nor access control lists. For an unwatched
+    /// inode, that knowledge may be as old as the short lifetime.
     pub(crate) fn is_bare(&self, inode: InodeId) -> bool {
         let state = self.lock();
         state.is_bare(inode) || state.recently_bare.contains(inode, Instant::now(), self.short)
     }
 
-    /// The kernel has been told of all that is in a directory.
-    pub(crate) fn listed(&self, directory: InodeId, whole: CompleteListing) {
-        let CompleteListing { ticket, since, entries } = whole;
-        self.lock().listed(directory, ticket, since, entries);
+    /// Records that the kernel has received a complete listing.
+    pub(crate) fn record_listing(&self, directory: InodeId, listing: CompleteListing) {
+        let CompleteListing { ticket, since, entries } = listing;
+        self.lock().record_listing(directory, ticket, since, entries);
     }
 
-    /// Since when the kernel has the attributes of all of these in a directory, if it has.
-    pub(crate) fn told_since<'a>(&self, directory: InodeId, names: impl Iterator<Item = &'a [u8]>) -> Option<Instant> {
-        self.lock().told_since(directory, names, Instant::now())
+    /// Returns the time since which the kernel has had the attributes of all `names`, or `None` if it lacks any.
+    pub(crate) fn cached_since<'a>(
+        &self,
+        directory: InodeId,
+        names: impl Iterator<Item = &'a [u8]>,
+    ) -> Option<Instant> {
+        self.lock().cached_since(directory, names, Instant::now())
     }
 
-    /// Whether the kernel may use the list of a directory that it has. Not for quite as long as the attributes of what is in
-    /// it: a list of its own brings it no new ones, and they would be asked for one by one.
+    /// Returns whether the kernel may reuse its listing of a directory. It expires before the attributes of its
+    /// entries: a cached listing does not refresh them, so they would be requested one by one.
     pub(crate) fn is_listed(&self, directory: InodeId) -> bool {
         let since = Instant::now().checked_sub(self.long - self.long / 4);
         since.is_some_and(|since| self.lock().is_listed(directory, since))
     }
 
-    /// The kernel has dropped an inode so often. Tells whether it holds it still.
+    /// Subtracts `lookups` from the count of an inode. Returns whether the kernel still holds it.
     pub(crate) fn forget(&self, inode: INodeNo, lookups: u64) -> bool {
         let mut state = self.lock();
         let inode = self.numbers.of_kernel(inode);
@@ -369,7 +379,7 @@ impl Coherence {
         state.lookups.contains_key(&inode)
     }
 
-    /// Whether the kernel holds an inode: a program may have it open, or as its working directory.
+    /// Returns whether the kernel holds an inode, for example as an open file or a working directory.
     pub(crate) fn is_held(&self, inode: InodeId) -> bool {
         self.lock().lookups.contains_key(&inode)
     }
@@ -379,49 +389,48 @@ impl Coherence {
         self.lock().parent(inode)
     }
 
-    /// An inode and the directories above it, the nearest first, as far as they are known, including those above the mounted one.
-    pub(crate) fn above(&self, inode: InodeId) -> Vec<InodeId> {
+    /// Returns an inode and its known ancestors, nearest first, including those of the mounted directory.
+    pub(crate) fn ancestry(&self, inode: InodeId) -> Vec<InodeId> {
         let state = self.lock();
-        let mut above = vec![inode];
-        while above.len() < DEEPEST
-            && let Some(last) = above.last().filter(|last| **last != self.numbers.root)
+        let mut ancestry = vec![inode];
+        while ancestry.len() < MAX_ANCESTORS
+            && let Some(last) = ancestry.last().filter(|last| **last != self.numbers.root)
         {
             match state.parent(*last) {
-                Some(parent) => above.push(parent),
-                None => return above,
+                Some(parent) => ancestry.push(parent),
+                None => return ancestry,
             }
         }
-        above.extend(&self.above_root);
-        above
+        ancestry.extend(&self.above_root);
+        ancestry
     }
 
-    /// Those of [`Self::above`] that may have a quota.
-    pub(crate) fn bounded_by(&self, inode: InodeId) -> Vec<InodeId> {
-        let above = self.above(inode);
+    /// Returns those of [`Self::ancestry`] that may have a quota.
+    pub(crate) fn quota_ancestors(&self, inode: InodeId) -> Vec<InodeId> {
+        let ancestry = self.ancestry(inode);
         let state = self.lock();
-        let may_have = |directory: &InodeId| match state.places.get(directory) {
+        let may_have_quota = |directory: &InodeId| match state.places.get(directory) {
             Some(place) => place.has_quota,
             // Their quotas are not tracked.
             None => *directory == self.numbers.root || self.above_root.contains(directory),
         };
-        above.into_iter().filter(may_have).collect()
+        ancestry.into_iter().filter(may_have_quota).collect()
     }
 
     /// Counts a lookup by number, after which the kernel holds the inode.
-    pub(crate) fn held(&self, inode: InodeId) {
+    pub(crate) fn count_lookup(&self, inode: InodeId) {
         *self.lock().lookups.entry(inode).or_default() += 1;
     }
 
-    /// Names were moved or taken away through this mount, which is not told of that: what stood for them is known by
-    /// another name now, or by none.
-    pub(crate) fn moved(&self, slots: &[Slot]) {
+    /// Stops tracking names that this mount has renamed or removed. It gets no notification of its own changes.
+    pub(crate) fn record_move(&self, slots: &[DentryKey]) {
         let mut state = self.lock();
         let mut moved = Vec::new();
         for slot in slots {
             state.clock += 1;
             let clock = state.clock;
             if let Some(directory) = state.directories.get_mut(&slot.directory) {
-                directory.news = clock;
+                directory.last_change = clock;
                 directory.moved = clock;
             }
             if let Some(inode) = state.drop_name(slot) {
@@ -434,30 +443,31 @@ impl Coherence {
         self.drop_attributes(moved);
     }
 
-    /// A name was not made through this mount; or it was, and only the answer is lost. The kernel is to ask for it again.
-    pub(crate) fn not_made(&self, slot: Slot) {
+    /// Invalidates the negative dentry of a name whose creation failed. The name may exist if only the reply was lost.
+    pub(crate) fn creation_failed(&self, slot: DentryKey) {
         if self.lock().absent.drop_name(&slot) {
             let names = self.names.clone();
-            // In its own time: the kernel waits for the answer to what it asked. Nobody takes it once nothing is mounted any more.
-            self.runtime.spawn(async move { drop(names.send(Notice::Name(slot)).await) });
+            // Asynchronous, because the invalidation waits for the reply to the current request. The queue closes at
+            // unmount.
+            self.runtime.spawn(async move { drop(names.send(KernelNotice::Name(slot)).await) });
         }
     }
 
-    /// The kernel has put bytes into its pages of a file that may belong elsewhere. It is told when what it waits for now is
+    /// Invalidates the attributes and pages of a file. The pages are dropped after the requests in progress have been
     /// answered.
-    pub(crate) fn misplaced(&self, inode: InodeId) {
+    pub(crate) fn invalidate_pages(&self, inode: InodeId) {
         self.invalidate_attributes(inode);
         let pages = self.pages.clone();
-        // Nobody takes it once nothing is mounted any more.
-        self.runtime.spawn(async move { drop(pages.send(Notice::Pages(inode)).await) });
+        // The queue closes at unmount.
+        self.runtime.spawn(async move { drop(pages.send(KernelNotice::Pages(inode)).await) });
     }
 
-    /// Attributes are dropped without waiting for any request, unlike names and pages.
+    /// Invalidates attributes synchronously. Unlike for names and pages, this waits for no request.
     fn drop_attributes(&self, inodes: impl IntoIterator<Item = InodeId>) {
         let Some(notifier) = self.notifier.get() else { return };
         for inode in inodes {
             if let Err(error) = notifier.inval_inode(self.numbers.to_kernel(inode), -1, 0) {
-                // Nothing is mounted any more.
+                // The file system is unmounted.
                 debug!(%inode, %error, "cannot invalidate attributes in the kernel");
                 return;
             }
@@ -465,7 +475,7 @@ impl Coherence {
     }
 
     fn unwatch(&self, directory: InodeId) {
-        // It is in use again.
+        // The directory was used again after its eviction.
         if self.lock().directories.contains_key(&directory) {
             return;
         }
@@ -477,19 +487,19 @@ impl Coherence {
         });
     }
 
-    async fn news(&self, event: Event) {
-        let drops = match event {
-            Event::Changed(changed) => self.lock().news(changed),
-            Event::Everything => self.lock().doubt(),
+    async fn handle_event(&self, event: Event) {
+        let invalidations = match event {
+            Event::Changed(changed) => self.lock().apply_change(changed),
+            Event::Everything => self.lock().invalidate_all(),
         };
-        self.drop_attributes(drops.attributes);
-        for notice in drops.names {
+        self.drop_attributes(invalidations.attributes);
+        for notice in invalidations.names {
             if self.names.send(notice).await.is_err() {
                 return;
             }
         }
-        for inode in drops.pages {
-            if self.pages.send(Notice::Pages(inode)).await.is_err() {
+        for inode in invalidations.pages {
+            if self.pages.send(KernelNotice::Pages(inode)).await.is_err() {
                 return;
             }
         }
@@ -514,53 +524,57 @@ impl AttributeCache for Coherence {
     }
 }
 
-/// Until it is dropped, what the cluster returns of an inode may be older than a change through this mount.
+/// A guard for a local change of attributes. Until it is dropped, replies about the inode may predate the change.
 #[derive(Debug)]
-pub(crate) struct ChangedAttributes<'a> {
+pub(crate) struct AttributeChangeGuard<'a> {
     coherence: &'a Coherence,
     inode: InodeId,
 }
 
-impl Drop for ChangedAttributes<'_> {
+impl Drop for AttributeChangeGuard<'_> {
     fn drop(&mut self) {
-        self.coherence.lock().changing(self.inode);
+        self.coherence.lock().mark_changing(self.inode);
     }
 }
 
-/// The version of the kernel.
+/// Returns the kernel's release, or an empty string if it is unknown.
 fn kernel_release() -> String {
     std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default()
 }
 
-/// An answer that is being made.
+/// A `readdirplus` reply under construction. It holds the lock (invariant 3).
 #[derive(Debug)]
 pub(crate) struct PendingReply<'a> {
     coherence: &'a Coherence,
-    state: MutexGuard<'a, State>,
+    state: MutexGuard<'a, CacheState>,
     ticket: Ticket,
     directory: InodeId,
     now: Instant,
 }
 
 impl PendingReply<'_> {
-    /// How long the kernel may keep an entry that it is told now.
+    /// Records an entry of the reply, and returns its lifetime.
     pub(crate) fn entry(&mut self, name: &[u8], attributes: &Attributes) -> Duration {
-        let slot = Slot { directory: self.directory, name: name.to_vec() };
-        let kept = self.coherence.lifetimes(self.state.grant(self.ticket, &slot, attributes, self.now));
+        let slot = DentryKey { directory: self.directory, name: name.to_vec() };
+        let lifetimes = self.coherence.lifetimes(self.state.grant(self.ticket, &slot, attributes, self.now));
         // A program that has removed a file must not find it again.
-        if self.state.has_moved(self.directory, self.ticket) { Duration::ZERO } else { kept.name.min(kept.attributes) }
+        if self.state.has_moved(self.directory, self.ticket) {
+            Duration::ZERO
+        } else {
+            lifetimes.name.min(lifetimes.attributes)
+        }
     }
 
-    /// It did not fit any more.
-    pub(crate) fn take_back(&mut self, inode: InodeId) {
+    /// Reverts the lookup count of an entry that did not fit into the reply.
+    pub(crate) fn revert_entry(&mut self, inode: InodeId) {
         self.state.forget(inode, 1);
     }
 }
 
-/// Takes news until the client is closed, or nobody wants it.
+/// Applies notifications until the client is closed or the mount is dropped.
 async fn listen(coherence: Weak<Coherence>, watcher: Arc<Watcher>) {
     while let Some(event) = watcher.next().await {
         let Some(coherence) = coherence.upgrade() else { return };
-        coherence.news(event).await;
+        coherence.handle_event(event).await;
     }
 }

@@ -1,4 +1,4 @@
-//! What the kernel is told to drop, besides attributes.
+//! Sends invalidations of names and pages to the kernel.
 
 use std::ffi::OsStr;
 use std::io;
@@ -10,22 +10,26 @@ use tokio::sync::mpsc;
 use tracing::debug;
 
 use super::Coherence;
-use super::kept::Notice;
+use super::kept::KernelNotice;
 
-/// Notices on their way to the kernel.
-pub(super) const NOTICES: usize = 1 << 12;
+/// The capacity of each queue of notices.
+pub(super) const QUEUE_CAPACITY: usize = 1 << 12;
 
-/// What [`Coherence::serve`] passes on.
+/// The receiving ends of the queues, which [`Coherence::serve`] drains.
 #[derive(Debug)]
-pub(crate) struct Notices {
-    pub(super) names: mpsc::Receiver<Notice>,
-    pub(super) pages: mpsc::Receiver<Notice>,
-    /// Names for which there is no room: so many that news would wait behind them.
-    pub(super) given_up: mpsc::Receiver<Notice>,
+pub(crate) struct NoticeQueues {
+    pub(super) names: mpsc::Receiver<KernelNotice>,
+    pub(super) pages: mpsc::Receiver<KernelNotice>,
+    /// Evictions, which come in batches so large that they would delay other invalidations.
+    pub(super) evicted: mpsc::Receiver<KernelNotice>,
 }
 
-/// Tells the kernel what to drop, until nothing is mounted any more. Each waits for requests under way on what it names.
-pub(super) fn pass_on(mut notices: mpsc::Receiver<Notice>, notifier: &Notifier, coherence: &Weak<Coherence>) {
+/// Sends notices to the kernel until unmount. Each blocks until the requests on its inode have finished.
+pub(super) fn send_notices(
+    mut notices: mpsc::Receiver<KernelNotice>,
+    notifier: &Notifier,
+    coherence: &Weak<Coherence>,
+) {
     while let Some(notice) = notices.blocking_recv() {
         let Some(coherence) = coherence.upgrade() else { return };
         let passes_notices = coherence.passes_notices.read();
@@ -34,21 +38,23 @@ pub(super) fn pass_on(mut notices: mpsc::Receiver<Notice>, notifier: &Notifier, 
         }
         let numbers = coherence.numbers;
         let passed = match &notice {
-            Notice::Name(slot) => expire(notifier, numbers.to_kernel(slot.directory), OsStr::from_bytes(&slot.name)),
-            Notice::Pages(inode) => notifier.inval_inode(numbers.to_kernel(*inode), 0, 0),
-            Notice::GivenUp(slot, inode) => {
+            KernelNotice::Name(slot) => {
+                expire(notifier, numbers.to_kernel(slot.directory), OsStr::from_bytes(&slot.name))
+            }
+            KernelNotice::Pages(inode) => notifier.inval_inode(numbers.to_kernel(*inode), 0, 0),
+            KernelNotice::GivenUp(slot, inode) => {
                 let expired = expire(notifier, numbers.to_kernel(slot.directory), OsStr::from_bytes(&slot.name));
-                coherence.given_up();
+                coherence.finish_eviction();
                 expired.and_then(|()| notifier.inval_inode(numbers.to_kernel(*inode), -1, 0))
             }
-            Notice::Unwatch(directory) => {
+            KernelNotice::Unwatch(directory) => {
                 coherence.unwatch(*directory);
                 Ok(())
             }
         };
         match passed {
             Ok(()) => {}
-            // A directory that cannot be dropped now, somewhere above what is in use, is looked up again anyway.
+            // A directory that is in use cannot be dropped, but the kernel looks it up again anyway.
             Err(error) if matches!(error.raw_os_error(), Some(libc::ENOTEMPTY | libc::EBUSY | libc::ENOTDIR)) => {}
             Err(error) => {
                 debug!(?notice, %error, "the file system is unmounted");
@@ -58,8 +64,8 @@ pub(super) fn pass_on(mut notices: mpsc::Receiver<Notice>, notifier: &Notifier, 
     }
 }
 
-/// Has the kernel look a name up again before it is used. `inval_entry` would instead unhash directories that are in use, so that getcwd(2)
-/// fails in them and mounts below are detached; kernels before 6.2 have nothing else.
+/// Makes the kernel revalidate a name before its next use. `inval_entry` would instead unhash directories that are in
+/// use, so that getcwd(2) fails in them and mounts below are detached. It is the fallback for kernels before 6.2.
 fn expire(notifier: &Notifier, directory: INodeNo, name: &OsStr) -> io::Result<()> {
     match notifier.expire_entry(directory, name) {
         Err(error) if error.raw_os_error() == Some(libc::ENOTSUP) => notifier.inval_entry(directory, name),

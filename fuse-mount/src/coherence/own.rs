@@ -1,85 +1,86 @@
-//! Directories that were made through this mount, and that nobody else has changed: what is not in them is known without a
-//! question. Unpacking, copying and checking out ask for each name before they make it.
+//! Directories that this mount created and no other client has changed. Lookups of missing names in them need no
+//! request, which speeds up unpacking, copying and checkouts: these look up each name before they create it.
 //!
-//! Invariant 6: at least the names that are in such a directory are noted here. They are noted before they are asked to be
-//! made, and what others make ends it. Names that went, or never came, may be noted still.
+//! The recorded names include all that exist (invariant 6): a name is recorded before its creation is requested, and a
+//! change by another client ends the tracking. Names that were removed or never created may still be recorded.
 
 use std::collections::{HashMap, HashSet};
 
 use types::InodeId;
 
-use super::slot::Slot;
+use super::slot::DentryKey;
 
-/// Names in all of them.
-const NAMES: usize = 1 << 16;
+/// The maximum number of names, over all directories.
+const MAX_NAMES: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(super) struct OwnDirectories {
-    directories: HashMap<InodeId, Names>,
-    /// In all of them.
+    directories: HashMap<InodeId, KnownNames>,
+    /// The number of names, over all directories.
     count: usize,
 }
 
 #[derive(Debug, Default)]
-struct Names {
-    noted: HashSet<Box<[u8]>>,
-    /// What others may have made in it before it was watched is noted too.
+struct KnownNames {
+    recorded: HashSet<Box<[u8]>>,
+    /// Whether the set includes the names that other clients created before the watch began.
     complete: bool,
 }
 
 impl OwnDirectories {
-    /// A directory was made here, and is empty but for what others make.
-    pub(super) fn made(&mut self, directory: InodeId) {
+    /// Starts tracking a directory that this mount has just created.
+    pub(super) fn track(&mut self, directory: InodeId) {
         self.directories.entry(directory).or_default();
     }
 
-    pub(super) fn is_made(&self, directory: InodeId) -> bool {
+    pub(super) fn needs_listing(&self, directory: InodeId) -> bool {
         self.directories.get(&directory).is_some_and(|names| !names.complete)
     }
 
-    /// Something of that name is going to be made here.
-    pub(super) fn making(&mut self, slot: &Slot) {
+    /// Records a name that is about to be created. At the limit, stops tracking its directory instead.
+    pub(super) fn record_creation(&mut self, slot: &DentryKey) {
         let Some(names) = self.directories.get_mut(&slot.directory) else { return };
-        if names.noted.contains(slot.name.as_slice()) {
+        if names.recorded.contains(slot.name.as_slice()) {
             return;
         }
-        if self.count >= NAMES {
-            return self.give_up(slot.directory);
+        if self.count >= MAX_NAMES {
+            return self.untrack(slot.directory);
         }
-        names.noted.insert(slot.name.as_slice().into());
+        names.recorded.insert(slot.name.as_slice().into());
         self.count += 1;
     }
 
-    /// It was removed here, and nothing of that name is being made.
-    pub(super) fn removed(&mut self, slot: &Slot) {
+    /// Records the removal of a name. No creation of the same name may be in progress.
+    pub(super) fn record_removal(&mut self, slot: &DentryKey) {
         if let Some(names) = self.directories.get_mut(&slot.directory)
-            && names.noted.remove(slot.name.as_slice())
+            && names.recorded.remove(slot.name.as_slice())
         {
             self.count -= 1;
         }
     }
 
-    /// All that was in it while it was watched and no other change was told; what is made here meanwhile may be missing.
+    /// Completes the set from a listing that was read under the watch, with no notification since. The listing may lack
+    /// names that this mount created meanwhile.
     pub(super) fn complete<'a>(&mut self, directory: InodeId, names: impl Iterator<Item = &'a [u8]>) {
         for name in names {
-            self.making(&Slot { directory, name: name.to_vec() });
+            self.record_creation(&DentryKey { directory, name: name.to_vec() });
         }
         if let Some(names) = self.directories.get_mut(&directory) {
             names.complete = true;
         }
     }
 
-    /// Others may have changed it.
-    pub(super) fn give_up(&mut self, directory: InodeId) {
+    /// Stops tracking a directory.
+    pub(super) fn untrack(&mut self, directory: InodeId) {
         if let Some(names) = self.directories.remove(&directory) {
-            self.count -= names.noted.len();
+            self.count -= names.recorded.len();
         }
     }
 
-    /// Whether it is certain that there is no such name.
-    pub(super) fn is_absent(&self, slot: &Slot) -> bool {
+    /// Returns whether a name is known not to exist.
+    pub(super) fn is_absent(&self, slot: &DentryKey) -> bool {
         let names = self.directories.get(&slot.directory);
-        names.is_some_and(|names| names.complete && !names.noted.contains(slot.name.as_slice()))
+        names.is_some_and(|names| names.complete && !names.recorded.contains(slot.name.as_slice()))
     }
 }
 
@@ -89,44 +90,44 @@ mod tests {
 
     const DIRECTORY: InodeId = InodeId::new(7);
 
-    fn slot(name: &str) -> Slot {
-        Slot { directory: DIRECTORY, name: name.as_bytes().to_vec() }
+    fn slot(name: &str) -> DentryKey {
+        DentryKey { directory: DIRECTORY, name: name.as_bytes().to_vec() }
     }
 
-    /// Invariant 6.
+    /// Checks invariant 6.
     #[test]
-    fn a_name_is_absent_once_all_are_known_and_until_it_is_made() {
+    fn name_is_absent_only_in_a_complete_directory() {
         let mut own = OwnDirectories::default();
-        own.making(&slot("elsewhere"));
+        own.record_creation(&slot("elsewhere"));
         own.complete(DIRECTORY, std::iter::empty());
         assert!(!own.is_absent(&slot("a")), "it was not made here");
-        own.made(DIRECTORY);
-        own.making(&slot("early"));
-        assert!(own.is_made(DIRECTORY) && !own.is_absent(&slot("a")), "others may have been faster");
+        own.track(DIRECTORY);
+        own.record_creation(&slot("early"));
+        assert!(own.needs_listing(DIRECTORY) && !own.is_absent(&slot("a")), "others may have been faster");
         own.complete(DIRECTORY, [&b"other"[..]].into_iter());
-        assert!(!own.is_made(DIRECTORY) && own.is_absent(&slot("a")));
+        assert!(!own.needs_listing(DIRECTORY) && own.is_absent(&slot("a")));
         assert!(!own.is_absent(&slot("early")) && !own.is_absent(&slot("other")));
-        own.making(&slot("a"));
+        own.record_creation(&slot("a"));
         assert!(!own.is_absent(&slot("a")));
-        own.removed(&slot("a"));
+        own.record_removal(&slot("a"));
         assert!(own.is_absent(&slot("a")));
-        own.give_up(DIRECTORY);
+        own.untrack(DIRECTORY);
         assert!(!own.is_absent(&slot("a")));
         assert_eq!(own.count, 0);
     }
 
-    /// Invariant 5.
+    /// Checks invariant 5.
     #[test]
-    fn a_directory_with_too_many_names_is_given_up() {
+    fn directory_is_untracked_at_the_name_limit() {
         let mut own = OwnDirectories::default();
-        own.made(DIRECTORY);
+        own.track(DIRECTORY);
         own.complete(DIRECTORY, std::iter::empty());
-        for number in 0..NAMES {
-            own.making(&slot(&number.to_string()));
-            own.making(&slot(&number.to_string()));
+        for number in 0..MAX_NAMES {
+            own.record_creation(&slot(&number.to_string()));
+            own.record_creation(&slot(&number.to_string()));
         }
         assert!(own.is_absent(&slot("more")));
-        own.making(&slot("more"));
+        own.record_creation(&slot("more"));
         assert!(!own.is_absent(&slot("even more")));
         assert!(own.count == 0 && own.directories.is_empty());
     }

@@ -6,7 +6,7 @@ use client::{Attributes, Client};
 use types::InodeId;
 
 use super::prefetched::PageOutcome;
-use super::{Coherence, Slot, Ticket};
+use super::{Coherence, DentryKey, Ticket};
 
 /// A request for a page. If it is dropped early, the page counts as outdated.
 struct PageRequest<'a> {
@@ -34,7 +34,7 @@ impl Coherence {
     }
 
     /// Returns the attributes of a name that was prefetched, at most once.
-    pub(crate) fn take_prefetched(&self, slot: &Slot) -> Option<Attributes> {
+    pub(crate) fn take_prefetched(&self, slot: &DentryKey) -> Option<Attributes> {
         let found = {
             let mut state = self.lock();
             state.prefetched.take(slot, Instant::now()).filter(|found| !state.lookups.contains_key(&found.inode))?

@@ -3,7 +3,7 @@
 //! 1. An entry is stored only from a page that is current, and is dropped with any notification of its name or inode.
 //! 2. The mount is not notified of its own changes, but changes only inodes that the kernel holds. Such an inode is never
 //!    answered from here, and its entry is dropped when the kernel forgets it.
-//! 3. At most [`MAX_ENTRIES`] are stored, and at most so many are listed in one directory while it is in use.
+//! 3. At most [`MAX_ENTRIES`] are stored, and at most that many are listed in one directory while it is in use.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -11,20 +11,20 @@ use std::time::{Duration, Instant};
 use client::{Attributes, Entry};
 use types::InodeId;
 
-use super::slot::Slot;
+use super::slot::DentryKey;
 
-/// The lookups at a namenode for each page that is listed.
+/// The number of lookups at a namenode after which a page is listed.
 const MISSES_PER_PAGE: u32 = 8;
-const PAGE: usize = 1000;
+const PAGE_SIZE: usize = 1000;
 const MAX_ENTRIES: usize = 1 << 16;
 const MAX_DIRECTORIES: usize = 1 << 10;
-/// A directory without a lookup for so long starts afresh.
-const IDLE: Duration = Duration::from_secs(10);
+/// The time without a lookup after which the scan of a directory restarts.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct PrefetchedEntries {
     directories: HashMap<InodeId, DirectoryScan>,
-    /// With the time at which they expire.
+    /// The attributes of each entry, with their expiry time.
     attributes: HashMap<InodeId, (Attributes, Instant)>,
     /// The number of names in all directories.
     names: usize,
@@ -35,7 +35,7 @@ pub(super) struct PrefetchedEntries {
 #[derive(Debug)]
 struct DirectoryScan {
     names: HashMap<Vec<u8>, InodeId>,
-    /// The name behind which the next page begins, unless the scan has ended.
+    /// The name after which the next page begins; `None` if the scan has ended.
     cursor: Option<Vec<u8>>,
     pages: usize,
     misses: u32,
@@ -60,7 +60,7 @@ pub(super) enum PageOutcome {
 impl PrefetchedEntries {
     /// Counts a lookup for which a namenode has returned a file.
     pub(super) fn count_miss(&mut self, directory: InodeId, now: Instant) {
-        if self.directories.get(&directory).is_none_or(|scan| now.duration_since(scan.used) >= IDLE) {
+        if self.directories.get(&directory).is_none_or(|scan| now.duration_since(scan.used) >= IDLE_TIMEOUT) {
             self.drop_directory(directory);
             if self.directories.len() >= MAX_DIRECTORIES {
                 let oldest = self.directories.iter().min_by_key(|(_, scan)| scan.used).map(|(inode, _)| *inode);
@@ -78,19 +78,19 @@ impl PrefetchedEntries {
         (scan.misses, scan.used) = (scan.misses.saturating_add(1), now);
     }
 
-    /// Returns the name behind which to list a page, if one is due. The caller must then call [`Self::end_page`].
+    /// Returns the name after which to list a page, if one is due. The caller must then call [`Self::end_page`].
     pub(super) fn begin_page(&mut self, directory: InodeId, now: Instant) -> Option<Vec<u8>> {
         let scan = self.directories.get_mut(&directory)?;
-        if scan.misses < scan.threshold || (scan.pages + 1) * PAGE > MAX_ENTRIES || self.forgotten.is_some() {
+        if scan.misses < scan.threshold || (scan.pages + 1) * PAGE_SIZE > MAX_ENTRIES || self.forgotten.is_some() {
             return None;
         }
         let after = scan.cursor.clone()?;
         (scan.misses, scan.used) = (0, now);
-        let idle = self.directories.iter().filter(|(_, scan)| now.duration_since(scan.used) >= IDLE);
+        let idle = self.directories.iter().filter(|(_, scan)| now.duration_since(scan.used) >= IDLE_TIMEOUT);
         for directory in idle.map(|(inode, _)| *inode).collect::<Vec<_>>() {
             self.drop_directory(directory);
         }
-        if self.names + PAGE > MAX_ENTRIES {
+        if self.names + PAGE_SIZE > MAX_ENTRIES {
             return None;
         }
         self.forgotten = Some(HashSet::new());
@@ -118,16 +118,16 @@ impl PrefetchedEntries {
     }
 
     /// Removes an entry and returns its attributes, unless they have expired.
-    pub(super) fn take(&mut self, slot: &Slot, now: Instant) -> Option<Attributes> {
+    pub(super) fn take(&mut self, slot: &DentryKey, now: Instant) -> Option<Attributes> {
         self.directories.get_mut(&slot.directory)?.used = now;
         self.remove(slot).filter(|(_, expires)| now < *expires).map(|(attributes, _)| attributes)
     }
 
-    pub(super) fn drop_name(&mut self, slot: &Slot) {
+    pub(super) fn drop_name(&mut self, slot: &DentryKey) {
         self.remove(slot);
     }
 
-    fn remove(&mut self, slot: &Slot) -> Option<(Attributes, Instant)> {
+    fn remove(&mut self, slot: &DentryKey) -> Option<(Attributes, Instant)> {
         let inode = self.directories.get_mut(&slot.directory)?.names.remove(&slot.name)?;
         self.names -= 1;
         self.attributes.remove(&inode)
@@ -179,11 +179,11 @@ mod tests {
             name: Name::new(number.to_string().as_bytes()).expect("a name"),
             attributes: attributes(InodeId::new(number), kind, links),
         };
-        PageOutcome::Current { entries: entries.iter().map(entry).collect(), more, expires: now + IDLE }
+        PageOutcome::Current { entries: entries.iter().map(entry).collect(), more, expires: now + IDLE_TIMEOUT }
     }
 
-    fn slot(number: u64) -> Slot {
-        Slot { directory: DIRECTORY, name: number.to_string().into_bytes() }
+    fn slot(number: u64) -> DentryKey {
+        DentryKey { directory: DIRECTORY, name: number.to_string().into_bytes() }
     }
 
     #[test]
@@ -197,11 +197,11 @@ mod tests {
         assert_eq!(next_page(&mut prefetched, now), Some((16, b"10".to_vec())));
         prefetched.end_page(DIRECTORY, page(&[(11, Kind::File, 1)], false, now));
         assert_eq!(next_page(&mut prefetched, now), None);
-        assert_eq!(next_page(&mut prefetched, now + IDLE), Some((8, Vec::new())));
+        assert_eq!(next_page(&mut prefetched, now + IDLE_TIMEOUT), Some((8, Vec::new())));
         assert!(prefetched.names == 0 && prefetched.attributes.is_empty());
     }
 
-    /// Invariants 1 and 2.
+    /// Checks invariants 1 and 2.
     #[test]
     fn entry_that_may_have_changed_is_not_returned() {
         let mut prefetched = PrefetchedEntries::default();
@@ -213,7 +213,7 @@ mod tests {
         prefetched.end_page(DIRECTORY, page(&entries, false, now));
         prefetched.drop_inode(InodeId::new(11));
         prefetched.drop_name(&slot(12));
-        assert!(prefetched.take(&slot(13), now + IDLE).is_none());
+        assert!(prefetched.take(&slot(13), now + IDLE_TIMEOUT).is_none());
         let mut found = || (10..17).filter(|number| prefetched.take(&slot(*number), now).is_some()).collect::<Vec<_>>();
         assert_eq!((found(), found()), (vec![14], Vec::new()));
     }

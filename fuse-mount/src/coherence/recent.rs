@@ -1,29 +1,29 @@
-//! Inodes without extended attributes among those that the kernel may keep for a moment only, as their directories are too large or too many
-//! to be noted. `ls -l` asks for such attributes right after it has read the entries.
+//! Remembers briefly which untracked inodes have no extended attributes. `ls -l` requests those right after it has read
+//! the entries, also in directories that are too large or too many to track.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use types::InodeId;
 
-/// Inodes at once: more than a listing reads within the time for which they count.
-const MOST: usize = 1 << 16;
+/// The maximum number of inodes, which exceeds what a listing reads within their lifetime.
+const MAX_INODES: usize = 1 << 16;
 
-/// When the kernel was given each.
+/// Inodes without extended attributes, each with the time at which the kernel received it.
 #[derive(Debug, Default)]
 pub(super) struct RecentlyBare(HashMap<InodeId, Instant>);
 
 impl RecentlyBare {
-    pub(super) fn note(&mut self, inode: InodeId, now: Instant) {
-        if self.0.len() >= MOST {
+    pub(super) fn insert(&mut self, inode: InodeId, now: Instant) {
+        if self.0.len() >= MAX_INODES {
             self.0.clear();
         }
         self.0.insert(inode, now);
     }
 
-    /// Whether an inode was noted less than `lifetime` ago.
+    /// Returns whether an inode was inserted less than `lifetime` ago.
     pub(super) fn contains(&self, inode: InodeId, now: Instant, lifetime: Duration) -> bool {
-        self.0.get(&inode).is_some_and(|noted| now.duration_since(*noted) < lifetime)
+        self.0.get(&inode).is_some_and(|inserted| now.duration_since(*inserted) < lifetime)
     }
 
     pub(super) fn forget(&mut self, inode: InodeId) {

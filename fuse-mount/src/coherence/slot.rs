@@ -4,7 +4,7 @@ use types::InodeId;
 
 /// A name in a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Slot {
+pub(crate) struct DentryKey {
     pub(crate) directory: InodeId,
     pub(crate) name: Vec<u8>,
 }

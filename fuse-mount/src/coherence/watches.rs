@@ -6,62 +6,64 @@ use std::time::{Duration, Instant};
 use client::Watcher;
 use types::InodeId;
 
-use super::kept::{Directory, Notice, State};
-use super::{Coherence, SHORT, Ticket};
+use super::kept::{CacheState, KernelNotice, WatchedDirectory};
+use super::{Coherence, SHORT_LIFETIME, Ticket};
 
-/// Directories that are watched at once; the namenode allows more to one client.
-const WATCHED: usize = 1 << 14;
-/// Of these, one in so many is made free at a time.
-const ROOM: usize = 32;
-/// A directory that was used within this time is not given up for another.
-const IN_USE: Duration = Duration::from_secs(10);
-/// How long a directory that could not be watched is left alone.
-const REFUSED: Duration = Duration::from_secs(10);
+/// The maximum number of watched directories. It is below the namenode's limit for one client.
+const MAX_WATCHES: usize = 1 << 14;
+/// An eviction frees [`MAX_WATCHES`] divided by this number.
+const EVICTION_DIVISOR: usize = 32;
+/// The time after its last use for which a directory is not evicted.
+const MIN_IDLE_TIME: Duration = Duration::from_secs(10);
+/// The delay before a refused watch is requested again.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 impl Coherence {
-    /// As [`Self::ticket`], for something in a directory, which is to be watched from now on.
-    pub(crate) fn ask(self: &Arc<Self>, directory: InodeId) -> Ticket {
+    /// Returns a ticket for a request about an entry of `directory`, and starts watching it.
+    pub(crate) fn watch_and_ticket(self: &Arc<Self>, directory: InodeId) -> Ticket {
         let mut state = self.lock();
         let ticket = Ticket(state.clock);
-        self.want(&mut state, directory);
+        self.ensure_watch(&mut state, directory);
         ticket
     }
 
-    /// As [`Self::ask`], for all that is in a directory: as so much is asked for, it waits until that may be kept.
-    pub(crate) async fn ask_for_all(self: &Arc<Self>, directory: InodeId) -> Ticket {
-        self.ask(directory);
+    /// Like [`Self::watch_and_ticket`], but waits for the result of the watch request, so that a whole listing can be
+    /// cached.
+    pub(crate) async fn listing_ticket(self: &Arc<Self>, directory: InodeId) -> Ticket {
+        self.watch_and_ticket(directory);
         loop {
-            // Told from now on, whether or not anybody waits yet.
-            let told = self.told.notified();
+            // Subscribe before checking, so that no wakeup is missed.
+            let watch_decided = self.watch_decided.notified();
             {
                 let state = self.lock();
-                if state.directories.get(&directory).is_none_or(Directory::is_decided) {
+                if state.directories.get(&directory).is_none_or(WatchedDirectory::is_decided) {
                     return Ticket(state.clock);
                 }
             }
-            told.await;
+            watch_decided.await;
         }
     }
 
-    pub(super) fn want(self: &Arc<Self>, state: &mut State, directory: InodeId) {
+    /// Marks a directory as used, and requests its watch in the background if it has none.
+    pub(super) fn ensure_watch(self: &Arc<Self>, state: &mut CacheState, directory: InodeId) {
         if self.long <= self.short {
             return;
         }
         let now = Instant::now();
-        if let Some(known) = state.directories.get_mut(&directory) {
-            known.used = now;
-            match known.refused {
-                Some(refused) if now.duration_since(refused) >= REFUSED => known.refused = None,
+        if let Some(tracked) = state.directories.get_mut(&directory) {
+            tracked.used = now;
+            match tracked.refused {
+                Some(refused) if now.duration_since(refused) >= RETRY_DELAY => tracked.refused = None,
                 _ => return,
             }
         } else {
-            if state.directories.len() >= WATCHED {
-                self.make_room(state, now);
+            if state.directories.len() >= MAX_WATCHES {
+                self.evict_idle(state, now);
             }
-            if state.directories.len() >= WATCHED {
+            if state.directories.len() >= MAX_WATCHES {
                 return;
             }
-            state.directories.insert(directory, Directory::new(now));
+            state.directories.insert(directory, WatchedDirectory::new(now));
         }
         let coherence = Arc::downgrade(self);
         let watcher = self.watcher.clone();
@@ -74,60 +76,60 @@ impl Coherence {
             let Some(coherence) = coherence.upgrade() else { return };
             let (ticket, is_own) = {
                 let mut state = coherence.lock();
-                state.watched(directory, watched);
-                coherence.told.notify_waiters();
-                (Ticket(state.clock), state.own.is_made(directory))
+                state.record_watch(directory, watched);
+                coherence.watch_decided.notify_waiters();
+                (Ticket(state.clock), state.own.needs_listing(directory))
             };
             if is_own {
                 let listed = coherence.client_for(directory).list_page(directory, &[]).await;
-                coherence.lock().own_listed(directory, ticket, listed);
+                coherence.lock().complete_own_directory(directory, ticket, listed);
             }
         });
     }
 
-    /// Gives up the directories that were used least lately, until a part of all is free.
-    fn make_room(&self, state: &mut State, now: Instant) {
+    /// Evicts the least recently used idle directories, until a fixed share of the watches is free.
+    fn evict_idle(&self, state: &mut CacheState, now: Instant) {
         if state.full_until.is_some_and(|until| now < until) {
             return;
         }
         let mut idle: Vec<(Instant, InodeId)> = state
             .directories
             .iter()
-            .filter(|(_, known)| is_idle(known, now))
-            .map(|(inode, known)| (known.used, *inode))
+            .filter(|(_, tracked)| is_idle(tracked, now))
+            .map(|(inode, tracked)| (tracked.used, *inode))
             .collect();
         idle.sort_unstable_by_key(|(used, _)| *used);
         if idle.is_empty() {
-            state.full_until = Some(now + SHORT);
+            state.full_until = Some(now + SHORT_LIFETIME);
         }
         for (_, directory) in idle {
-            if state.directories.len() <= WATCHED - WATCHED / ROOM {
+            if state.directories.len() <= MAX_WATCHES - MAX_WATCHES / EVICTION_DIVISOR {
                 return;
             }
-            self.leave(state, directory);
+            self.end_watch(state, directory);
         }
     }
 
-    fn leave(&self, state: &mut State, directory: InodeId) {
-        let mut drops = state.leave(directory);
-        drops.names.push(Notice::Unwatch(directory));
-        self.drop_attributes(drops.attributes);
-        self.notify_later(&self.names, drops.names);
+    fn end_watch(&self, state: &mut CacheState, directory: InodeId) {
+        let mut invalidations = state.end_watch(directory);
+        invalidations.names.push(KernelNotice::Unwatch(directory));
+        self.drop_attributes(invalidations.attributes);
+        self.notify_later(&self.names, invalidations.names);
     }
 }
 
-/// Gives up idle directories whose delegation another mount wants.
+/// Ends the watches of idle directories whose delegation another mount requests.
 pub(super) async fn yield_idle(coherence: Weak<Coherence>, watcher: Arc<Watcher>) {
     loop {
         let directory = watcher.wanted().await;
         let Some(coherence) = coherence.upgrade() else { return };
         let mut state = coherence.lock();
-        if state.directories.get(&directory).is_some_and(|known| is_idle(known, Instant::now())) {
-            coherence.leave(&mut state, directory);
+        if state.directories.get(&directory).is_some_and(|tracked| is_idle(tracked, Instant::now())) {
+            coherence.end_watch(&mut state, directory);
         }
     }
 }
 
-fn is_idle(directory: &Directory, now: Instant) -> bool {
-    now.duration_since(directory.used) >= IN_USE && directory.since.is_some()
+fn is_idle(directory: &WatchedDirectory, now: Instant) -> bool {
+    now.duration_since(directory.used) >= MIN_IDLE_TIME && directory.since.is_some()
 }

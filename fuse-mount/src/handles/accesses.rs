@@ -1,10 +1,10 @@
-//! Access times: what programs read through this mount, told to the cluster now and then.
+//! Collects access times and sends them to the cluster in batches.
 //!
-//! As with `relatime` on a local disk, a time is kept up only as far as programs look at it: it is told when it is not behind the
-//! last change, or is a day old. Until the cluster has it, [`Accesses::seen`] shows it here.
+//! As with `relatime` on a local disk, an access time is updated only if it is not later than the last change, or is a
+//! day old. Until the cluster has it, [`AccessTimeBuffer::overlay`] applies it locally.
 //!
-//! 1. A time that a program sets is not overtaken by a read before that.
-//! 2. What is gathered is bounded: past that, reads are not noted. They are hints, and nothing waits for them.
+//! 1. An earlier read never overwrites a time that a program has set.
+//! 2. The buffer is bounded, and further reads are not recorded. Access times are hints, and no read waits for them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -16,81 +16,82 @@ use tracing::debug;
 use types::{InodeId, Timestamp};
 use write_back::Actor;
 
-/// What was read is told so often.
-const GATHER: Duration = Duration::from_secs(1);
+/// The interval at which access times are sent.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// Reads that are gathered at once.
-const MOST: usize = 1 << 16;
+/// The maximum number of buffered access times.
+const MAX_PENDING: usize = 1 << 16;
 
+/// The access times that are not stored in the cluster yet.
 #[derive(Debug)]
-pub(crate) struct Accesses {
+pub(crate) struct AccessTimeBuffer {
     client: Client,
-    /// Each read counts.
+    /// Whether every read updates the time (`strictatime`).
     is_strict: bool,
-    noted: Mutex<HashMap<InodeId, (Timestamp, Actor)>>,
-    /// Held while the cluster is told (invariant 1).
-    telling: tokio::sync::Mutex<()>,
+    pending: Mutex<HashMap<InodeId, (Timestamp, Actor)>>,
+    /// Held while a batch is sent (invariant 1).
+    flushing: tokio::sync::Mutex<()>,
 }
 
-impl Accesses {
-    /// Must be called on a runtime.
+impl AccessTimeBuffer {
+    /// Creates the buffer and starts its flush task. Must be called on a runtime.
     pub(crate) fn new(client: Client, is_strict: bool) -> Arc<Self> {
         let accesses =
-            Arc::new(Self { client, is_strict, noted: Mutex::default(), telling: tokio::sync::Mutex::default() });
-        tokio::spawn(Self::teller(Arc::downgrade(&accesses)));
+            Arc::new(Self { client, is_strict, pending: Mutex::default(), flushing: tokio::sync::Mutex::default() });
+        tokio::spawn(Self::flush_periodically(Arc::downgrade(&accesses)));
         accesses
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<InodeId, (Timestamp, Actor)>> {
-        self.noted.lock()
+        self.pending.lock()
     }
 
-    /// Something with these attributes is read now. Gives the new access time, if it changes.
-    pub(crate) fn note(&self, attributes: &Attributes, reader: &Actor) -> Option<Timestamp> {
+    /// Records a read. Returns the new access time, or `None` if it stays unchanged.
+    pub(crate) fn record_read(&self, attributes: &Attributes, reader: &Actor) -> Option<Timestamp> {
         if client::is_in_snapshot(attributes.inode) {
             return None;
         }
         let last = attributes.mtime.max(attributes.ctime);
         let now = Timestamp::from(SystemTime::now());
-        let mut noted = self.lock();
-        // What was noted by an earlier open is not in the cluster yet.
-        let access = noted.get(&attributes.inode).map_or(attributes.atime, |(read, _)| attributes.atime.max(*read));
+        let mut pending = self.lock();
+        // The time of an earlier read may still be buffered.
+        let access = pending.get(&attributes.inode).map_or(attributes.atime, |(read, _)| attributes.atime.max(*read));
         if !self.is_strict && access > last && now.since(access) < DAY {
             return None;
         }
-        if noted.len() >= MOST && !noted.contains_key(&attributes.inode) {
+        if pending.len() >= MAX_PENDING && !pending.contains_key(&attributes.inode) {
             return None;
         }
-        noted.insert(attributes.inode, (now, reader.clone()));
+        pending.insert(attributes.inode, (now, reader.clone()));
         Some(now)
     }
 
-    /// `attributes` as the cluster told them, with what was read here on top.
-    pub(crate) fn seen(&self, mut attributes: Attributes) -> Attributes {
+    /// Returns the cluster's `attributes` with the buffered access time applied.
+    pub(crate) fn overlay(&self, mut attributes: Attributes) -> Attributes {
         if let Some((read, _)) = self.lock().get(&attributes.inode) {
             attributes.atime = attributes.atime.max(*read);
         }
         attributes
     }
 
-    /// A program sets the time of an inode: what was read before does not count.
+    /// Discards the buffered time of an inode, before a program sets it explicitly (invariant 1).
     pub(crate) async fn forget(&self, inode: InodeId) {
-        let _telling = self.telling.lock().await;
+        let _flushing = self.flushing.lock().await;
         self.lock().remove(&inode);
     }
 
-    async fn teller(accesses: Weak<Self>) {
-        let mut look = tokio::time::interval(GATHER);
+    async fn flush_periodically(accesses: Weak<Self>) {
+        let mut interval = tokio::time::interval(FLUSH_INTERVAL);
         loop {
-            look.tick().await;
+            interval.tick().await;
             let Some(accesses) = accesses.upgrade() else { return };
-            accesses.tell().await;
+            accesses.flush().await;
         }
     }
 
-    /// Tells the cluster everything that is noted.
-    pub(crate) async fn tell(&self) {
-        let _telling = self.telling.lock().await;
+    /// Sends all buffered times to the cluster.
+    pub(crate) async fn flush(&self) {
+        let _flushing = self.flushing.lock().await;
         let mut reads: Vec<_> = self.lock().clone().into_iter().collect();
         reads.sort_by_key(|(_, (_, reader))| reader.user().map(|user| user.uid));
         for of_reader in reads.chunk_by(|(_, (_, one)), (_, (_, other))| one == other) {
@@ -100,11 +101,11 @@ impl Accesses {
                 debug!(%error, reads = times.len(), "cannot store access times");
             }
         }
-        let mut noted = self.lock();
+        let mut pending = self.lock();
         for (inode, read) in reads {
-            // Read once more meanwhile: that is told next.
-            if noted.get(&inode) == Some(&read) {
-                noted.remove(&inode);
+            // An inode that was read again meanwhile stays for the next batch.
+            if pending.get(&inode) == Some(&read) {
+                pending.remove(&inode);
             }
         }
     }

@@ -14,34 +14,34 @@ use types::InodeId;
 use write_back::{Outage, WriteBack};
 
 use crate::coherence::Coherence;
-use crate::model::errno::Failure;
+use crate::model::errno::FuseError;
 
-/// How long a sample counts.
-const FRESH: Duration = Duration::from_secs(1);
-/// The longest time that a write waits for one.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// A mount uses this fraction of the free space between two samples. The rest is left to other clients.
-const SHARE: u64 = 4;
+/// The time for which a sample is valid.
+const SAMPLE_TTL: Duration = Duration::from_secs(1);
+/// The longest time that a write waits for a sample.
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Between two samples, a mount uses the free space divided by this number. The rest is left to other clients.
+const BUDGET_DIVISOR: u64 = 4;
 /// A smaller budget is sampled at each `open`, because another client may use it up at any moment.
-const LOW: u64 = 64 << 20;
-/// Limits in the cache.
-const REMEMBERED: usize = 1 << 10;
+const LOW_BUDGET: u64 = 64 << 20;
+/// The maximum number of cached samples.
+const MAX_SAMPLES: usize = 1 << 10;
 
-/// Something that limits the space of a file.
+/// A limit on the space of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Limit {
+enum SpaceLimit {
     Cluster,
     Quota(InodeId),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Budget {
+enum BufferBudget {
     /// The bytes that may still be buffered, with all their replicas.
     Bytes(u64),
     SafeMode,
 }
 
-impl Budget {
+impl BufferBudget {
     const UNLIMITED: Self = Self::Bytes(u64::MAX);
 
     fn of_cluster(writable: &Writable) -> Self {
@@ -49,33 +49,35 @@ impl Budget {
             _ if writable.is_safe_mode => Self::SafeMode,
             // Data is kept until datanodes return.
             Some(refusal) if !refusal.is_full => Self::UNLIMITED,
-            _ => Self::Bytes(writable.free.get().saturating_mul(writable.replication.into()) / SHARE),
+            _ => Self::Bytes(writable.free.get().saturating_mul(writable.replication.into()) / BUDGET_DIVISOR),
         }
     }
 
     fn of_directory(directory: &Attributes) -> Self {
         let limit = directory.quota.and_then(|quota| quota.raw_bytes).zip(directory.usage);
-        limit.map_or(Self::UNLIMITED, |(limit, usage)| Self::Bytes(limit.saturating_sub(usage.raw_bytes) / SHARE))
+        limit.map_or(Self::UNLIMITED, |(limit, usage)| {
+            Self::Bytes(limit.saturating_sub(usage.raw_bytes) / BUDGET_DIVISOR)
+        })
     }
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Sample {
-    /// `None`: it must be taken again before its next use.
+struct BudgetSample {
+    /// The time of the sample; `None` if it must be refreshed before its next use.
     taken: Option<Instant>,
-    budget: Budget,
+    budget: BufferBudget,
 }
 
 #[derive(Debug)]
-pub(crate) struct Admission {
+pub(crate) struct WriteAdmission {
     client: Client,
     coherence: Arc<Coherence>,
     outage: Arc<Outage>,
     write_back: Arc<WriteBack>,
-    samples: Mutex<HashMap<Limit, Sample>>,
+    samples: Mutex<HashMap<SpaceLimit, BudgetSample>>,
 }
 
-impl Admission {
+impl WriteAdmission {
     pub(crate) fn new(
         client: Client,
         coherence: Arc<Coherence>,
@@ -85,15 +87,15 @@ impl Admission {
         Self { client, coherence, outage, write_back, samples: Mutex::default() }
     }
 
-    fn samples(&self) -> MutexGuard<'_, HashMap<Limit, Sample>> {
+    fn samples(&self) -> MutexGuard<'_, HashMap<SpaceLimit, BudgetSample>> {
         self.samples.lock()
     }
 
     /// Fails with `EROFS` in safe mode.
-    pub(crate) async fn check_writable(&self) -> Result<(), Failure> {
-        self.refresh(Limit::Cluster, 1).await;
-        match self.samples().get_mut(&Limit::Cluster) {
-            Some(Sample { taken, budget: Budget::SafeMode }) => {
+    pub(crate) async fn check_writable(&self) -> Result<(), FuseError> {
+        self.refresh(SpaceLimit::Cluster, 1).await;
+        match self.samples().get_mut(&SpaceLimit::Cluster) {
+            Some(BudgetSample { taken, budget: BufferBudget::SafeMode }) => {
                 // Writes work again as soon as it ends.
                 *taken = None;
                 Err(Errno::EROFS.into())
@@ -102,11 +104,11 @@ impl Admission {
         }
     }
 
-    /// Notes that a file below these directories with quotas was opened for writing.
+    /// Expires the low budgets of a file that was opened for writing. `directories` are its ancestors with quotas.
     pub(crate) fn opened(&self, directories: &[InodeId]) {
         let mut samples = self.samples();
         for limit in limits(directories) {
-            if let Some(Sample { taken, budget: Budget::Bytes(..LOW) }) = samples.get_mut(&limit) {
+            if let Some(BudgetSample { taken, budget: BufferBudget::Bytes(..LOW_BUDGET) }) = samples.get_mut(&limit) {
                 *taken = None;
             }
         }
@@ -121,8 +123,8 @@ impl Admission {
             let mut samples = self.samples();
             let Some(sample) = samples.get_mut(&limit) else { continue };
             match &mut sample.budget {
-                Budget::Bytes(left) if *left > charge => *left -= charge,
-                Budget::Bytes(_) | Budget::SafeMode => (fits, sample.taken) = (false, None),
+                BufferBudget::Bytes(left) if *left > charge => *left -= charge,
+                BufferBudget::Bytes(_) | BufferBudget::SafeMode => (fits, sample.taken) = (false, None),
             }
         }
         // In an outage, written data is kept in memory whatever the limits.
@@ -130,14 +132,14 @@ impl Admission {
     }
 
     /// Takes a new sample if the last one is old. Without an answer, the last one stays.
-    async fn refresh(&self, limit: Limit, copies: u64) {
+    async fn refresh(&self, limit: SpaceLimit, copies: u64) {
         {
             let mut samples = self.samples();
-            if samples.len() >= REMEMBERED {
+            if samples.len() >= MAX_SAMPLES {
                 samples.clear();
             }
-            let sample = samples.entry(limit).or_insert(Sample { taken: None, budget: Budget::UNLIMITED });
-            if sample.taken.is_some_and(|taken| taken.elapsed() < FRESH) {
+            let sample = samples.entry(limit).or_insert(BudgetSample { taken: None, budget: BufferBudget::UNLIMITED });
+            if sample.taken.is_some_and(|taken| taken.elapsed() < SAMPLE_TTL) {
                 return;
             }
             // Concurrent writes go on with the old budget.
@@ -147,40 +149,40 @@ impl Admission {
         Box::pin(self.replace_sample(limit, copies)).await;
     }
 
-    async fn replace_sample(&self, limit: Limit, copies: u64) {
+    async fn replace_sample(&self, limit: SpaceLimit, copies: u64) {
         // Read first: data that is stored meanwhile counts twice, rather than not at all.
         let unstored = self.write_back.dirty_bytes().saturating_mul(copies);
         let budget = tokio::select! {
             biased;
             () = self.outage.declared() => None,
-            budget = tokio::time::timeout(PATIENCE, self.sample(limit)) => budget.ok().flatten(),
+            budget = tokio::time::timeout(SAMPLE_TIMEOUT, self.sample(limit)) => budget.ok().flatten(),
         };
         let mut samples = self.samples();
         let Some(sample) = samples.get_mut(&limit) else { return };
         sample.taken = Some(Instant::now());
         sample.budget = match budget {
-            Some(Budget::Bytes(bytes)) => Budget::Bytes(bytes.saturating_sub(unstored)),
-            Some(Budget::SafeMode) => Budget::SafeMode,
+            Some(BufferBudget::Bytes(bytes)) => BufferBudget::Bytes(bytes.saturating_sub(unstored)),
+            Some(BufferBudget::SafeMode) => BufferBudget::SafeMode,
             None => return,
         };
     }
 
-    async fn sample(&self, limit: Limit) -> Option<Budget> {
+    async fn sample(&self, limit: SpaceLimit) -> Option<BufferBudget> {
         match limit {
-            Limit::Cluster => {
-                self.client.admin().writable(None).await.ok().map(|writable| Budget::of_cluster(&writable))
+            SpaceLimit::Cluster => {
+                self.client.admin().writable(None).await.ok().map(|writable| BufferBudget::of_cluster(&writable))
             }
-            Limit::Quota(directory) => self
+            SpaceLimit::Quota(directory) => self
                 .coherence
                 .client_for(directory)
                 .lstat(directory)
                 .await
                 .ok()
-                .map(|found| Budget::of_directory(&found)),
+                .map(|found| BufferBudget::of_directory(&found)),
         }
     }
 }
 
-fn limits(directories: &[InodeId]) -> impl Iterator<Item = Limit> {
-    directories.iter().copied().map(Limit::Quota).chain([Limit::Cluster])
+fn limits(directories: &[InodeId]) -> impl Iterator<Item = SpaceLimit> {
+    directories.iter().copied().map(SpaceLimit::Quota).chain([SpaceLimit::Cluster])
 }

@@ -11,10 +11,10 @@ use types::InodeId;
 
 use crate::coherence::Ticket;
 
-/// Files at once. When there are more, all are dropped.
-const MOST: usize = 1 << 15;
+/// The maximum number of files. The cache is cleared when it is full.
+const MAX_FILES: usize = 1 << 15;
 
-/// With the time at which the attributes were requested.
+/// The attributes of closed files, each with the ticket of its request.
 #[derive(Debug, Default)]
 pub(crate) struct ClosedFiles(Mutex<HashMap<InodeId, (Attributes, Ticket)>>);
 
@@ -23,9 +23,9 @@ impl ClosedFiles {
         self.0.lock()
     }
 
-    pub(crate) fn note(&self, attributes: Attributes, ticket: Ticket) {
+    pub(crate) fn insert(&self, attributes: Attributes, ticket: Ticket) {
         let mut files = self.files();
-        if files.len() >= MOST {
+        if files.len() >= MAX_FILES {
             files.clear();
         }
         files.insert(attributes.inode, (attributes, ticket));
@@ -35,7 +35,7 @@ impl ClosedFiles {
         self.files().get(&inode).cloned()
     }
 
-    /// It is open again.
+    /// Removes a file that has been opened again.
     pub(crate) fn forget(&self, inode: InodeId) {
         self.files().remove(&inode);
     }

@@ -1,4 +1,4 @@
-//! Open files: what the kernel's handles stand for.
+//! The table of open files, by kernel handle and by inode.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -13,14 +13,14 @@ use types::{InodeId, WATCHED_NAMES};
 use write_back::{Actor, BufferedFile, FOREVER, Outage, WriteBack};
 
 use crate::coherence::{Coherence, Ticket};
-use crate::handles::accesses::Accesses;
-use crate::handles::admission::Admission;
+use crate::handles::accesses::AccessTimeBuffer;
+use crate::handles::admission::WriteAdmission;
 use crate::handles::closed_files::ClosedFiles;
-use crate::handles::holds::{Hold, Holds};
-use crate::handles::locks::Locks;
+use crate::handles::holds::{FileHold, HoldRegistry};
+use crate::handles::locks::LockManager;
 use crate::handles::writers::{LedgerEntry, WriterLedger};
-use crate::model::errno::Failure;
-use crate::model::flags::Flags;
+use crate::model::errno::FuseError;
+use crate::model::flags::HandleFlags;
 use crate::model::options::{AccessTimes, Options};
 
 /// Returns the nanoseconds since the start of the machine. A predecessor has opened less than one handle in each, so its numbers are lower.
@@ -31,24 +31,24 @@ pub(crate) fn first_handle() -> u64 {
 
 /// One `open` of a file.
 #[derive(Debug)]
-pub(crate) struct OpenFile {
+pub(crate) struct OpenFileHandle {
     pub(crate) file: Arc<BufferedFile>,
     actor: Actor,
-    /// The kernel was told to leave its page cache alone.
+    /// Whether the handle bypasses the page cache.
     pub(crate) direct: bool,
     /// Opened with `O_SYNC` or `O_DSYNC`.
     pub(crate) synchronous: bool,
-    /// Reads through it change the access time.
-    pub(crate) notes: bool,
+    /// Whether reads update the access time.
+    pub(crate) updates_atime: bool,
     /// Opened for reading and writing, as a writable shared mapping requires.
     mappable: bool,
     /// Opened by execve(2). The handle stays open while the program runs.
     executes: bool,
     /// The directories whose quotas limit what is written through it.
-    pub(crate) bounds: Vec<InodeId>,
+    pub(crate) quota_directories: Vec<InodeId>,
     /// Shared with the task that stores what is still dirty when the handle is closed.
-    pub(crate) hold: Arc<Hold>,
-    /// Shared like the hold.
+    pub(crate) hold: Arc<FileHold>,
+    /// The record for a successor of this mount, shared like `hold`.
     pub(crate) ledger_entry: Option<Arc<LedgerEntry>>,
 }
 
@@ -61,23 +61,23 @@ struct KnownFile {
 
 /// A handle that was opened for a program. Dropped without a reply to the kernel, it closes itself.
 #[derive(Debug)]
-pub(crate) struct Opening {
-    files: Arc<Files>,
+pub(crate) struct HandleGuard {
+    files: Arc<FileTable>,
     handle: Option<FileHandle>,
 }
 
-impl Opening {
-    pub(crate) fn new(files: Arc<Files>, handle: FileHandle) -> Self {
+impl HandleGuard {
+    pub(crate) fn new(files: Arc<FileTable>, handle: FileHandle) -> Self {
         Self { files, handle: Some(handle) }
     }
 
-    /// The kernel gets the reply now.
-    pub(crate) fn told(mut self) -> FileHandle {
+    /// Disarms the guard, and returns the handle for the reply to the kernel.
+    pub(crate) fn into_handle(mut self) -> FileHandle {
         self.handle.take().expect("it is taken once")
     }
 }
 
-impl Drop for Opening {
+impl Drop for HandleGuard {
     fn drop(&mut self) {
         if let Some(handle) = self.handle.take() {
             let files = self.files.clone();
@@ -86,31 +86,32 @@ impl Drop for Opening {
     }
 }
 
+/// The open files of a mount, and the services that their IO uses.
 #[derive(Debug)]
-pub(crate) struct Files {
+pub(crate) struct FileTable {
     pub(crate) client: Client,
     pub(crate) coherence: Arc<Coherence>,
     pub(crate) outage: Arc<Outage>,
     pub(crate) write_back: Arc<WriteBack>,
-    /// Whether access times are kept up at all.
-    notes: bool,
+    /// Whether the mount updates access times.
+    updates_atime: bool,
     /// Mounted with `-o sync`: writes are durable when they return.
     pub(crate) synchronous: bool,
-    open: Mutex<HashMap<u64, Arc<OpenFile>>>,
+    open: Mutex<HashMap<u64, Arc<OpenFileHandle>>>,
     by_inode: Mutex<HashMap<InodeId, KnownFile>>,
     /// The number of mappable handles of each file that has any.
     mappable: Mutex<HashMap<InodeId, usize>>,
     pub(crate) closed: ClosedFiles,
     next_handle: AtomicU64,
-    pub(crate) holds: Arc<Holds>,
-    pub(crate) accesses: Arc<Accesses>,
-    pub(crate) locks: Arc<Locks>,
-    pub(crate) admission: Admission,
-    /// Only a mount with a keeper has one.
+    pub(crate) holds: Arc<HoldRegistry>,
+    pub(crate) accesses: Arc<AccessTimeBuffer>,
+    pub(crate) locks: Arc<LockManager>,
+    pub(crate) admission: WriteAdmission,
+    /// The ledger of writers; `None` without a keeper.
     pub(crate) writers: Option<Arc<WriterLedger>>,
 }
 
-impl Files {
+impl FileTable {
     pub(crate) fn new(
         client: Client,
         coherence: Arc<Coherence>,
@@ -121,17 +122,17 @@ impl Files {
         let write_back =
             WriteBack::new(&client, coherence.clone(), outage.clone(), options.write_memory, options.timeout);
         Self {
-            holds: Holds::new(client.with_op_timeout(FOREVER), coherence.clone()),
+            holds: HoldRegistry::new(client.with_op_timeout(FOREVER), coherence.clone()),
             closed: ClosedFiles::default(),
-            accesses: Accesses::new(client.clone(), options.access_times == AccessTimes::Strict),
-            admission: Admission::new(client.clone(), coherence.clone(), outage.clone(), write_back.clone()),
-            locks: Locks::new(client.clone(), coherence.clone()),
+            accesses: AccessTimeBuffer::new(client.clone(), options.access_times == AccessTimes::Strict),
+            admission: WriteAdmission::new(client.clone(), coherence.clone(), outage.clone(), write_back.clone()),
+            locks: LockManager::new(client.clone(), coherence.clone()),
             writers,
             write_back,
             client,
             coherence,
             outage,
-            notes: options.access_times != AccessTimes::Ignored && !options.read_only,
+            updates_atime: options.access_times != AccessTimes::Ignored && !options.read_only,
             synchronous: options.synchronous,
             open: Mutex::default(),
             by_inode: Mutex::default(),
@@ -140,12 +141,13 @@ impl Files {
         }
     }
 
-    /// The file, if a handle of it is open here.
+    /// Returns the file if it is open in this mount or still has dirty data.
     pub(crate) fn of_inode(&self, inode: InodeId) -> Option<Arc<BufferedFile>> {
         self.by_inode.lock().get(&inode)?.file.upgrade()
     }
 
-    /// Whether a file can have a mapping with pages that the kernel has not sent yet. A mapping keeps its handle open.
+    /// Returns whether a file can have a mapping with pages that the kernel has not sent yet. A mapping keeps its
+    /// handle open.
     pub(crate) fn is_mappable(&self, inode: InodeId) -> bool {
         self.mappable().contains_key(&inode)
     }
@@ -164,43 +166,43 @@ impl Files {
         self.mappable.lock()
     }
 
-    /// `attributes` as the cluster told them, with what is dirty here on top.
-    pub(crate) fn seen(&self, attributes: Attributes) -> Attributes {
-        let attributes = self.accesses.seen(attributes);
+    /// Returns the cluster's `attributes` with the buffered writes and access time applied.
+    pub(crate) fn overlay(&self, attributes: Attributes) -> Attributes {
+        let attributes = self.accesses.overlay(attributes);
         match self.of_inode(attributes.inode) {
             Some(file) => file.update_attributes(attributes),
             None => attributes,
         }
     }
 
-    /// Returns the attributes of a file, with the time of their request, if a program has it open or had and they are still the same. Of a file
-    /// with several names, the number of names and the time of change may be older.
-    pub(crate) fn known(&self, inode: InodeId) -> Option<(Attributes, Ticket)> {
+    /// Returns the attributes of an open or recently closed file with their ticket, if they are unchanged. For a file
+    /// with several names, the link count and `ctime` may be stale.
+    pub(crate) fn cached_attributes(&self, inode: InodeId) -> Option<(Attributes, Ticket)> {
         let known = match self.of_inode(inode) {
             Some(file) => file.stored_attributes()?,
             None => self.closed.get(inode)?,
         };
-        // Of changes of a file with more names, nobody is told.
+        // Watches do not report the changes of files with more names.
         (known.0.links <= WATCHED_NAMES && self.coherence.is_unchanged(inode, known.1)).then_some(known)
     }
 
     /// Waits until what was appended to an open file is in the cluster, unless that blocks it. Returns whether anything was stored.
-    pub(crate) async fn settle(&self, inode: InodeId) -> Result<bool, Failure> {
+    pub(crate) async fn settle(&self, inode: InodeId) -> Result<bool, FuseError> {
         match self.of_inode(inode) {
             Some(file) => Ok(file.settle_appends().await?),
             None => Ok(false),
         }
     }
 
-    /// Opens a handle of a file; with the time at which the attributes were requested, and where its bytes are, if that is known. `place` is the
-    /// file, or the directory in which it was created.
+    /// Opens a handle. `reader` and `ticket` are the file's block map and the ticket of its attributes, if available.
+    /// `place` is the file, or the directory in which it was created.
     pub(crate) fn open(
         &self,
         attributes: Attributes,
         (reader, ticket): (Option<FileReader>, Option<Ticket>),
-        flags: Flags,
+        flags: HandleFlags,
         place: InodeId,
-        (actor, hold): (Actor, Hold),
+        (actor, hold): (Actor, FileHold),
     ) -> FileHandle {
         let inode = attributes.inode;
         let file = {
@@ -229,11 +231,11 @@ impl Files {
             file.opened(reader, ticket);
         }
         let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
-        let bounds = if flags.writes() { self.coherence.bounded_by(place) } else { Vec::new() };
+        let quota_directories = if flags.writes() { self.coherence.quota_ancestors(place) } else { Vec::new() };
         if flags.writes() {
-            self.admission.opened(&bounds);
+            self.admission.opened(&quota_directories);
         }
-        let notes = self.notes && !flags.unnoted();
+        let updates_atime = self.updates_atime && !flags.no_atime();
         let direct = flags.direct();
         let synchronous = flags.sync();
         let mappable = flags.reads() && flags.writes();
@@ -242,15 +244,15 @@ impl Files {
         }
         let executes = flags.executes();
         let writers = self.writers.as_ref().filter(|_| flags.writes());
-        let open = Arc::new(OpenFile {
+        let open = Arc::new(OpenFileHandle {
             file,
             actor,
             direct,
             synchronous,
-            notes,
+            updates_atime,
             mappable,
             executes,
-            bounds,
+            quota_directories,
             hold: Arc::new(hold),
             ledger_entry: writers.map(|writers| Arc::new(writers.record(inode, FileHandle(handle)))),
         });
@@ -258,27 +260,28 @@ impl Files {
         FileHandle(handle)
     }
 
-    /// Fails for a handle of a predecessor.
-    pub(crate) fn handle(&self, handle: FileHandle) -> Result<Arc<OpenFile>, Failure> {
+    /// Returns an open handle. Fails with `ESTALE` for a handle of a predecessor.
+    pub(crate) fn handle(&self, handle: FileHandle) -> Result<Arc<OpenFileHandle>, FuseError> {
         let open = self.open.lock();
         open.get(&handle.0).cloned().ok_or_else(|| Errno::ESTALE.into())
     }
 
-    /// To be called for a close or a sync. If the handle is one of a predecessor, its failure tells the program that writes are lost.
+    /// Marks the lost writes of a predecessor's handle as reported. Called on close and sync, whose failure reports the
+    /// loss to the program.
     pub(crate) fn acknowledge_loss(&self, inode: InodeId, handle: FileHandle) {
         if let Some(writers) = &self.writers {
             writers.report_loss(inode, Some(handle));
         }
     }
 
-    /// Returns on whose behalf a handle was opened.
+    /// Returns the user on whose behalf a handle was opened.
     pub(crate) fn actor_of(&self, handle: FileHandle) -> Actor {
         self.handle(handle).map(|open| open.actor.clone()).unwrap_or_default()
     }
 
-    /// A handle is gone.
+    /// Removes a handle. The last one of a file also closes its journal and caches its attributes.
     pub(crate) fn close(&self, handle: FileHandle) {
-        // Held until the handle is counted out.
+        // Hold the lock until the count of handles is updated.
         let mut by_inode = self.by_inode.lock();
         let closed = self.open.lock().remove(&handle.0);
         let Some(closed) = closed else { return };
@@ -299,7 +302,7 @@ impl Files {
         if let Some(known) = by_inode.get_mut(&inode) {
             known.handles -= 1;
             if let Some((attributes, ticket)) = stored.filter(|_| known.handles == 0) {
-                self.closed.note(attributes, ticket);
+                self.closed.insert(attributes, ticket);
             }
             if known.file.strong_count() == 0 {
                 by_inode.remove(&inode);

@@ -3,7 +3,7 @@
 //! The cluster has one handle for each file that is open here, however many programs have opened it.
 //!
 //! A reader does not wait for the registration. An operation that removes a name through this mount first waits for the registrations of
-//! all earlier opens ([`Holds::settle`]). A writer waits, because its registration keeps S3 from making the file an immutable version.
+//! all earlier opens ([`HoldRegistry::settle`]). A writer waits, because its registration keeps S3 from making the file an immutable version.
 //!
 //! Closes are reported later and in batches, so that reopening a file needs no request. The end of the last writer is reported soon, and
 //! so is a file that changes or loses its name.
@@ -24,40 +24,41 @@ use types::{Code, InodeId, SessionId};
 use write_back::{Actor, AttributeCache as _};
 
 use crate::coherence::{Coherence, Ticket};
-use crate::handles::registration::{Access, HeldFile, Registration, Releases};
+use crate::handles::registration::{HeldFile, HoldAccess, Registration, Releases};
 use crate::handles::scan::ScanDetector;
 
 /// Files that are closed within this time are reported together.
 const BATCH_DELAY: Duration = Duration::from_millis(100);
-/// Files that are reported at a time, as opened or as closed.
-const AT_ONCE: usize = 256;
-/// How long a file stays held after it was closed, and how many such files there are.
+/// The maximum number of concurrent registrations, and of releases in one request.
+const MAX_BATCH: usize = 256;
+/// The time for which a file stays registered after it is closed.
 const LINGER: Duration = Duration::from_secs(10);
-const LINGERING: usize = 1 << 14;
+/// The maximum number of closed files that stay registered.
+const MAX_LINGERING: usize = 1 << 14;
 /// The interval at which lingering files are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One use of a file, which ends when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Hold {
-    holds: Arc<Holds>,
+pub(crate) struct FileHold {
+    holds: Arc<HoldRegistry>,
     inode: InodeId,
-    access: Access,
+    access: HoldAccess,
 }
 
-impl Drop for Hold {
+impl Drop for FileHold {
     fn drop(&mut self) {
         self.holds.close(self.inode, self.access);
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct Holds {
+pub(crate) struct HoldRegistry {
     client: Client,
     coherence: Arc<Coherence>,
-    state: Mutex<State>,
+    state: Mutex<HoldTable>,
     closed: Notify,
-    turns: Semaphore,
+    permits: Semaphore,
     /// Ends the delay of postponed registrations.
     settling: Notify,
     /// All registrations with a lower number have ended.
@@ -65,9 +66,9 @@ pub(crate) struct Holds {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct HoldTable {
     held: HashMap<InodeId, HeldFile>,
-    /// How many of these are closed.
+    /// The number of files in `held` that are closed.
     lingering: usize,
     /// Whether the last writer of a file has left since the last report.
     has_idle_writers: bool,
@@ -80,24 +81,24 @@ struct State {
     scan: ScanDetector,
 }
 
-impl State {
-    fn count(&mut self, inode: InodeId, access: Access) -> &mut HeldFile {
+impl HoldTable {
+    fn count(&mut self, inode: InodeId, access: HoldAccess) -> &mut HeldFile {
         let held = self.held.entry(inode).or_default();
         held.count += 1;
-        held.writers += u32::from(access == Access::Write);
+        held.writers += u32::from(access == HoldAccess::Write);
         self.lingering -= usize::from(held.closed.take().is_some());
         held
     }
 }
 
-impl Holds {
+impl HoldRegistry {
     pub(crate) fn new(client: Client, coherence: Arc<Coherence>) -> Arc<Self> {
         let holds = Arc::new(Self {
             client,
             coherence,
             state: Mutex::default(),
             closed: Notify::new(),
-            turns: Semaphore::new(AT_ONCE),
+            permits: Semaphore::new(MAX_BATCH),
             settling: Notify::new(),
             registered: watch::Sender::new(0),
         });
@@ -114,16 +115,16 @@ impl Holds {
         holds
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, HoldTable> {
         self.state.lock()
     }
 
-    fn hold(self: &Arc<Self>, inode: InodeId, access: Access) -> Hold {
-        Hold { holds: self.clone(), inode, access }
+    fn hold(self: &Arc<Self>, inode: InodeId, access: HoldAccess) -> FileHold {
+        FileHold { holds: self.clone(), inode, access }
     }
 
     /// Holds a file that the caller has already registered.
-    pub(crate) fn adopt(self: &Arc<Self>, inode: InodeId, registration: Registration, actor: &Actor) -> Hold {
+    pub(crate) fn adopt(self: &Arc<Self>, inode: InodeId, registration: Registration, actor: &Actor) -> FileHold {
         if !client::is_in_snapshot(inode) {
             self.lock().count(inode, registration.access).actor = actor.clone();
             self.record(inode, registration, actor);
@@ -135,13 +136,13 @@ impl Holds {
     ///
     /// With `is_cached`, its whole content is in memory. During a scan the registration is then postponed: the descriptor stays readable
     /// even if another machine removes the file first.
-    pub(crate) fn open_reader(self: &Arc<Self>, inode: InodeId, actor: &Actor, is_cached: bool) -> Hold {
+    pub(crate) fn open_reader(self: &Arc<Self>, inode: InodeId, actor: &Actor, is_cached: bool) -> FileHold {
         // A handle does not keep a snapshot from being deleted.
         if client::is_in_snapshot(inode) {
-            return self.hold(inode, Access::Read);
+            return self.hold(inode, HoldAccess::Read);
         }
         let mut state = self.lock();
-        let held = state.count(inode, Access::Read);
+        let held = state.count(inode, HoldAccess::Read);
         if held.writers == 0 {
             held.actor = actor.clone();
         }
@@ -157,15 +158,15 @@ impl Holds {
             None if !is_cached => self.settling.notify_waiters(),
             None | Some(_) => {}
         }
-        self.hold(inode, Access::Read)
+        self.hold(inode, HoldAccess::Read)
     }
 
     /// Holds a file for reading if it is registered.
-    pub(crate) fn reopen(self: &Arc<Self>, inode: InodeId) -> Option<Hold> {
+    pub(crate) fn reopen(self: &Arc<Self>, inode: InodeId) -> Option<FileHold> {
         let mut state = self.lock();
         state.held.get(&inode)?.registration?;
-        state.count(inode, Access::Read);
-        Some(self.hold(inode, Access::Read))
+        state.count(inode, HoldAccess::Read);
+        Some(self.hold(inode, HoldAccess::Read))
     }
 
     /// Holds a file for writing, once the cluster has registered that. `client` has the rights of `actor`.
@@ -174,14 +175,14 @@ impl Holds {
         client: &Client,
         inode: InodeId,
         actor: &Actor,
-    ) -> Result<Hold, client::Error> {
+    ) -> Result<FileHold, client::Error> {
         let is_registered = {
             let mut state = self.lock();
-            let held = state.count(inode, Access::Write);
+            let held = state.count(inode, HoldAccess::Write);
             held.actor = actor.clone();
-            held.is_registered_for(Access::Write)
+            held.is_registered_for(HoldAccess::Write)
         };
-        let hold = self.hold(inode, Access::Write);
+        let hold = self.hold(inode, HoldAccess::Write);
         if is_registered {
             return Ok(hold);
         }
@@ -198,8 +199,8 @@ impl Holds {
     fn record(self: &Arc<Self>, inode: InodeId, new: Registration, actor: &Actor) {
         let mut state = self.lock();
         self.watch(&mut state, new.session);
-        let lingers = self.may_linger(&state, inode).filter(|_| new.access == Access::Read);
-        let State { held, lingering, releases, has_idle_writers, .. } = &mut *state;
+        let lingers = self.may_linger(&state, inode).filter(|_| new.access == HoldAccess::Read);
+        let HoldTable { held, lingering, releases, has_idle_writers, .. } = &mut *state;
         let surplus = match held.entry(inode) {
             Entry::Occupied(held) => {
                 let held = held.into_mut();
@@ -228,7 +229,7 @@ impl Holds {
     }
 
     /// Registers the files of a session again when it ends.
-    fn watch(self: &Arc<Self>, state: &mut State, session: SessionId) {
+    fn watch(self: &Arc<Self>, state: &mut HoldTable, session: SessionId) {
         if !state.sessions.insert(session) {
             return;
         }
@@ -244,12 +245,12 @@ impl Holds {
 
     fn renew(self: &Arc<Self>, session: SessionId) {
         let mut state = self.lock();
-        let State { held, lingering, sessions, .. } = &mut *state;
+        let HoldTable { held, lingering, sessions, .. } = &mut *state;
         sessions.remove(&session);
         held.retain(|_, held| {
-            let is_over = held.closed.is_some() && held.is_under(session);
-            *lingering -= usize::from(is_over);
-            !is_over
+            let is_expired = held.closed.is_some() && held.is_under(session);
+            *lingering -= usize::from(is_expired);
+            !is_expired
         });
         let mut lost = Vec::new();
         for (inode, held) in held.iter_mut().filter(|(_, held)| held.is_under(session)) {
@@ -268,21 +269,21 @@ impl Holds {
         registered.wait_for(|below| *below >= next).await.expect("the sender is in this");
     }
 
-    /// Whether a file may stay held that is closed now.
-    fn may_linger(&self, state: &State, inode: InodeId) -> Option<(Instant, Ticket)> {
+    /// Returns the current time and ticket if a file that is closed now may stay registered.
+    fn may_linger(&self, state: &HoldTable, inode: InodeId) -> Option<(Instant, Ticket)> {
         let ticket = self.coherence.ticket();
         // Without reports of its changes, a removed file would keep its bytes for too long.
-        let may = state.lingering < LINGERING && self.coherence.is_fresh(inode, ticket);
-        may.then(|| (Instant::now(), ticket))
+        let is_allowed = state.lingering < MAX_LINGERING && self.coherence.is_fresh(inode, ticket);
+        is_allowed.then(|| (Instant::now(), ticket))
     }
 
-    fn close(&self, inode: InodeId, access: Access) {
+    fn close(&self, inode: InodeId, access: HoldAccess) {
         let mut state = self.lock();
         let lingers = self.may_linger(&state, inode);
-        let State { held: files, lingering, releases, has_idle_writers, .. } = &mut *state;
+        let HoldTable { held: files, lingering, releases, has_idle_writers, .. } = &mut *state;
         let Some(held) = files.get_mut(&inode) else { return };
         held.count -= 1;
-        held.writers -= u32::from(access == Access::Write);
+        held.writers -= u32::from(access == HoldAccess::Write);
         if held.is_idle_writer() {
             *has_idle_writers = true;
             self.closed.notify_one();
@@ -301,7 +302,7 @@ impl Holds {
     }
 
     /// Notes that a name was removed through this mount, so that a lingering file frees its space soon.
-    pub(crate) fn removed(&self) {
+    pub(crate) fn record_removal(&self) {
         if self.lock().lingering > 0 {
             self.closed.notify_one();
         }
@@ -310,7 +311,7 @@ impl Holds {
     /// Releases idle writers, and files that were closed some time ago or have changed since.
     fn expire(&self) {
         let mut state = self.lock();
-        let State { held, lingering, releases, has_idle_writers, .. } = &mut *state;
+        let HoldTable { held, lingering, releases, has_idle_writers, .. } = &mut *state;
         if !mem::take(has_idle_writers) && *lingering == 0 {
             return;
         }
@@ -356,7 +357,7 @@ impl Holds {
 
     /// With `opener`, a file that is already closed is registered too, so that the next scan needs no request.
     async fn register(self: &Arc<Self>, inode: InodeId, opener: Option<Actor>) {
-        let _turn = self.turns.acquire().await.expect("the semaphore is never closed");
+        let _permit = self.permits.acquire().await.expect("the semaphore is never closed");
         let (actor, has_writers) = {
             let state = self.lock();
             match state.held.get(&inode) {
@@ -371,7 +372,7 @@ impl Holds {
             return;
         }
         match client.open_handle(inode, HandleOptions::default()).await {
-            Ok((_, session)) => self.record(inode, Registration { session, access: Access::Read }, &actor),
+            Ok((_, session)) => self.record(inode, Registration { session, access: HoldAccess::Read }, &actor),
             // It was removed first, which the next read reports.
             Err(error) => debug!(%inode, %error, "cannot register an open file"),
         }
@@ -384,13 +385,13 @@ impl Holds {
         actor: &Actor,
     ) -> Result<(), client::Error> {
         let (_, session) = client.open_writer_handle(inode).await?;
-        self.record(inode, Registration { session, access: Access::Write }, actor);
+        self.record(inode, Registration { session, access: HoldAccess::Write }, actor);
         Ok(())
     }
 
     async fn report_releases(&self) {
         let releases = mem::take(&mut self.lock().releases).0;
-        let parts = releases.iter().flat_map(|(session, files)| files.chunks(AT_ONCE).map(|files| (*session, files)));
+        let parts = releases.iter().flat_map(|(session, files)| files.chunks(MAX_BATCH).map(|files| (*session, files)));
         for (session, files) in parts.collect::<Vec<_>>() {
             match self.client.release_handles(session, files).await {
                 Ok(()) => {}

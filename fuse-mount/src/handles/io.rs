@@ -1,4 +1,4 @@
-//! What is done with open files.
+//! The operations on file handles: open, read, write, sync, lock and release.
 
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -10,13 +10,13 @@ use types::{Code, InodeId, MAX_FILE, Name};
 use write_back::{Actor, AttributeCache as _, WriteOrigin};
 
 use crate::coherence::Ticket;
-use crate::handles::files::Files;
+use crate::handles::files::FileTable;
 use crate::handles::locks::LockCall;
-use crate::handles::registration::{Access, Registration};
-use crate::model::errno::Failure;
-use crate::model::flags::Flags;
+use crate::handles::registration::{HoldAccess, Registration};
+use crate::model::errno::FuseError;
+use crate::model::flags::HandleFlags;
 
-/// What one call copies at most: the reply counts in 32 bits.
+/// The maximum number of bytes that one call copies. The reply has a 32-bit count.
 const MAX_COPY: u64 = 1 << 30;
 /// The extents in the first page of a seek, which usually has the result, and the factor by which later pages grow.
 const SEEK_EXTENTS: u32 = 8;
@@ -25,39 +25,39 @@ fn signed(offset: u64) -> i64 {
     i64::try_from(offset).expect("files are shorter than 2^63")
 }
 
-/// What a write carries besides its bytes.
+/// The parameters of a write, besides its offset and data.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct WriteTerms {
-    /// Of the descriptor as they are now: fcntl(2) may have changed them since it was opened.
-    pub(crate) flags: Flags,
-    /// The kernel writes pages that were changed through a mapping, by whatever handle of the file it finds: the flags of
-    /// that mean nothing.
+pub(crate) struct WriteContext {
+    /// The current flags of the descriptor, which fcntl(2) may have changed since it was opened.
+    pub(crate) flags: HandleFlags,
+    /// Whether this is the write-back of mapped pages. The kernel then uses any handle of the file, so `flags` is
+    /// meaningless.
     pub(crate) from_pages: bool,
-    /// The writer may not keep setuid and setgid on the file.
+    /// Whether the write clears setuid and setgid.
     pub(crate) clear_suid: bool,
 }
 
-impl Files {
+impl FileTable {
     /// Opens a file for reading without a request, if it was read before and nothing has changed since.
-    pub(crate) fn open_again(&self, inode: InodeId, flags: Flags, actor: &Actor) -> Option<FileHandle> {
+    pub(crate) fn open_again(&self, inode: InodeId, flags: HandleFlags, actor: &Actor) -> Option<FileHandle> {
         if flags.writes() || flags.truncate() {
             return None;
         }
-        let (attributes, ticket) = self.known(inode)?;
-        // The cluster keeps its bytes, whoever removes it in this moment.
+        let (attributes, ticket) = self.cached_attributes(inode)?;
+        // The existing registration protects the data against a concurrent removal.
         let hold = self.holds.reopen(inode)?;
         self.coherence.probe();
         Some(self.open(attributes, (None, Some(ticket)), flags, inode, (actor.clone(), hold)))
     }
 
-    /// With `clear_suid`, emptying the file takes setuid and setgid away.
+    /// Opens an existing file. With `clear_suid`, a truncation clears setuid and setgid.
     pub(crate) async fn open_file(
         &self,
         actor: Actor,
         inode: InodeId,
-        (flags, clear_suid): (Flags, bool),
+        (flags, clear_suid): (HandleFlags, bool),
         ticket: Ticket,
-    ) -> Result<FileHandle, Failure> {
+    ) -> Result<FileHandle, FuseError> {
         if flags.writes() {
             if client::is_in_snapshot(inode) {
                 return Err(Errno::EROFS.into());
@@ -100,8 +100,8 @@ impl Files {
         client: &Client,
         actor: &Actor,
         inode: InodeId,
-        (flags, clear_suid): (Flags, bool),
-    ) -> Result<(Attributes, Option<FileReader>), Failure> {
+        (flags, clear_suid): (HandleFlags, bool),
+    ) -> Result<(Attributes, Option<FileReader>), FuseError> {
         if flags.truncate() {
             if let Some(file) = self.of_inode(inode) {
                 file.write_as(actor.clone());
@@ -127,18 +127,19 @@ impl Files {
         (client, actor): (&Client, Actor),
         place: (InodeId, Name),
         new: NewHandleFile,
-        (flags, clear_suid): (Flags, bool),
+        (flags, clear_suid): (HandleFlags, bool),
         ticket: Ticket,
-    ) -> Result<(Attributes, FileHandle), Failure> {
+    ) -> Result<(Attributes, FileHandle), FuseError> {
         let directory = place.0;
         let create = Some(NewHandleFile { exclusive: flags.exclusive(), ..new });
         let write = flags.writes() || flags.truncate();
         let (mut attributes, session) =
             client.open_handle(place, HandleOptions { read: flags.reads(), write, create }).await?;
-        let access = if write { Access::Write } else { Access::Read };
+        let access = if write { HoldAccess::Write } else { HoldAccess::Read };
         let hold = self.holds.adopt(attributes.inode, Registration { session, access }, &actor);
         if flags.truncate() {
-            // It was there already, made by another machine since the kernel asked, or only what is dirty here has a length.
+            // The file may have content: another machine created it after the kernel's lookup, or it has dirty data
+            // here.
             match self.of_inode(attributes.inode) {
                 Some(file) => {
                     file.write_as(actor.clone());
@@ -155,14 +156,14 @@ impl Files {
         Ok((attributes, handle))
     }
 
-    /// Creates and opens a file without a name, for `O_TMPFILE`. It has one for a moment.
+    /// Creates and opens an unnamed file, for `O_TMPFILE`. It briefly has a temporary name.
     pub(crate) async fn create_unnamed(
         &self,
         (client, actor): (&Client, Actor),
         directory: InodeId,
         new: NewHandleFile,
-        flags: Flags,
-    ) -> Result<(Attributes, FileHandle), Failure> {
+        flags: HandleFlags,
+    ) -> Result<(Attributes, FileHandle), FuseError> {
         if !flags.exclusive() {
             // Such a file may get a name by linkat(2), which the cluster refuses for a file without one.
             return Err(Errno::EOPNOTSUPP.into());
@@ -176,24 +177,24 @@ impl Files {
         Ok((Attributes { links: 0, ..attributes }, handle))
     }
 
-    pub(crate) async fn read(&self, handle: FileHandle, offset: u64, size: u32) -> Result<Bytes, Failure> {
+    pub(crate) async fn read(&self, handle: FileHandle, offset: u64, size: u32) -> Result<Bytes, FuseError> {
         let open = self.handle(handle)?;
         self.locks.check(open.file.inode, handle.0).await?;
         let data = open.file.read(offset, size).await?;
-        if open.notes && size > 0 {
-            open.file.update_access_time(|attributes, reader| self.accesses.note(attributes, reader));
+        if open.updates_atime && size > 0 {
+            open.file.update_access_time(|attributes, reader| self.accesses.record_read(attributes, reader));
         }
         Ok(data)
     }
 
-    /// Tells how many bytes were taken in: fewer only at the end of the longest file.
+    /// Returns the number of bytes accepted. A write is short only at the maximum file size.
     pub(crate) async fn write(
         &self,
         handle: FileHandle,
         offset: u64,
         data: &Bytes,
-        terms: WriteTerms,
-    ) -> Result<u32, Failure> {
+        context: WriteContext,
+    ) -> Result<u32, FuseError> {
         let open = self.handle(handle)?;
         let room = usize::try_from(MAX_FILE.get().saturating_sub(offset)).unwrap_or(usize::MAX);
         if room == 0 && !data.is_empty() {
@@ -201,25 +202,31 @@ impl Files {
         }
         let data = &data.slice(..data.len().min(room));
         // No program gets the result of writing mapped pages.
-        if terms.from_pages {
-            self.accept(handle, offset, data, terms).await?;
+        if context.from_pages {
+            self.accept(handle, offset, data, context).await?;
         } else {
             self.admission.check_writable().await?;
-            let accepted = self.accept(handle, offset, data, terms).await;
+            let accepted = self.accept(handle, offset, data, context).await;
             accepted.inspect_err(|_| self.write_back.losses().reported_to_writer(open.file.inode))?;
         }
         Ok(u32::try_from(data.len()).expect("the kernel writes at most MAX_WRITE"))
     }
 
     /// Buffers the data of a write, or stores it if it may not wait in memory.
-    async fn accept(&self, handle: FileHandle, offset: u64, data: &Bytes, terms: WriteTerms) -> Result<(), Failure> {
+    async fn accept(
+        &self,
+        handle: FileHandle,
+        offset: u64,
+        data: &Bytes,
+        context: WriteContext,
+    ) -> Result<(), FuseError> {
         let open = self.handle(handle)?;
         let session = self.locks.check(open.file.inode, handle.0).await?;
-        let origin = WriteOrigin { clear_suid: terms.clear_suid, session };
-        let is_append = terms.flags.append() && !terms.from_pages;
+        let origin = WriteOrigin { clear_suid: context.clear_suid, session };
+        let is_append = context.flags.append() && !context.from_pages;
         let may_buffer =
-            self.admission.may_buffer(&open.bounds, data.len() as u64, open.file.replication().into()).await;
-        if terms.from_pages {
+            self.admission.may_buffer(&open.quota_directories, data.len() as u64, open.file.replication().into()).await;
+        if context.from_pages {
             open.file.write_accepted(offset, data, origin).await?;
         } else if !may_buffer {
             open.file.write_through((!is_append).then_some(offset), data, origin).await?;
@@ -229,18 +236,18 @@ impl Files {
             open.file.write(offset, data, origin).await?;
         }
         if is_append && !open.direct {
-            // The kernel has put it into its pages, at the end that it knew.
-            self.coherence.misplaced(open.file.inode);
+            // The kernel has cached the data at its own end of the file, which may be stale.
+            self.coherence.invalidate_pages(open.file.inode);
         }
-        // What a program may not keep it loses with the write, on every machine, as on a local disk.
-        if self.synchronous || terms.flags.sync() || (terms.clear_suid && open.file.has_privileges()) {
+        // Clearing setuid and setgid must take effect on all machines when the write returns, as on a local disk.
+        if self.synchronous || context.flags.sync() || (context.clear_suid && open.file.has_privileges()) {
             Box::pin(self.sync(handle)).await?;
         }
         Ok(())
     }
 
-    /// A descriptor of the handle is closed: everything is written, and then what its process had locked is free.
-    pub(crate) async fn flush(&self, handle: FileHandle, owner: LockOwner) -> Result<(), Failure> {
+    /// Handles the close of a descriptor: stores all data, and then releases the locks of its process.
+    pub(crate) async fn flush(&self, handle: FileHandle, owner: LockOwner) -> Result<(), FuseError> {
         let open = self.handle(handle)?;
         let stored = self.checked(handle, open.file.make_durable().await).await;
         if self.locks.has(open.file.inode, owner.0) {
@@ -251,37 +258,38 @@ impl Files {
     }
 
     /// Makes the file durable, with all changes that were made before.
-    pub(crate) async fn sync(&self, handle: FileHandle) -> Result<(), Failure> {
+    pub(crate) async fn sync(&self, handle: FileHandle) -> Result<(), FuseError> {
         let file = &self.handle(handle)?.file;
         if self.writers.as_ref().is_some_and(|writers| writers.report_loss(file.inode, None)) {
             tracing::warn!(inode = %file.inode, "a sync fails, because the previous mount may have lost writes to the file");
             return Err(Errno::EIO.into());
         }
         let stored = self.checked(handle, file.sync().await).await;
-        // First: its failure is the cause of the other.
+        // The barrier's error takes precedence, because it is the cause of the other.
         self.barrier(file.inode).await.and(stored)
     }
 
     /// Commits all deferred changes. Fails if anything was lost that no barrier has reported.
-    pub(crate) async fn barrier(&self, inode: InodeId) -> Result<(), Failure> {
-        let committed = self.client.sync_changes(inode).await.map_err(Failure::from);
-        committed.and(self.write_back.losses().barrier().map_err(Failure::from))
+    pub(crate) async fn barrier(&self, inode: InodeId) -> Result<(), FuseError> {
+        let committed = self.client.sync_changes(inode).await.map_err(FuseError::from);
+        committed.and(self.write_back.losses().barrier().map_err(FuseError::from))
     }
 
     /// Returns the result of storing data. It is a failure if the handle has lost a lock, because data written under that is discarded.
-    async fn checked(&self, handle: FileHandle, stored: Result<(), write_back::Error>) -> Result<(), Failure> {
+    async fn checked(&self, handle: FileHandle, stored: Result<(), write_back::Error>) -> Result<(), FuseError> {
         stored?;
         self.locks.check(self.handle(handle)?.file.inode, handle.0).await.map(drop)
     }
 
-    /// fcntl(2) and flock(2). Dirty data is stored before a lock is released, so that the next holder reads it.
+    /// Sets or releases a lock of fcntl(2) or flock(2). Dirty data is stored before a release, so that the next holder
+    /// reads it.
     pub(crate) async fn lock(
         &self,
         inode: InodeId,
         handle: FileHandle,
         request: LockCall,
         waits: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), FuseError> {
         if request.kind == libc::F_UNLCK && self.locks.has(inode, request.owner) {
             // A failure is reported by write, fsync and close.
             self.handle(handle)?.file.wait_until_durable().await;
@@ -298,7 +306,7 @@ impl Files {
             biased;
             done = self.locks.set(inode, (handle.0, &actor), request, waits, self.outage.declared()) => done,
             () = self.outage.declared(), if !is_unlock => {
-                self.locks.in_doubt(inode, request.owner);
+                self.locks.release_uncertain(inode, request.owner);
                 Err(Errno::EIO.into())
             }
         }
@@ -332,14 +340,14 @@ impl Files {
         });
     }
 
-    /// How many bytes fallocate(2) would add to the storage of a file.
-    pub(crate) fn added_by(&self, handle: FileHandle, offset: u64, length: u64, mode: i32) -> Result<u64, Failure> {
+    /// Returns the number of bytes that fallocate(2) would add to the storage of a file.
+    pub(crate) fn added_by(&self, handle: FileHandle, offset: u64, length: u64, mode: i32) -> Result<u64, FuseError> {
         let file = &self.handle(handle)?.file;
         let is_added = mode & !libc::FALLOC_FL_KEEP_SIZE == 0;
         Ok(if is_added { file.unallocated_below(offset.saturating_add(length)).min(length) } else { 0 })
     }
 
-    /// fallocate(2). Room is not reserved: what is asked for beyond the end becomes a hole.
+    /// Implements fallocate(2). No space is reserved: a range beyond the end becomes a hole.
     pub(crate) async fn allocate(
         &self,
         handle: FileHandle,
@@ -347,7 +355,7 @@ impl Files {
         length: u64,
         mode: i32,
         clear_suid: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), FuseError> {
         let file = &self.handle(handle)?.file;
         let end = offset.checked_add(length).filter(|_| length > 0).ok_or(Errno::EINVAL)?;
         let keep = mode & libc::FALLOC_FL_KEEP_SIZE != 0;
@@ -357,12 +365,12 @@ impl Files {
             libc::FALLOC_FL_ZERO_RANGE => file.punch(offset, length, clear_suid).await?,
             _ => return Err(Errno::EOPNOTSUPP.into()),
         }
-        // It is a change of the file even where nothing is added.
+        // The call counts as a modification even if the file does not grow.
         Ok(file.extend(if keep { 0 } else { end }, clear_suid).await?)
     }
 
-    /// lseek(2) to data or to a hole.
-    pub(crate) async fn seek(&self, handle: FileHandle, offset: i64, whence: i32) -> Result<i64, Failure> {
+    /// Implements `SEEK_DATA` and `SEEK_HOLE` of lseek(2).
+    pub(crate) async fn seek(&self, handle: FileHandle, offset: i64, whence: i32) -> Result<i64, FuseError> {
         let file = &self.handle(handle)?.file;
         let mut at = u64::try_from(offset).map_err(|_| Errno::ENXIO)?;
         let mut limit = SEEK_EXTENTS;
@@ -391,14 +399,14 @@ impl Files {
         }
     }
 
-    /// copy_file_range(2), without copying. Files that live with their inodes share nothing: their bytes are written as others are.
+    /// Implements copy_file_range(2) by sharing blocks. Inline content cannot be shared, so it is read and written.
     pub(crate) async fn copy(
         &self,
         (from_handle, offset): (FileHandle, u64),
         (to_handle, to_offset): (FileHandle, u64),
         length: u64,
         clear_suid: bool,
-    ) -> Result<u32, Failure> {
+    ) -> Result<u32, FuseError> {
         let from = self.handle(from_handle)?;
         let to = self.handle(to_handle)?;
         let length = from.file.length().saturating_sub(offset).min(length).min(MAX_COPY);
@@ -408,8 +416,8 @@ impl Files {
         }
         if from.file.length() <= self.client.defaults().inline_max.get() && !to.synchronous {
             let data = self.read(from_handle, offset, copied).await?;
-            let terms = WriteTerms { flags: Flags(0), from_pages: false, clear_suid };
-            return self.write(to_handle, to_offset, &data, terms).await;
+            let context = WriteContext { flags: HandleFlags(0), from_pages: false, clear_suid };
+            return self.write(to_handle, to_offset, &data, context).await;
         }
         to.file.clone_from(&from.file, (offset, length), to_offset, clear_suid).await?;
         Ok(copied)

@@ -19,7 +19,7 @@ use types::{Code, InodeId, SessionId};
 use write_back::Actor;
 
 use crate::coherence::Coherence;
-use crate::model::errno::Failure;
+use crate::model::errno::FuseError;
 use crate::model::signals;
 
 /// A lock request of the kernel; the range includes its last byte.
@@ -36,7 +36,7 @@ pub(crate) struct LockCall {
 
 /// A lock that conflicts with a request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Conflict {
+pub(crate) struct ConflictingLock {
     pub(crate) first: u64,
     pub(crate) last: u64,
     pub(crate) kind: i32,
@@ -44,26 +44,26 @@ pub(crate) struct Conflict {
 }
 
 #[derive(Debug)]
-pub(crate) struct Locks {
+pub(crate) struct LockManager {
     client: Client,
-    /// Without a timeout, for releases: they must reach the cluster, however long an outage lasts.
-    patient: Client,
+    /// A client without a timeout. Releases must reach the cluster, however long an outage lasts.
+    release_client: Client,
     coherence: Arc<Coherence>,
     /// How long after a confirmation a session cannot have expired: half of `session_timeout`.
-    certain: Duration,
-    state: Mutex<State>,
+    confirmation_ttl: Duration,
+    state: Mutex<LocalLocks>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    files: HashMap<InodeId, HashMap<u64, Owner>>,
+struct LocalLocks {
+    files: HashMap<InodeId, HashMap<u64, OwnerLocks>>,
     /// When sessions were last confirmed, by `CLOCK_BOOTTIME`, which includes the time that the machine slept.
     confirmed: HashMap<SessionId, Duration>,
 }
 
 /// A process or an open file description that may hold locks on a file.
 #[derive(Debug, Default)]
-struct Owner {
+struct OwnerLocks {
     /// The handles through which it requested locks.
     handles: HashSet<u64>,
     ranges: Ranges,
@@ -81,8 +81,8 @@ impl Ranges {
     fn remove(&mut self, first: u64, last: u64) {
         let parts = |(from, to): (u64, u64)| {
             let before = (from < first).then(|| (from, to.min(first.saturating_sub(1))));
-            let behind = (to > last).then(|| (from.max(last.saturating_add(1)), to));
-            before.into_iter().chain(behind)
+            let after = (to > last).then(|| (from.max(last.saturating_add(1)), to));
+            before.into_iter().chain(after)
         };
         self.0 = std::mem::take(&mut self.0).into_iter().flat_map(parts).collect();
     }
@@ -97,23 +97,23 @@ fn since_boot() -> Duration {
     clock_gettime(ClockId::Boottime).try_into().expect("the machine was started before now")
 }
 
-impl Locks {
+impl LockManager {
     pub(crate) fn new(client: Client, coherence: Arc<Coherence>) -> Arc<Self> {
-        let patient = client.with_op_timeout(write_back::FOREVER);
-        let certain = client.defaults().session_timeout / 2;
-        Arc::new(Self { client, patient, coherence, certain, state: Mutex::default() })
+        let release_client = client.with_op_timeout(write_back::FOREVER);
+        let confirmation_ttl = client.defaults().session_timeout / 2;
+        Arc::new(Self { client, release_client, coherence, confirmation_ttl, state: Mutex::default() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, LocalLocks> {
         self.state.lock()
     }
 
-    fn is_certain(&self, state: &State, session: SessionId) -> bool {
-        state.confirmed.get(&session).is_some_and(|at| since_boot().saturating_sub(*at) < self.certain)
+    fn is_confirmed(&self, state: &LocalLocks, session: SessionId) -> bool {
+        state.confirmed.get(&session).is_some_and(|at| since_boot().saturating_sub(*at) < self.confirmation_ttl)
     }
 
     /// Returns the session under which a handle holds locks, if it does. Fails with `EIO` if they are lost.
-    pub(crate) async fn check(&self, inode: InodeId, handle: u64) -> Result<Option<SessionId>, Failure> {
+    pub(crate) async fn check(&self, inode: InodeId, handle: u64) -> Result<Option<SessionId>, FuseError> {
         let session = {
             let state = self.lock();
             let owners = state.files.get(&inode).into_iter().flat_map(HashMap::values);
@@ -125,7 +125,7 @@ impl Locks {
                 session = session.or(owner.session);
             }
             match session {
-                Some(session) if !self.is_certain(&state, session) => session,
+                Some(session) if !self.is_confirmed(&state, session) => session,
                 session => return Ok(session),
             }
         };
@@ -134,15 +134,15 @@ impl Locks {
         Ok(Some(session))
     }
 
-    async fn confirm(&self, session: SessionId) -> Result<(), Failure> {
-        let asked = since_boot();
+    async fn confirm(&self, session: SessionId) -> Result<(), FuseError> {
+        let requested_at = since_boot();
         match self.client.confirm_session(session).await {
             Ok(()) => {
-                self.lock().confirmed.insert(session, asked);
+                self.lock().confirmed.insert(session, requested_at);
                 Ok(())
             }
             Err(error) if error.code() == Code::SessionExpired => {
-                self.lose(session);
+                self.mark_lost(session);
                 Err(Errno::EIO.into())
             }
             Err(error) => Err(error.into()),
@@ -150,13 +150,14 @@ impl Locks {
     }
 
     /// Marks all locks of an expired session as lost.
-    fn lose(&self, session: SessionId) {
+    fn mark_lost(&self, session: SessionId) {
         let mut state = self.lock();
         state.confirmed.remove(&session);
         let mut lost = Vec::new();
         for (inode, owners) in &mut state.files {
-            let held =
-                |owner: &&mut Owner| owner.session == Some(session) && !owner.ranges.0.is_empty() && !owner.is_lost;
+            let held = |owner: &&mut OwnerLocks| {
+                owner.session == Some(session) && !owner.ranges.0.is_empty() && !owner.is_lost
+            };
             for owner in owners.values_mut().filter(held) {
                 owner.is_lost = true;
                 lost.push(*inode);
@@ -165,24 +166,24 @@ impl Locks {
         drop(state);
         for inode in lost {
             warn!(%inode, "a session expired with locks: programs that hold them get errors");
-            self.coherence.misplaced(inode);
+            self.coherence.invalidate_pages(inode);
         }
     }
 
-    /// Whether an owner may hold locks on a file.
+    /// Returns whether an owner may hold locks on a file.
     pub(crate) fn has(&self, inode: InodeId, owner: u64) -> bool {
         self.lock().files.get(&inode).is_some_and(|owners| owners.contains_key(&owner))
     }
 
-    /// Locks or unlocks. `given_up` ends the wait for a lock.
+    /// Locks or unlocks. `cancelled` ends the wait for a lock.
     pub(crate) async fn set(
         self: &Arc<Self>,
         inode: InodeId,
         (handle, actor): (u64, &Actor),
         call: LockCall,
         waits: bool,
-        given_up: impl Future<Output = ()>,
-    ) -> Result<(), Failure> {
+        cancelled: impl Future<Output = ()>,
+    ) -> Result<(), FuseError> {
         // No exclusive lock can exist in a snapshot, so shared locks need no record.
         if client::is_in_snapshot(inode) {
             return if call.kind == libc::F_WRLCK { Err(Errno::EROFS.into()) } else { Ok(()) };
@@ -192,7 +193,7 @@ impl Locks {
             return self.unlock(inode, &call, families).await;
         }
         let had_locks = {
-            // Noted before the request is sent: a granted lock must be released even if the reply is lost.
+            // Record the owner before sending the request: a granted lock must be released even if the reply is lost.
             let mut state = self.lock();
             let owner = state.files.entry(inode).or_default().entry(call.owner).or_default();
             if owner.is_lost {
@@ -205,18 +206,19 @@ impl Locks {
         let interrupted = async {
             tokio::select! {
                 () = signals::any(call.thread) => {}
-                () = given_up => {}
+                () = cancelled => {}
             }
         };
         let interrupted = interrupted.shared();
         for (at, family) in families.iter().enumerate() {
             let request = call.request(*family)?;
             if let Err(failure) = self.acquire(inode, (handle, actor), request, waits, interrupted.clone()).await {
-                // The kernel lets nobody ask so by fcntl(2): it needs a file that is open for writing.
+                // The call must be flock(2): for fcntl(2), the kernel would have required a file that is open for
+                // writing.
                 if at == 0 && families == BOTH && failure.is_denied() {
                     continue;
                 }
-                // Beside a former lock, the one that was just granted can stay: it is at least as strong.
+                // If the owner already had a lock, the one that was just granted can stay: it is at least as strong.
                 if at > 0 && !had_locks {
                     self.unlock(inode, &LockCall { kind: libc::F_UNLCK, ..call }, families).await?;
                 }
@@ -233,16 +235,16 @@ impl Locks {
         request: LockRequest,
         waits: bool,
         interrupted: impl Future<Output = ()>,
-    ) -> Result<(), Failure> {
-        let asked = since_boot();
+    ) -> Result<(), FuseError> {
+        let requested_at = since_boot();
         let client = actor.client(&self.client);
         let locked =
             if waits { client.lock_wait(inode, request, interrupted).await } else { client.lock(inode, request).await };
         match locked {
-            Ok(session) => self.granted(inode, handle, request, session, asked),
+            Ok(session) => self.record_grant(inode, handle, request, session, requested_at),
             Err(error) => {
                 if matches!(error.code(), Code::TimedOut | Code::Unknown) {
-                    self.in_doubt(inode, request.owner);
+                    self.release_uncertain(inode, request.owner);
                 } else if let Some(owner) = self.lock().owner(inode, request.owner) {
                     match error.code() {
                         // A flock(2) that waits has released the former lock.
@@ -255,8 +257,9 @@ impl Locks {
         }
     }
 
-    /// A lock may still be granted, and then has replaced the former one: it is released.
-    pub(crate) fn in_doubt(self: &Arc<Self>, inode: InodeId, owner: u64) {
+    /// Releases an owner's locks after a request with an unknown outcome, which may still be granted and replace the
+    /// former lock.
+    pub(crate) fn release_uncertain(self: &Arc<Self>, inode: InodeId, owner: u64) {
         if let Some(held) = self.lock().owner(inode, owner) {
             held.is_lost = !held.ranges.0.is_empty();
         }
@@ -264,22 +267,22 @@ impl Locks {
         tokio::spawn(async move { locks.release(inode, owner).await });
     }
 
-    fn granted(
+    fn record_grant(
         self: &Arc<Self>,
         inode: InodeId,
         handle: u64,
         request: LockRequest,
         session: SessionId,
-        asked: Duration,
-    ) -> Result<(), Failure> {
+        requested_at: Duration,
+    ) -> Result<(), FuseError> {
         let mut state = self.lock();
-        if state.confirmed.insert(session, asked).is_none() {
+        if state.confirmed.insert(session, requested_at).is_none() {
             let locks = Arc::downgrade(self);
             let client = self.client.clone();
             // Programs that only read cached pages send no requests, so the pages have to be dropped at once.
             tokio::spawn(async move {
                 client.session_ended(session).await;
-                locks.upgrade().iter().for_each(|locks| locks.lose(session));
+                locks.upgrade().iter().for_each(|locks| locks.mark_lost(session));
             });
         }
         // Another thread may have closed a descriptor of the file meanwhile, which releases earlier locks only.
@@ -293,7 +296,7 @@ impl Locks {
             Some(earlier) => {
                 owner.is_lost = true;
                 drop(state);
-                self.lose(earlier);
+                self.mark_lost(earlier);
                 Err(Errno::EIO.into())
             }
         }
@@ -304,7 +307,7 @@ impl Locks {
         inode: InodeId,
         call: &LockCall,
         mut families: &'static [LockFamily],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), FuseError> {
         {
             let mut state = self.lock();
             // Nothing was locked.
@@ -318,11 +321,11 @@ impl Locks {
             }
         }
         let requests = families.iter().map(|family| call.request(*family)).collect::<Result<Vec<_>, _>>()?;
-        let patient = self.patient.clone();
+        let release_client = self.release_client.clone();
         // In a task, so that it also happens if the program stops waiting.
         let unlocked = tokio::spawn(async move {
             for request in requests {
-                patient.lock(inode, request).await?;
+                release_client.lock(inode, request).await?;
             }
             Ok::<_, client::Error>(())
         });
@@ -334,13 +337,13 @@ impl Locks {
         inode: InodeId,
         call: LockCall,
         actor: &Actor,
-    ) -> Result<Option<Conflict>, Failure> {
+    ) -> Result<Option<ConflictingLock>, FuseError> {
         let request = call.request(LockFamily::Ranges)?;
         if client::is_in_snapshot(inode) {
             return Ok(None);
         }
         let held = actor.client(&self.client).test_lock(inode, request).await?;
-        Ok(held.map(|held| Conflict {
+        Ok(held.map(|held| ConflictingLock {
             first: held.first,
             last: held.last.min(i64::MAX as u64),
             kind: match held.kind {
@@ -353,11 +356,11 @@ impl Locks {
 
     /// Releases the locks of a process on a file of which it closed a descriptor.
     pub(crate) async fn closed(&self, inode: InodeId, owner: u64) {
-        let had = {
+        let had_locks = {
             let mut state = self.lock();
             state.forget(inode, owner)
         };
-        if had {
+        if had_locks {
             self.release(inode, owner).await;
         }
     }
@@ -366,7 +369,7 @@ impl Locks {
     pub(crate) async fn handle_closed(&self, inode: InodeId, handle: u64) {
         let owners: Vec<u64> = {
             let mut state = self.lock();
-            let of_handle = |(owner, held): (&u64, &Owner)| held.handles.contains(&handle).then_some(*owner);
+            let of_handle = |(owner, held): (&u64, &OwnerLocks)| held.handles.contains(&handle).then_some(*owner);
             let owners: Vec<u64> = state.files.get(&inode).into_iter().flatten().filter_map(of_handle).collect();
             for owner in &owners {
                 state.forget(inode, *owner);
@@ -380,30 +383,30 @@ impl Locks {
 
     async fn release(&self, inode: InodeId, owner: u64) {
         // Boxed, so that the future of every close stays small.
-        if let Err(error) = Box::pin(self.patient.release_locks(inode, owner)).await {
+        if let Err(error) = Box::pin(self.release_client.release_locks(inode, owner)).await {
             // The session has expired, and the locks with it.
             debug!(%inode, owner, %error, "cannot release locks");
         }
     }
 }
 
-impl State {
-    fn owner(&mut self, inode: InodeId, owner: u64) -> Option<&mut Owner> {
+impl LocalLocks {
+    fn owner(&mut self, inode: InodeId, owner: u64) -> Option<&mut OwnerLocks> {
         self.files.get_mut(&inode)?.get_mut(&owner)
     }
 
     fn forget(&mut self, inode: InodeId, owner: u64) -> bool {
         let Some(owners) = self.files.get_mut(&inode) else { return false };
-        let had = owners.remove(&owner).is_some();
+        let had_locks = owners.remove(&owner).is_some();
         if owners.is_empty() {
             self.files.remove(&inode);
         }
-        had
+        had_locks
     }
 }
 
 impl LockCall {
-    fn request(&self, family: LockFamily) -> Result<LockRequest, Failure> {
+    fn request(&self, family: LockFamily) -> Result<LockRequest, FuseError> {
         let kind = match self.kind {
             libc::F_RDLCK => Some(LockKind::Read),
             libc::F_WRLCK => Some(LockKind::Write),
@@ -417,19 +420,20 @@ impl LockCall {
         Ok(LockRequest { owner: self.owner, family, first, last, kind, pid: self.pid })
     }
 
-    /// The last byte. The kernel has a value of its own for the end of the file.
+    /// Returns the last byte of the range, mapping the kernel's end-of-file value to `u64::MAX`.
     const fn end(&self) -> u64 {
         if self.last >= i64::MAX as u64 { u64::MAX } else { self.last }
     }
 }
 
-/// How often a thread is looked at, a millisecond apart, until it waits for its reply.
-const LOOKS: usize = 1000;
-/// Ranges first: the namenode finds deadlocks among those who wait for them.
+/// The number of times that a thread is polled, a millisecond apart, until it blocks in its system call.
+const MAX_POLLS: usize = 1000;
+/// Both lock families. Ranges come first, because the namenode detects deadlocks among their waiters.
 const BOTH: &[LockFamily] = &[LockFamily::Ranges, LockFamily::Whole];
 
-/// Whether a request comes from flock(2) or fcntl(2), which `fuser` does not pass on. `/proc` shows the system call of the thread if the
-/// daemon may trace it. Otherwise a lock on a whole file is taken in both families, as on NFS, so that it excludes whoever uses either call.
+/// Returns the families in which to lock. `fuser` does not distinguish flock(2) from fcntl(2), but `/proc` shows the
+/// system call if the daemon may trace the thread. Otherwise a whole-file lock is taken in both families, as on NFS, to
+/// exclude users of either call.
 async fn families(call: &LockCall) -> &'static [LockFamily] {
     if (call.first, call.end()) != (0, u64::MAX) {
         return &[LockFamily::Ranges];
@@ -441,9 +445,9 @@ async fn families(call: &LockCall) -> &'static [LockFamily] {
     }
 }
 
-/// Whether a thread is in flock(2); nothing if the daemon may not trace it.
+/// Returns whether a thread is in flock(2), or `None` if that cannot be determined.
 async fn is_flock(thread: u32) -> Option<bool> {
-    for _ in 0..LOOKS {
+    for _ in 0..MAX_POLLS {
         let call = std::fs::read_to_string(format!("/proc/{thread}/syscall")).ok()?;
         match call.split_whitespace().next()? {
             // It has sent the request, and is about to wait for the reply.
@@ -459,7 +463,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_what_was_locked_and_not_unlocked() {
+    fn ranges_follow_locks_and_unlocks() {
         let mut ranges = Ranges::default();
         ranges.add(0, u64::MAX);
         ranges.remove(10, 19);

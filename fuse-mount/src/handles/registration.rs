@@ -11,7 +11,7 @@ use crate::coherence::Ticket;
 
 /// The purpose for which a file is held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Access {
+pub(crate) enum HoldAccess {
     Read,
     Write,
 }
@@ -20,7 +20,7 @@ pub(crate) enum Access {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Registration {
     pub(crate) session: SessionId,
-    pub(crate) access: Access,
+    pub(crate) access: HoldAccess,
 }
 
 /// A file that is open here, or was a short time ago.
@@ -36,7 +36,7 @@ pub(super) struct HeldFile {
 }
 
 impl HeldFile {
-    pub(super) fn is_registered_for(&self, access: Access) -> bool {
+    pub(super) fn is_registered_for(&self, access: HoldAccess) -> bool {
         self.registration.is_some_and(|registration| registration.access >= access)
     }
 
@@ -45,7 +45,7 @@ impl HeldFile {
     }
 
     pub(super) fn is_idle_writer(&self) -> bool {
-        self.writers == 0 && self.is_registered_for(Access::Write)
+        self.writers == 0 && self.is_registered_for(HoldAccess::Write)
     }
 }
 
@@ -55,12 +55,12 @@ pub(super) struct Releases(pub(super) HashMap<SessionId, Vec<ReleasedHandles>>);
 
 impl Releases {
     pub(super) fn close(&mut self, inode: InodeId, Registration { session, access }: Registration) {
-        let writers = u32::from(access == Access::Write);
+        let writers = u32::from(access == HoldAccess::Write);
         self.0.entry(session).or_default().push(ReleasedHandles { inode, handles: 1, writers });
     }
 
     pub(super) fn downgrade(&mut self, inode: InodeId, registration: &mut Registration) {
-        registration.access = Access::Read;
+        registration.access = HoldAccess::Read;
         self.0.entry(registration.session).or_default().push(ReleasedHandles { inode, handles: 0, writers: 1 });
     }
 }

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_series_of_opens_is_postponed_and_each_window_shares_a_time() {
+    fn only_scans_are_postponed_and_batched() {
         let start = Instant::now();
         let mut detector = ScanDetector::default();
         let mut open = |millis| {

@@ -16,7 +16,7 @@ use rustix::fs::MemfdFlags;
 use tracing::warn;
 use types::InodeId;
 
-/// An inode and a handle. A free slot has zeros.
+/// The size of a slot in bytes: an inode and a handle, or zeros if it is free.
 const SLOT: usize = 16;
 
 /// The ledger of one mount, across its processes.

@@ -10,7 +10,7 @@ pub(crate) fn device_number(point: &Path) -> io::Result<String> {
     Ok(device(&table, point).ok_or(io::ErrorKind::NotFound)?.to_owned())
 }
 
-/// The device number of the last mount on a point, from the lines of proc_pid_mountinfo(5).
+/// Returns the device number of the last mount on a point, from the lines of proc_pid_mountinfo(5).
 fn device<'a>(table: &'a str, point: &str) -> Option<&'a str> {
     let escaped = point.replace('\\', "\\134").replace(' ', "\\040").replace('\t', "\\011").replace('\n', "\\012");
     let fields = |line: &'a str| {
@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_mount_on_a_point_is_found() {
+    fn last_mount_on_a_point_is_found() {
         let table = "36 35 98:0 / /mnt rw - ext3 /dev/root rw\n\
                      40 35 0:31 / /mnt/a\\040b rw - fuse.ashlar ashlar rw\n\
                      41 36 0:32 / /mnt rw - fuse.ashlar ashlar rw\n";

@@ -66,10 +66,10 @@ impl SessionRecords {
         }
     }
 
-    fn create(&self, session: SessionId) -> io::Result<Record> {
+    fn create(&self, session: SessionId) -> io::Result<SessionRecordFile> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
         let path = self.directory.join(format!("{}{}", self.prefix, session.get()));
-        let mut record = Record { file: File::create(&path)?, path };
+        let mut record = SessionRecordFile { file: File::create(&path)?, path };
         // In this order: a record without a mount point matches no successor.
         record.file.lock()?;
         record.file.write_all(self.point.as_os_str().as_bytes())?;
@@ -78,12 +78,12 @@ impl SessionRecords {
 }
 
 /// A locked record. Dropping it removes the file.
-struct Record {
+struct SessionRecordFile {
     path: PathBuf,
     file: File,
 }
 
-impl Drop for Record {
+impl Drop for SessionRecordFile {
     fn drop(&mut self) {
         remove(&self.path);
     }

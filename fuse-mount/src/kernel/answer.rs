@@ -1,4 +1,4 @@
-//! How a request is answered: once, when its operation has ended, with what it gave or with an errno.
+//! Runs the operation of a request, and replies exactly once with its result or an errno.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -17,10 +17,10 @@ use tracing::debug;
 use types::Code;
 use write_back::{AttributeCache as _, Outage};
 
-use crate::coherence::{Coherence, Slot, Ticket};
-use crate::kernel::mounted::Mounted;
-use crate::model::attributes::{self, Numbers};
-use crate::model::errno::Failure;
+use crate::coherence::{Coherence, DentryKey, Ticket};
+use crate::kernel::mounted::MountedFilesystem;
+use crate::model::attributes::{self, KernelIds};
+use crate::model::errno::FuseError;
 use crate::model::signals;
 
 /// The kernel identifies an inode by number and generation; our numbers are never reused.
@@ -43,17 +43,17 @@ const INTERRUPTIBLE: [&str; 12] = [
     "statfs",
 ];
 
-pub(crate) type Found = Result<Attributes, Failure>;
-pub(crate) type Done = Result<(), Failure>;
+pub(crate) type AttributesResult = Result<Attributes, FuseError>;
+pub(crate) type EmptyResult = Result<(), FuseError>;
 
-/// An answer that may be an error.
-pub(crate) trait Refuse: Send + 'static {
+/// A reply that can carry an errno.
+pub(crate) trait ErrorReply: Send + 'static {
     fn refuse(self, errno: Errno);
 }
 
 macro_rules! refuse {
     ($($reply:ty),*) => {$(
-        impl Refuse for $reply {
+        impl ErrorReply for $reply {
             fn refuse(self, errno: Errno) {
                 self.error(errno);
             }
@@ -64,81 +64,84 @@ macro_rules! refuse {
 refuse!(ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock);
 refuse!(ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr);
 
-fn tell_entry(
+fn reply_entry(
     coherence: &Arc<Coherence>,
-    numbers: Numbers,
+    numbers: KernelIds,
     ticket: Ticket,
-    slot: &Slot,
+    slot: &DentryKey,
     attributes: &Attributes,
     reply: ReplyEntry,
 ) {
     let attr = numbers.attributes(attributes);
-    coherence.tell_entry(ticket, slot, attributes, |kept| {
-        reply.entry_with_ttls(&kept.attributes, &kept.name, &attr, GENERATION);
+    coherence.reply_entry(ticket, slot, attributes, |ttl| {
+        reply.entry_with_ttls(&ttl.attributes, &ttl.name, &attr, GENERATION);
     });
 }
 
-fn tell_absent(coherence: &Coherence, ticket: Ticket, slot: &Slot, reply: ReplyEntry) {
-    coherence.tell_absent(ticket, slot, |kept| match kept {
-        Some(lifetime) => reply.entry_with_ttls(&Duration::ZERO, &lifetime, &attributes::of_nothing(), GENERATION),
+fn reply_absent(coherence: &Coherence, ticket: Ticket, slot: &DentryKey, reply: ReplyEntry) {
+    coherence.reply_absent(ticket, slot, |ttl| match ttl {
+        Some(lifetime) => reply.entry_with_ttls(&Duration::ZERO, &lifetime, &attributes::negative_entry(), GENERATION),
         None => reply.error(Errno::ENOENT),
     });
 }
 
 /// Turns a panic into `EIO` for one request. Otherwise it would end a thread that serves the kernel, and with it the mount.
-fn contain_panic<T>(operation: impl Future<Output = Result<T, Failure>>) -> impl Future<Output = Result<T, Failure>> {
+fn contain_panic<T>(
+    operation: impl Future<Output = Result<T, FuseError>>,
+) -> impl Future<Output = Result<T, FuseError>> {
     AssertUnwindSafe(operation).catch_unwind().map(|result| result.unwrap_or_else(|_| Err(Errno::EIO.into())))
 }
 
-/// A future that ran until it was done or had to wait.
-enum Begun<F: Future> {
+/// The outcome of polling a future once.
+enum FirstPoll<F: Future> {
     Done(F::Output),
     Waiting(Pin<Box<F>>),
 }
 
 /// A name that is being created. Dropped without a reply to the kernel, it removes the negative dentry of the name.
-pub(crate) struct Making {
+pub(crate) struct CreationGuard {
     coherence: Arc<Coherence>,
-    slot: Option<Slot>,
+    slot: Option<DentryKey>,
 }
 
-impl Making {
-    /// The kernel gets the reply now.
-    pub(crate) fn told(mut self) {
+impl CreationGuard {
+    /// Disarms the guard, because the reply to the kernel replaces the negative dentry.
+    pub(crate) fn disarm(mut self) {
         self.slot = None;
     }
 }
 
-impl Drop for Making {
+impl Drop for CreationGuard {
     fn drop(&mut self) {
         if let Some(slot) = self.slot.take() {
-            self.coherence.not_made(slot);
+            self.coherence.creation_failed(slot);
         }
     }
 }
 
-impl Mounted {
+impl MountedFilesystem {
     /// Runs `operation` and replies with its result, or with an error as soon as the waiting thread is ended by a signal or no namenode
     /// answers. An operation that was started before that is completed all the same.
     ///
-    /// What needs no waiting is answered on the thread that took the request: waking another costs more than most answers.
-    pub(crate) fn answer<R: Refuse, T: Send + 'static>(
+    /// An operation that completes at once is answered on the thread that read the request, because waking another
+    /// costs more than most operations.
+    pub(crate) fn respond<R: ErrorReply, T: Send + 'static>(
         &self,
         (name, request): (&'static str, &Request),
         reply: R,
-        operation: impl Future<Output = Result<T, Failure>> + Send + 'static,
+        operation: impl Future<Output = Result<T, FuseError>> + Send + 'static,
         accept: impl FnOnce(R, T) + Send + 'static,
     ) {
         let _turn = self.intake.turn();
         let outage = self.outage.clone();
         let thread = request.pid();
-        let is_hopeless = outage.is_declared();
+        let began_in_outage = outage.is_declared();
         let retries = self.stale_retries.clone();
-        let finish = move |outage: &Arc<Outage>, reply: R, done| match done {
+        let finish = move |outage: &Arc<Outage>, reply: R, result| match result {
             Ok(value) => accept(reply, value),
             Err(failure) => {
                 debug!(name, ?failure, "refused");
-                if Failure::is_late(&failure) {
+                if FuseError::is_timeout(&failure) {
                     outage.suspect();
                 }
                 if failure.errno() == Errno::ESTALE {
@@ -147,28 +150,28 @@ impl Mounted {
                 reply.refuse(failure.errno());
             }
         };
-        let mut operation = match self.begin(contain_panic(operation)) {
-            Begun::Done(done) => {
+        let mut operation = match self.poll_once(contain_panic(operation)) {
+            FirstPoll::Done(result) => {
                 let _runtime = self.runtime.enter();
-                return finish(&outage, reply, done);
+                return finish(&outage, reply, result);
             }
-            Begun::Waiting(operation) => operation,
+            FirstPoll::Waiting(operation) => operation,
         };
         let waiting = async move {
             let given_up = tokio::select! {
                 // First, so that operations which need no namenode succeed during an outage.
                 biased;
-                done = &mut operation => return finish(&outage, reply, done),
+                result = &mut operation => return finish(&outage, reply, result),
                 () = outage.declared() => Errno::EIO,
                 () = signals::ending(thread, !INTERRUPTIBLE.contains(&name)) => Errno::EINTR,
             };
             // The outage may have begun after the last poll. A write then stops waiting and keeps its data, so it must not fail.
-            if let Some(done) = operation.as_mut().now_or_never() {
-                return finish(&outage, reply, done);
+            if let Some(result) = operation.as_mut().now_or_never() {
+                return finish(&outage, reply, result);
             }
             debug!(name, ?given_up, "given up");
             reply.refuse(given_up);
-            if !is_hopeless {
+            if !began_in_outage {
                 drop(operation.await);
             }
         };
@@ -176,122 +179,122 @@ impl Mounted {
     }
 
     /// Runs a future on this thread until it has to wait.
-    fn begin<F: Future>(&self, future: F) -> Begun<F> {
+    fn poll_once<F: Future>(&self, future: F) -> FirstPoll<F> {
         let _runtime = self.runtime.enter();
         let mut future = Box::pin(future);
         match future.as_mut().now_or_never() {
-            Some(done) => Begun::Done(done),
-            None => Begun::Waiting(future),
+            Some(result) => FirstPoll::Done(result),
+            None => FirstPoll::Waiting(future),
         }
     }
 
-    /// Runs an operation to its end, whether or not the program waits for it. The future that is returned resolves with it.
+    /// Runs an operation to completion, even if the program stops waiting. The returned future yields its result.
     pub(crate) fn complete(
         &self,
-        operation: impl Future<Output = Done> + Send + 'static,
-    ) -> impl Future<Output = Done> + Send + 'static {
-        let begun = match self.begin(contain_panic(operation)) {
-            Begun::Done(done) => Either::Left(std::future::ready(done)),
-            Begun::Waiting(operation) => Either::Right(self.intake.requests.spawn_on(operation, &self.runtime)),
+        operation: impl Future<Output = EmptyResult> + Send + 'static,
+    ) -> impl Future<Output = EmptyResult> + Send + 'static {
+        let started = match self.poll_once(contain_panic(operation)) {
+            FirstPoll::Done(result) => Either::Left(std::future::ready(result)),
+            FirstPoll::Waiting(operation) => Either::Right(self.intake.requests.spawn_on(operation, &self.runtime)),
         };
         async move {
-            match begun {
-                Either::Left(done) => done.await,
+            match started {
+                Either::Left(result) => result.await,
                 Either::Right(task) => task.await.expect("it does not panic"),
             }
         }
     }
 
     /// Looks up an inode by its number, or the directory above it, for open_by_handle_at(2) and NFS servers.
-    pub(crate) fn lookup_by_number(&self, request: &Request, inode: INodeNo, above: bool, reply: ReplyEntry) {
+    pub(crate) fn lookup_by_number(&self, request: &Request, inode: INodeNo, is_parent: bool, reply: ReplyEntry) {
         let names = self.names.clone();
         let coherence = self.coherence.clone();
         let user = self.names.caller(request);
         let numbers = names.numbers;
         let found = async move {
-            let inode = match above && inode != INodeNo::ROOT {
+            let inode = match is_parent && inode != INodeNo::ROOT {
                 true => names.parent(inode).ok_or(Errno::ESTALE)?,
                 false => inode,
             };
             names.attributes(&user, inode).await
         };
-        self.answer(("lookup", request), reply, found, move |reply, attributes| {
-            coherence.held(attributes.inode);
+        self.respond(("lookup", request), reply, found, move |reply, attributes| {
+            coherence.count_lookup(attributes.inode);
             reply.entry(&Duration::ZERO, &numbers.attributes(&attributes), GENERATION);
         });
     }
 
-    /// What a name stands for, or that there is no such name: that the kernel may keep too.
+    /// Replies to a lookup with the entry, or with a negative dentry that the kernel may cache.
     pub(crate) fn lookup(
         &self,
         request: &Request,
         reply: ReplyEntry,
-        slot: Slot,
-        found: impl Future<Output = Found> + Send + 'static,
+        slot: DentryKey,
+        found: impl Future<Output = AttributesResult> + Send + 'static,
     ) {
         let numbers = self.names.numbers;
         let coherence = self.coherence.clone();
-        let ticket = coherence.ask(slot.directory);
+        let ticket = coherence.watch_and_ticket(slot.directory);
         if coherence.is_absent(&slot) {
-            return tell_absent(&coherence, ticket, &slot, reply);
+            return reply_absent(&coherence, ticket, &slot, reply);
         }
         let found = found.map(|found| match found {
-            Err(Failure::Cluster(error)) if error.code() == Code::NotFound => Ok(None),
+            Err(FuseError::Cluster(error)) if error.code() == Code::NotFound => Ok(None),
             found => found.map(Some),
         });
-        self.answer(("lookup", request), reply, found, move |reply, found| match found {
-            Some(attributes) => tell_entry(&coherence, numbers, ticket, &slot, &attributes, reply),
-            None => tell_absent(&coherence, ticket, &slot, reply),
+        self.respond(("lookup", request), reply, found, move |reply, found| match found {
+            Some(attributes) => reply_entry(&coherence, numbers, ticket, &slot, &attributes, reply),
+            None => reply_absent(&coherence, ticket, &slot, reply),
         });
     }
 
-    /// A name that is made.
+    /// Replies to a request that creates a name.
     pub(crate) fn entry(
         &self,
         name: (&'static str, &Request),
         reply: ReplyEntry,
-        slot: Slot,
-        made: impl Future<Output = Found> + Send + 'static,
+        slot: DentryKey,
+        creation: impl Future<Output = AttributesResult> + Send + 'static,
     ) {
         let numbers = self.names.numbers;
         let coherence = self.coherence.clone();
-        let ticket = coherence.ask(slot.directory);
-        let made = self.made(slot.clone(), made);
-        self.answer(name, reply, made, move |reply, (attributes, making)| {
-            making.told();
-            // Of these requests only mkdir(2) gives a directory.
+        let ticket = coherence.watch_and_ticket(slot.directory);
+        let creation = self.guard_creation(slot.clone(), creation);
+        self.respond(name, reply, creation, move |reply, (attributes, guard)| {
+            guard.disarm();
+            // Only mkdir(2) returns a directory here.
             if attributes.is_directory() {
-                coherence.made_directory(attributes.inode);
+                coherence.record_new_directory(attributes.inode);
             }
-            tell_entry(&coherence, numbers, ticket, &slot, &attributes, reply);
+            reply_entry(&coherence, numbers, ticket, &slot, &attributes, reply);
         });
     }
 
-    /// `made`, which is to give something that name.
-    pub(crate) fn made<T>(
+    /// Records that `creation` is about to create a name, and adds the name's guard to its result.
+    pub(crate) fn guard_creation<T>(
         &self,
-        slot: Slot,
-        made: impl Future<Output = Result<T, Failure>> + Send + 'static,
-    ) -> impl Future<Output = Result<(T, Making), Failure>> + Send + 'static {
+        slot: DentryKey,
+        creation: impl Future<Output = Result<T, FuseError>> + Send + 'static,
+    ) -> impl Future<Output = Result<(T, CreationGuard), FuseError>> + Send + 'static {
         let coherence = self.coherence.clone();
-        coherence.making(&slot);
-        let making = Making { coherence, slot: Some(slot) };
+        coherence.record_creation(&slot);
+        let guard = CreationGuard { coherence, slot: Some(slot) };
         // An async block would hold two copies of the large future.
-        made.map_ok(|made| (made, making))
+        creation.map_ok(|created| (created, guard))
     }
 
     pub(crate) fn attributes(
         &self,
         name: (&'static str, &Request),
         reply: ReplyAttr,
-        found: impl Future<Output = Found> + Send + 'static,
+        found: impl Future<Output = AttributesResult> + Send + 'static,
     ) {
         let numbers = self.names.numbers;
         let coherence = self.coherence.clone();
         let ticket = coherence.ticket();
-        self.answer(name, reply, found, move |reply, attributes| {
+        self.respond(name, reply, found, move |reply, attributes| {
             let attr = numbers.attributes(&attributes);
-            coherence.tell_attributes(ticket, &attributes, |kept| reply.attr(&kept, &attr));
+            coherence.reply_attributes(ticket, &attributes, |ttl| reply.attr(&ttl, &attr));
         });
     }
 
@@ -299,20 +302,20 @@ impl Mounted {
         &self,
         name: (&'static str, &Request),
         reply: ReplyEmpty,
-        done: impl Future<Output = Done> + Send + 'static,
+        result: impl Future<Output = EmptyResult> + Send + 'static,
     ) {
-        self.answer(name, reply, done, |reply, ()| reply.ok());
+        self.respond(name, reply, result, |reply, ()| reply.ok());
     }
 
-    /// A value whose size is asked for first, with size 0.
-    pub(crate) fn sized(
+    /// Replies with an extended attribute or their list. A `size` of 0 queries only the length.
+    pub(crate) fn respond_sized(
         &self,
         name: (&'static str, &Request),
         reply: ReplyXattr,
         size: u32,
-        value: impl Future<Output = Result<Vec<u8>, Failure>> + Send + 'static,
+        value: impl Future<Output = Result<Vec<u8>, FuseError>> + Send + 'static,
     ) {
-        self.answer(name, reply, value, move |reply, value| match value.len() {
+        self.respond(name, reply, value, move |reply, value| match value.len() {
             length if size == 0 => reply.size(u32::try_from(length).expect("attributes have at most 64 KiB")),
             length if length > size as usize => reply.error(Errno::ERANGE),
             _ => reply.data(&value),
@@ -326,7 +329,7 @@ mod tests {
 
     #[test]
     fn panic_fails_only_its_request() {
-        let result: Option<Done> = contain_panic(async { panic!("a bug") }).now_or_never();
+        let result: Option<EmptyResult> = contain_panic(async { panic!("a bug") }).now_or_never();
         assert_eq!(result.expect("ready").expect_err("failed").errno(), Errno::EIO);
     }
 }

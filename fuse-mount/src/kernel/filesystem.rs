@@ -1,7 +1,7 @@
-//! The kernel's requests: decoded and begun here.
+//! Decodes the kernel's requests and starts their operations.
 //!
-//! A handler runs on a thread that reads requests from the kernel, so it never waits: what it cannot answer at once goes on in a task.
-//! How much is in flight is bounded by the kernel: one request for each thread that asks, and
+//! A handler runs on a thread that reads requests from the kernel, so it never waits: an operation that cannot complete
+//! at once continues in a task. The kernel bounds the requests in flight: one for each calling thread, and
 //! `max_background` of its own.
 
 use std::ffi::OsStr;
@@ -19,22 +19,22 @@ use fuser::{
 use tracing::debug;
 use write_back::AttributeCache as _;
 
-use crate::handles::files::Opening;
-use crate::handles::io::WriteTerms;
+use crate::handles::files::HandleGuard;
+use crate::handles::io::WriteContext;
 use crate::handles::locks::LockCall;
 use crate::host::connection::KernelOffer;
 use crate::kernel::answer::GENERATION;
-use crate::kernel::mounted::Mounted;
+use crate::kernel::mounted::MountedFilesystem;
 use crate::model::attributes;
-use crate::model::errno::Failure;
-use crate::model::flags::Flags;
-use crate::tree::names::{AttributesWanted, NewObject};
+use crate::model::errno::FuseError;
+use crate::model::flags::HandleFlags;
+use crate::tree::names::{CreationMode, SetattrRequest};
 use crate::tree::statfs::BLOCK;
 
-/// Requests that the kernel has under way on its own account: read-ahead and write-back.
-const BACKGROUND: u16 = 256;
+/// The maximum number of the kernel's background requests: read-ahead and write-back.
+const MAX_BACKGROUND: u16 = 256;
 
-/// Requested from the kernel, as far as it has them.
+/// The capabilities that are requested, if the kernel supports them.
 pub(crate) const CAPABILITIES: InitFlags = InitFlags::FUSE_PARALLEL_DIROPS
     .union(InitFlags::FUSE_DO_READDIRPLUS)
     .union(InitFlags::FUSE_ASYNC_DIO)
@@ -49,9 +49,9 @@ pub(crate) const CAPABILITIES: InitFlags = InitFlags::FUSE_PARALLEL_DIROPS
     .union(InitFlags::FUSE_EXPORT_SUPPORT)
     .union(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
 
-/// How the kernel is to treat its pages of a file. `kept`: those that it has are good.
-fn page_cache(flags: Flags, kept: bool) -> FopenFlags {
-    match (flags.direct(), kept) {
+/// Returns the caching flags for the reply to an open. `has_valid_pages` lets the kernel keep its cached pages.
+fn page_cache(flags: HandleFlags, has_valid_pages: bool) -> FopenFlags {
+    match (flags.direct(), has_valid_pages) {
         (true, _) => FopenFlags::FOPEN_DIRECT_IO,
         (false, true) => FopenFlags::FOPEN_KEEP_CACHE,
         (false, false) => FopenFlags::empty(),
@@ -59,14 +59,14 @@ fn page_cache(flags: Flags, kept: bool) -> FopenFlags {
 }
 
 /// Requests of chattr(1), lsattr(1) and file_getattr(2), which the kernel passes on as ioctls.
-enum FileFlags {
+enum FlagsIoctl {
     Get,
     Set,
 }
 
-impl FileFlags {
+impl FlagsIoctl {
     fn of(command: u32) -> Option<Self> {
-        // Direction, size, type and number, as _IOR and _IOW put them together.
+        // Match the type and number of the ioctl, and ignore the direction and size that _IOR and _IOW add.
         match ((command >> 8) & 0xff, command & 0xff) {
             (0x66, 1) | (0x58, 31) => Some(Self::Get),
             (0x66, 2) | (0x58, 32) => Some(Self::Set),
@@ -75,20 +75,20 @@ impl FileFlags {
     }
 }
 
-impl fuser::Filesystem for Mounted {
+impl fuser::Filesystem for MountedFilesystem {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
         let capabilities = config.capabilities().bits();
         self.offer.get_or_init(|| KernelOffer { minor_version: config.kernel_abi().1, capabilities });
         if let Err(missing) = config.add_capabilities(CAPABILITIES) {
-            // An older kernel: each of them makes something exact that is then nearly so.
+            // An older kernel works without them, with slightly less exact semantics.
             let _ = config.add_capabilities(CAPABILITIES - missing);
             debug!(?missing, "the kernel lacks some FUSE capabilities");
         }
-        let at_most = |set: Result<u32, u32>| set.is_ok();
-        if !at_most(config.set_max_write(write_back::MAX_WRITE)) {
+        let is_accepted = |set: Result<u32, u32>| set.is_ok();
+        if !is_accepted(config.set_max_write(write_back::MAX_WRITE)) {
             debug!("the kernel limits the size of writes");
         }
-        let _ = config.set_max_background(BACKGROUND);
+        let _ = config.set_max_background(MAX_BACKGROUND);
         Ok(())
     }
 
@@ -114,7 +114,7 @@ impl fuser::Filesystem for Mounted {
         let names = self.names.clone();
         let user = self.names.caller(request);
         self.attributes(("getattr", request), reply, async move {
-            names.attributes(&user, inode).await.map_err(Failure::of_inode)
+            names.attributes(&user, inode).await.map_err(FuseError::of_inode)
         });
     }
 
@@ -140,9 +140,9 @@ impl fuser::Filesystem for Mounted {
         let names = self.names.clone();
         let user = self.names.caller(request);
         let (uid, gid) = names.numbers.personal.map_or((uid, gid), |ids| ids.to_cluster((uid, gid)));
-        let wanted = AttributesWanted { mode, uid, gid, size, atime, mtime, clear_suid };
+        let change = SetattrRequest { mode, uid, gid, size, atime, mtime, clear_suid };
         self.attributes(("setattr", request), reply, async move {
-            names.set_attributes(&user, inode, wanted).await.map_err(Failure::of_inode)
+            names.set_attributes(&user, inode, change).await.map_err(FuseError::of_inode)
         });
     }
 
@@ -161,7 +161,7 @@ impl fuser::Filesystem for Mounted {
         let name = name.as_bytes().to_vec();
         let slot = self.slot(parent, &name);
         self.entry(("mkdir", request), reply, slot, async move {
-            names.make_directory(&user, parent, &name, NewObject { mode, umask }).await
+            names.make_directory(&user, parent, &name, CreationMode { mode, umask }).await
         });
     }
 
@@ -173,8 +173,8 @@ impl fuser::Filesystem for Mounted {
         let slot = self.slot(parent, &name);
         self.empty(("unlink", request), reply, async move {
             names.remove(&user, parent, &name, false).await?;
-            coherence.removed(&slot);
-            names.files.holds.removed();
+            coherence.record_removal(&slot);
+            names.files.holds.record_removal();
             Ok(())
         });
     }
@@ -187,7 +187,7 @@ impl fuser::Filesystem for Mounted {
         let slot = self.slot(parent, &name);
         self.empty(("rmdir", request), reply, async move {
             names.remove(&user, parent, &name, true).await?;
-            coherence.removed(&slot);
+            coherence.record_removal(&slot);
             Ok(())
         });
     }
@@ -209,15 +209,15 @@ impl fuser::Filesystem for Mounted {
         let newname = newname.as_bytes().to_vec();
         let coherence = self.coherence.clone();
         let slots = [self.slot(parent, &name), self.slot(newparent, &newname)];
-        slots.iter().for_each(|slot| coherence.making(slot));
+        slots.iter().for_each(|slot| coherence.record_creation(slot));
         self.empty(("rename", request), reply, async move {
             let renamed = names.rename(&user, (parent, &name), (newparent, &newname), flags).await;
-            // It may have been done, whatever the answer was.
-            coherence.moved(&slots);
-            names.files.holds.removed();
+            // The rename may have happened even if it returned an error.
+            coherence.record_move(&slots);
+            names.files.holds.record_removal();
             if renamed.is_err() {
                 let [_, to] = slots;
-                coherence.not_made(to);
+                coherence.creation_failed(to);
             }
             renamed
         });
@@ -227,7 +227,7 @@ impl fuser::Filesystem for Mounted {
         let names = &self.names;
         let user = self.names.caller(request);
         let directory = names.numbers.of_kernel(inode);
-        self.coherence.ask(directory);
+        self.coherence.watch_and_ticket(directory);
         let mut flags = FopenFlags::FOPEN_CACHE_DIR;
         if self.coherence.is_listed(directory) {
             flags |= FopenFlags::FOPEN_KEEP_CACHE;
@@ -238,10 +238,10 @@ impl fuser::Filesystem for Mounted {
     fn readdir(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory) {
         let names = self.names.clone();
         let coherence = self.coherence.clone();
-        let asking = self.coherence.clone();
+        let reader_coherence = self.coherence.clone();
         let numbers = names.numbers;
-        let part = async move { names.read_directory(&asking, handle, offset, false).await };
-        self.answer(("readdir", request), reply, part, move |mut reply, part| {
+        let part = async move { names.read_directory(&reader_coherence, handle, offset, false).await };
+        self.respond(("readdir", request), reply, part, move |mut reply, part| {
             for (number, name) in part.dots() {
                 if reply.add(numbers.to_kernel(part.directory), number, FileType::Directory, name) {
                     return reply.ok();
@@ -256,8 +256,8 @@ impl fuser::Filesystem for Mounted {
                 }
             }
             reply.ok();
-            if let Some(whole) = part.whole {
-                coherence.listed(part.directory, whole);
+            if let Some(complete) = part.complete {
+                coherence.record_listing(part.directory, complete);
             }
         });
     }
@@ -267,32 +267,32 @@ impl fuser::Filesystem for Mounted {
         let files = self.files.clone();
         let coherence = self.coherence.clone();
         let numbers = names.numbers;
-        let asking = coherence.clone();
-        let part = async move { names.read_directory(&asking, handle, offset, true).await };
-        self.answer(("readdirplus", request), reply, part, move |mut reply, part| {
-            let dot = attributes::of_dots(numbers.to_kernel(part.directory));
+        let reader_coherence = coherence.clone();
+        let part = async move { names.read_directory(&reader_coherence, handle, offset, true).await };
+        self.respond(("readdirplus", request), reply, part, move |mut reply, part| {
+            let dot = attributes::dot_entry(numbers.to_kernel(part.directory));
             for (number, name) in part.dots() {
-                // The kernel takes no more than the number of these.
+                // The kernel uses only the inode number of these entries.
                 if reply.add(dot.ino, number, name, &Duration::ZERO, &dot, GENERATION) {
                     return reply.ok();
                 }
             }
             let entries: Vec<_> = part.entries().collect();
-            let seen: Vec<_> = entries.iter().map(|(_, entry)| files.seen(entry.attributes.clone())).collect();
-            coherence.tell_entries(part.ticket, part.directory, |mut telling| {
-                for ((number, entry), attributes) in entries.iter().zip(&seen) {
+            let current: Vec<_> = entries.iter().map(|(_, entry)| files.overlay(entry.attributes.clone())).collect();
+            coherence.reply_entries(part.ticket, part.directory, |mut pending| {
+                for ((number, entry), attributes) in entries.iter().zip(&current) {
                     let attr = numbers.attributes(attributes);
                     let name = entry.name.as_bytes();
-                    let kept = telling.entry(name, attributes);
-                    if reply.add(attr.ino, *number, OsStr::from_bytes(name), &kept, &attr, GENERATION) {
-                        telling.take_back(attributes.inode);
+                    let ttl = pending.entry(name, attributes);
+                    if reply.add(attr.ino, *number, OsStr::from_bytes(name), &ttl, &attr, GENERATION) {
+                        pending.revert_entry(attributes.inode);
                         break;
                     }
                 }
                 reply.ok();
             });
-            if let Some(whole) = part.whole {
-                coherence.listed(part.directory, whole);
+            if let Some(complete) = part.complete {
+                coherence.record_listing(part.directory, complete);
             }
         });
     }
@@ -323,8 +323,8 @@ impl fuser::Filesystem for Mounted {
     fn readlink(&self, request: &Request, inode: INodeNo, reply: ReplyData) {
         let names = self.names.clone();
         let user = self.names.caller(request);
-        let target = async move { names.read_link(&user, inode).await.map_err(Failure::of_inode) };
-        self.answer(("readlink", request), reply, target, |reply, target| reply.data(&target));
+        let target = async move { names.read_link(&user, inode).await.map_err(FuseError::of_inode) };
+        self.respond(("readlink", request), reply, target, |reply, target| reply.data(&target));
     }
 
     fn mknod(
@@ -341,7 +341,7 @@ impl fuser::Filesystem for Mounted {
         let names = self.names.clone();
         let user = self.names.caller(request);
         let name = name.as_bytes().to_vec();
-        let new = NewObject { mode, umask };
+        let new = CreationMode { mode, umask };
         let slot = self.slot(parent, &name);
         self.entry(
             ("mknod", request),
@@ -363,26 +363,28 @@ impl fuser::Filesystem for Mounted {
         let names = self.names.clone();
         let files = self.files.clone();
         let user = self.names.caller(request);
-        let flags = Flags(flags.0);
+        let flags = HandleFlags(flags.0);
         let inode = names.numbers.of_kernel(inode);
         let coherence = self.coherence.clone();
         let is_squashed = names.is_squashed(&user);
         let ticket = coherence.ticket();
         let clear_suid = clear_suid || is_squashed;
         let opened = async move {
-            names.check_squashed(&user, inode, flags.access_mask()).await.map_err(Failure::of_inode)?;
+            names.check_squashed(&user, inode, flags.access_mask()).await.map_err(FuseError::of_inode)?;
             let actor = names.users.actor(&user);
             if let Some(handle) = files.open_again(inode, flags, &actor) {
-                return Ok(Opening::new(files, handle));
+                return Ok(HandleGuard::new(files, handle));
             }
             let opened = files.open_file(actor, inode, (flags, clear_suid), ticket).await;
-            let handle = opened.map_err(Failure::of_inode)?;
-            Ok(Opening::new(files, handle))
+            let handle = opened.map_err(FuseError::of_inode)?;
+            Ok(HandleGuard::new(files, handle))
         };
         let name = if flags.truncate() { "open with O_TRUNC" } else { "open" };
-        self.answer((name, request), reply, opened, move |reply, opening| {
-            let handle = opening.told();
-            coherence.tell_opened(inode, ticket, |kept| reply.opened(handle, page_cache(flags, kept)));
+        self.respond((name, request), reply, opened, move |reply, opening| {
+            let handle = opening.into_handle();
+            coherence.reply_opened(inode, ticket, |has_valid_pages| {
+                reply.opened(handle, page_cache(flags, has_valid_pages))
+            });
         });
     }
 
@@ -401,31 +403,37 @@ impl fuser::Filesystem for Mounted {
         let names = self.names.clone();
         let files = self.files.clone();
         let user = self.names.caller(request);
-        let flags = Flags(flags);
+        let flags = HandleFlags(flags);
         let name = name.as_bytes().to_vec();
         let numbers = self.names.numbers;
         let coherence = self.coherence.clone();
         let slot = self.slot(parent, &name);
-        let ticket = coherence.ask(slot.directory);
+        let ticket = coherence.watch_and_ticket(slot.directory);
         let created = async move {
             let place = names.in_directory(parent, &name)?;
-            let options = NewObject { mode, umask }.file(&user);
+            let options = CreationMode { mode, umask }.file(&user);
             let (attributes, handle) = files
-                .create_file((&names.of(&user), names.users.actor(&user)), place, options, (flags, clear_suid), ticket)
+                .create_file(
+                    (&names.client_for(&user), names.users.actor(&user)),
+                    place,
+                    options,
+                    (flags, clear_suid),
+                    ticket,
+                )
                 .await?;
-            Ok((attributes, Opening::new(files, handle)))
+            Ok((attributes, HandleGuard::new(files, handle)))
         };
-        self.answer(
+        self.respond(
             ("create", request),
             reply,
-            self.made(slot.clone(), created),
-            move |reply, ((attributes, opening), making)| {
-                making.told();
-                let handle = opening.told();
+            self.guard_creation(slot.clone(), created),
+            move |reply, ((attributes, opening), guard)| {
+                guard.disarm();
+                let handle = opening.into_handle();
                 let attr = numbers.attributes(&attributes);
-                coherence.tell_entry(ticket, &slot, &attributes, |kept| {
-                    let kept = kept.name.min(kept.attributes);
-                    reply.created(&kept, &attr, GENERATION, handle, page_cache(flags, false));
+                coherence.reply_entry(ticket, &slot, &attributes, |ttl| {
+                    let ttl = ttl.name.min(ttl.attributes);
+                    reply.created(&ttl, &attr, GENERATION, handle, page_cache(flags, false));
                 });
             },
         );
@@ -444,7 +452,7 @@ impl fuser::Filesystem for Mounted {
     ) {
         let files = self.files.clone();
         let read = async move { files.read(handle, offset, size).await };
-        self.answer(("read", request), reply, read, |reply, data| reply.data(&data));
+        self.respond(("read", request), reply, read, |reply, data| reply.data(&data));
     }
 
     fn write(
@@ -459,22 +467,22 @@ impl fuser::Filesystem for Mounted {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        // The kernel's buffer is used again when this returns.
+        // Copy the data, because the request buffer is reused when this returns.
         let files = self.files.clone();
         let data = self.files.client.copy_to_buffer(data);
-        let terms = WriteTerms {
-            flags: Flags(flags.0),
+        let context = WriteContext {
+            flags: HandleFlags(flags.0),
             from_pages: write_flags.contains(WriteFlags::FUSE_WRITE_CACHE),
             clear_suid: write_flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID),
         };
-        let written = async move { files.write(handle, offset, &data, terms).await };
-        self.answer(("write", request), reply, written, |reply, size| reply.written(size));
+        let written = async move { files.write(handle, offset, &data, context).await };
+        self.respond(("write", request), reply, written, |reply, size| reply.written(size));
     }
 
     fn flush(&self, request: &Request, inode: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
         self.files.acknowledge_loss(self.names.numbers.of_kernel(inode), handle);
         let files = self.files.clone();
-        // It releases locks, whether or not the program waits for that.
+        // The locks must be released even if the program stops waiting.
         let flushed = self.complete(async move { files.flush(handle, owner).await });
         self.empty(("flush", request), reply, flushed);
     }
@@ -496,7 +504,7 @@ impl fuser::Filesystem for Mounted {
         reply: ReplyEmpty,
     ) {
         let files = self.files.clone();
-        // Nobody waits for it, and it is done in any case.
+        // No program waits for a release, and it must always complete.
         drop(self.complete(async move {
             files.release(handle, owner).await;
             reply.ok();
@@ -519,12 +527,12 @@ impl fuser::Filesystem for Mounted {
         let names = self.names.clone();
         let user = self.names.caller(request);
         self.empty(("fallocate", request), reply, async move {
-            names.check_room(&user, inode, files.added_by(handle, offset, length, mode)?).await?;
+            names.check_space(&user, inode, files.added_by(handle, offset, length, mode)?).await?;
             files.allocate(handle, offset, length, mode, clear_suid).await
         });
     }
 
-    /// `O_TMPFILE`, together with `O_EXCL` only.
+    /// Creates a file for `O_TMPFILE`, which is supported only with `O_EXCL`.
     fn tmpfile(
         &self,
         request: &Request,
@@ -539,25 +547,26 @@ impl fuser::Filesystem for Mounted {
         let names = self.names.clone();
         let files = self.files.clone();
         let user = self.names.caller(request);
-        let flags = Flags(flags);
+        let flags = HandleFlags(flags);
         let numbers = names.numbers;
         let coherence = self.coherence.clone();
-        let new = NewObject { mode, umask }.file(&user);
-        let made = async move {
+        let new = CreationMode { mode, umask }.file(&user);
+        let created = async move {
             let directory = names.numbers.of_kernel(parent);
-            let (attributes, handle) =
-                files.create_unnamed((&names.of(&user), names.users.actor(&user)), directory, new, flags).await?;
-            Ok((attributes, Opening::new(files, handle)))
+            let (attributes, handle) = files
+                .create_unnamed((&names.client_for(&user), names.users.actor(&user)), directory, new, flags)
+                .await?;
+            Ok((attributes, HandleGuard::new(files, handle)))
         };
-        self.answer(("tmpfile", request), reply, made, move |reply, (attributes, opening)| {
-            coherence.held(attributes.inode);
+        self.respond(("tmpfile", request), reply, created, move |reply, (attributes, opening)| {
+            coherence.count_lookup(attributes.inode);
             let attr = numbers.attributes(&attributes);
-            let handle = opening.told();
+            let handle = opening.into_handle();
             reply.created(&Duration::ZERO, &attr, GENERATION, handle, page_cache(flags, false));
         });
     }
 
-    /// No file has any of the attributes of chattr(1).
+    /// Reports that no flag of chattr(1) is set, and refuses to set any.
     fn ioctl(
         &self,
         _: &Request,
@@ -569,10 +578,10 @@ impl fuser::Filesystem for Mounted {
         size: u32,
         reply: ReplyIoctl,
     ) {
-        match FileFlags::of(command) {
-            Some(FileFlags::Get) => reply.ioctl(0, &vec![0; size as usize]),
-            Some(FileFlags::Set) if data.iter().all(|byte| *byte == 0) => reply.ioctl(0, &[]),
-            Some(FileFlags::Set) => reply.error(Errno::EOPNOTSUPP),
+        match FlagsIoctl::of(command) {
+            Some(FlagsIoctl::Get) => reply.ioctl(0, &vec![0; size as usize]),
+            Some(FlagsIoctl::Set) if data.iter().all(|byte| *byte == 0) => reply.ioctl(0, &[]),
+            Some(FlagsIoctl::Set) => reply.error(Errno::EOPNOTSUPP),
             None => reply.error(Errno::ENOTTY),
         }
     }
@@ -580,7 +589,7 @@ impl fuser::Filesystem for Mounted {
     fn lseek(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
         let files = self.files.clone();
         let found = async move { files.seek(handle, offset, whence).await };
-        self.answer(("lseek", request), reply, found, |reply, offset| reply.offset(offset));
+        self.respond(("lseek", request), reply, found, |reply, offset| reply.offset(offset));
     }
 
     fn copy_file_range(
@@ -599,15 +608,15 @@ impl fuser::Filesystem for Mounted {
         let files = self.files.clone();
         let clear_suid = self.names.clears_privileges(request);
         let copied = async move { files.copy((from, offset), (to, to_offset), length, clear_suid).await };
-        self.answer(("copy_file_range", request), reply, copied, |reply, copied| reply.written(copied));
+        self.respond(("copy_file_range", request), reply, copied, |reply, copied| reply.written(copied));
     }
 
     fn statfs(&self, request: &Request, inode: INodeNo, reply: ReplyStatfs) {
         let names = self.names.clone();
         let user = self.names.caller(request);
-        let room = async move { names.room(&user, inode).await };
-        self.answer(("statfs", request), reply, room, |reply, room| {
-            reply.statfs(room.blocks, room.free, room.free, room.files, room.files_free, BLOCK, 255, BLOCK);
+        let space = async move { names.free_space(&user, inode).await };
+        self.respond(("statfs", request), reply, space, |reply, space| {
+            reply.statfs(space.blocks, space.free, space.free, space.files, space.files_free, BLOCK, 255, BLOCK);
         });
     }
 
@@ -626,7 +635,7 @@ impl fuser::Filesystem for Mounted {
         let name = name.as_bytes().to_vec();
         let value = value.to_vec();
         self.empty(("setxattr", request), reply, async move {
-            names.set_xattr(&user, inode, &name, &value, flags).await.map_err(Failure::of_inode)
+            names.set_xattr(&user, inode, &name, &value, flags).await.map_err(FuseError::of_inode)
         });
     }
 
@@ -637,15 +646,15 @@ impl fuser::Filesystem for Mounted {
         let names = self.names.clone();
         let user = self.names.caller(request);
         let name = name.as_bytes().to_vec();
-        let value = async move { names.xattr(&user, inode, &name).await.map_err(Failure::of_inode) };
-        self.sized(("getxattr", request), reply, size, value);
+        let value = async move { names.xattr(&user, inode, &name).await.map_err(FuseError::of_inode) };
+        self.respond_sized(("getxattr", request), reply, size, value);
     }
 
     fn listxattr(&self, request: &Request, inode: INodeNo, size: u32, reply: ReplyXattr) {
         let names = self.names.clone();
         let user = self.names.caller(request);
-        let list = async move { names.xattr_names(&user, inode).await.map_err(Failure::of_inode) };
-        self.sized(("listxattr", request), reply, size, list);
+        let list = async move { names.xattr_names(&user, inode).await.map_err(FuseError::of_inode) };
+        self.respond_sized(("listxattr", request), reply, size, list);
     }
 
     fn removexattr(&self, request: &Request, inode: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -653,7 +662,7 @@ impl fuser::Filesystem for Mounted {
         let user = self.names.caller(request);
         let name = name.as_bytes().to_vec();
         self.empty(("removexattr", request), reply, async move {
-            names.remove_xattr(&user, inode, &name).await.map_err(Failure::of_inode)
+            names.remove_xattr(&user, inode, &name).await.map_err(FuseError::of_inode)
         });
     }
 
@@ -673,7 +682,7 @@ impl fuser::Filesystem for Mounted {
         let inode = self.names.numbers.of_kernel(inode);
         let call = LockCall { owner: owner.0, first: start, last: end, kind: typ, pid, thread: request.pid() };
         let found = async move { files.locks.test(inode, call, &files.actor_of(handle)).await };
-        self.answer(("getlk", request), reply, found, move |reply, conflict| match conflict {
+        self.respond(("getlk", request), reply, found, move |reply, conflict| match conflict {
             Some(held) => reply.locked(held.first, held.last, held.kind, held.pid),
             None => reply.locked(start, end, libc::F_UNLCK, 0),
         });
@@ -695,7 +704,7 @@ impl fuser::Filesystem for Mounted {
         let files = self.files.clone();
         let inode = self.names.numbers.of_kernel(inode);
         let call = LockCall { owner: owner.0, first: start, last: end, kind: typ, pid, thread: request.pid() };
-        // An unlock must happen even if the program is told that no namenode answers.
+        // An unlock must happen even if the program gets an error because of an outage.
         let locked = self.complete(async move { files.lock(inode, handle, call, sleep).await });
         self.empty(("setlk", request), reply, locked);
     }

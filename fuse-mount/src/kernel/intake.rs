@@ -15,9 +15,9 @@ pub(crate) struct Intake {
 }
 
 /// The work of a reading thread on one request. If the intake is closed, dropping it stops the thread forever.
-pub(crate) struct Turn<'a>(&'a Intake);
+pub(crate) struct IntakeGuard<'a>(&'a Intake);
 
-impl Drop for Turn<'_> {
+impl Drop for IntakeGuard<'_> {
     fn drop(&mut self) {
         if self.0.is_closed.load(Ordering::Relaxed) {
             self.0.stopped_threads.send_modify(|count| *count += 1);
@@ -29,8 +29,8 @@ impl Drop for Turn<'_> {
 }
 
 impl Intake {
-    pub(crate) const fn turn(&self) -> Turn<'_> {
-        Turn(self)
+    pub(crate) const fn turn(&self) -> IntakeGuard<'_> {
+        IntakeGuard(self)
     }
 
     /// Returns when all threads have stopped and all their requests are answered.

@@ -6,18 +6,18 @@ use client::User;
 use fuser::INodeNo;
 use write_back::Outage;
 
-use crate::coherence::{Coherence, Slot};
-use crate::handles::files::Files;
+use crate::coherence::{Coherence, DentryKey};
+use crate::handles::files::FileTable;
 use crate::host::connection::KernelOffer;
 use crate::kernel::intake::Intake;
-use crate::tree::names::Names;
+use crate::tree::names::MountedTree;
 use crate::tree::stale_retries::StaleRetries;
 
 /// A mounted directory of the namespace.
 #[derive(Debug)]
-pub(crate) struct Mounted {
-    pub(crate) names: Arc<Names>,
-    pub(crate) files: Arc<Files>,
+pub(crate) struct MountedFilesystem {
+    pub(crate) names: Arc<MountedTree>,
+    pub(crate) files: Arc<FileTable>,
     pub(crate) coherence: Arc<Coherence>,
     pub(crate) outage: Arc<Outage>,
     pub(crate) stale_retries: Arc<StaleRetries>,
@@ -27,14 +27,14 @@ pub(crate) struct Mounted {
     pub(crate) runtime: tokio::runtime::Handle,
 }
 
-impl Mounted {
-    pub(crate) fn new(names: Names, files: Arc<Files>) -> Self {
+impl MountedFilesystem {
+    pub(crate) fn new(names: MountedTree, files: Arc<FileTable>) -> Self {
         let coherence = files.coherence.clone();
         let outage = files.outage.clone();
         let names = Arc::new(names);
-        // So that df(1) has something to show if the cluster is lost before anybody has called it.
-        let asking = names.clone();
-        tokio::spawn(async move { asking.room(&User::of_process(), INodeNo::ROOT).await.map(drop).ok() });
+        // Prime the cache, so that df(1) works even if the cluster is lost before its first call.
+        let tree = names.clone();
+        tokio::spawn(async move { tree.free_space(&User::of_process(), INodeNo::ROOT).await.map(drop).ok() });
         Self {
             names,
             files,
@@ -47,7 +47,7 @@ impl Mounted {
         }
     }
 
-    pub(crate) fn slot(&self, directory: INodeNo, name: &[u8]) -> Slot {
-        Slot { directory: self.names.numbers.of_kernel(directory), name: name.to_vec() }
+    pub(crate) fn slot(&self, directory: INodeNo, name: &[u8]) -> DentryKey {
+        DentryKey { directory: self.names.numbers.of_kernel(directory), name: name.to_vec() }
     }
 }

@@ -1,4 +1,4 @@
-//! Attributes as the kernel wants them.
+//! Converts attributes and inode numbers for the kernel.
 
 use std::time::SystemTime;
 
@@ -8,25 +8,26 @@ use types::InodeId;
 
 use crate::model::personal::PersonalIds;
 
-/// What `stat` gives as the size of an efficient read.
+/// The preferred IO size that `stat` reports, in bytes.
 const PREFERRED_IO: u32 = 1 << 20;
-/// The same of a small directory. The C library asks for so much, and Linux allocates it for each request, however few entries there are.
+/// The preferred IO size of a small directory. The C library requests this much, and Linux allocates it for each
+/// request, however few entries there are.
 const PREFERRED_LISTING: u32 = 128 << 10;
 const SMALL_DIRECTORY: u64 = 256;
 const PAGE: u64 = 4096;
-/// `st_blocks` counts in these, whatever the file system.
+/// The unit of `st_blocks` on every file system, in bytes.
 const SECTOR: u64 = 512;
 
-/// How the kernel numbers inodes and owners: as the cluster does, but for the directory that is mounted, which is the kernel's
-/// root, and for the user of a personal mount.
+/// Maps inode numbers and owners between cluster and kernel. They differ only for the mounted directory, which is the
+/// kernel's root, and for the user of a personal mount.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Numbers {
+pub(crate) struct KernelIds {
     pub(crate) root: InodeId,
-    /// Of a mount that acts as one user.
+    /// The ids of the user, if the mount acts as a single one.
     pub(crate) personal: Option<PersonalIds>,
 }
 
-impl Numbers {
+impl KernelIds {
     pub(crate) fn to_kernel(self, inode: InodeId) -> INodeNo {
         if inode == self.root { INodeNo::ROOT } else { INodeNo(inode.get()) }
     }
@@ -63,13 +64,13 @@ impl Numbers {
     }
 }
 
-/// What stands for a name that nothing has: number 0, by which the kernel knows it.
-pub(crate) fn of_nothing() -> FileAttr {
+/// Returns the attributes of a negative dentry, which the kernel recognizes by inode number 0.
+pub(crate) fn negative_entry() -> FileAttr {
     of_number(INodeNo(0))
 }
 
-/// What stands for `.` and `..` in a listing: the kernel looks at the number alone.
-pub(crate) fn of_dots(ino: INodeNo) -> FileAttr {
+/// Returns the attributes of `.` and `..` in a listing. The kernel uses only the number.
+pub(crate) fn dot_entry(ino: INodeNo) -> FileAttr {
     of_number(ino)
 }
 
@@ -92,7 +93,7 @@ fn of_number(ino: INodeNo) -> FileAttr {
     FileAttr { ino, size, blocks, atime, mtime, ctime, crtime, kind, perm, nlink, uid, gid, rdev, blksize, flags }
 }
 
-/// In the unit of `st_blocks`. Nobody stores less than a page, and what is no file or directory is in its inode.
+/// Returns `st_blocks`, rounded up to whole pages. Only files and directories occupy any.
 fn blocks(attributes: &Attributes, length: u64) -> u64 {
     match attributes.kind {
         Kind::File | Kind::Directory => length.saturating_sub(attributes.holes.get()).div_ceil(PAGE) * (PAGE / SECTOR),

@@ -1,24 +1,24 @@
-//! Why an operation fails, as the kernel is told.
+//! The errors of operations, and their mapping to errnos.
 
 use fuser::Errno;
 use types::{Code, ErrorClass, ErrorKind};
 
 /// A failed operation.
 #[derive(Debug)]
-pub(crate) enum Failure {
-    /// The cluster's answer.
+pub(crate) enum FuseError {
+    /// An error from the cluster.
     Cluster(client::Error),
-    /// Found here.
+    /// An error that the mount has detected itself.
     Errno(Errno),
 }
 
-impl From<client::Error> for Failure {
+impl From<client::Error> for FuseError {
     fn from(error: client::Error) -> Self {
         Self::Cluster(error)
     }
 }
 
-impl From<write_back::Error> for Failure {
+impl From<write_back::Error> for FuseError {
     fn from(error: write_back::Error) -> Self {
         match error {
             write_back::Error::Cluster(error) => Self::Cluster(error),
@@ -27,15 +27,15 @@ impl From<write_back::Error> for Failure {
     }
 }
 
-impl From<Errno> for Failure {
+impl From<Errno> for FuseError {
     fn from(errno: Errno) -> Self {
         Self::Errno(errno)
     }
 }
 
-impl Failure {
-    /// The same failure of an operation on an inode that the kernel knows. `ESTALE` has the kernel look the name up again: another machine may
-    /// have replaced the file.
+impl FuseError {
+    /// Maps "not found" to `ESTALE`, for operations on an inode. The kernel then looks the name up again, because
+    /// another machine may have replaced the file.
     pub(crate) fn of_inode(self) -> Self {
         match self {
             Self::Cluster(error) if error.code() == Code::NotFound => Self::Errno(Errno::ESTALE),
@@ -43,17 +43,17 @@ impl Failure {
         }
     }
 
-    /// Nobody answered in time.
-    pub(crate) fn is_late(&self) -> bool {
+    /// Returns whether the request to the cluster timed out.
+    pub(crate) fn is_timeout(&self) -> bool {
         matches!(self, Self::Cluster(error) if error.code() == Code::TimedOut)
     }
 
-    /// The caller has no right to it.
+    /// Returns whether the cluster denied permission.
     pub(crate) fn is_denied(&self) -> bool {
         matches!(self, Self::Cluster(error) if error.code() == Code::Denied)
     }
 
-    /// The same request may succeed later: a namenode cannot be reached, for example.
+    /// Returns whether a retry may succeed, for example because no namenode was reachable.
     pub(crate) fn is_temporary(&self) -> bool {
         matches!(self, Self::Cluster(error) if error.kind() == ErrorKind::Retry)
     }

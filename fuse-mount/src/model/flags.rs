@@ -5,10 +5,10 @@ const EXECUTE: i32 = 0o40;
 
 /// Flags of open(2), as the kernel passes them on.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Flags(pub(crate) i32);
+pub(crate) struct HandleFlags(pub(crate) i32);
 
-impl Flags {
-    /// Returns the rights that opening takes, as access(2) names them.
+impl HandleFlags {
+    /// Returns the rights that the open requires, as a mask of access(2).
     pub(crate) fn access_mask(self) -> i32 {
         let read = if self.reads() { libc::R_OK } else { 0 };
         read | if self.writes() || self.truncate() { libc::W_OK } else { 0 }
@@ -43,8 +43,8 @@ impl Flags {
         self.0 & libc::O_ACCMODE != libc::O_RDONLY
     }
 
-    /// Reads are to leave the access time alone.
-    pub(crate) fn unnoted(self) -> bool {
+    /// Returns whether reads leave the access time unchanged.
+    pub(crate) fn no_atime(self) -> bool {
         self.has(libc::O_NOATIME)
     }
 
@@ -52,7 +52,7 @@ impl Flags {
         self.has(libc::O_EXCL)
     }
 
-    /// Whether the kernel is to leave the page cache alone: its idea of the end of the file would be wrong for appends.
+    /// Returns whether IO bypasses the page cache. Appends do, because the kernel's file length may be stale.
     pub(crate) fn direct(self) -> bool {
         self.has(libc::O_DIRECT) || self.append()
     }

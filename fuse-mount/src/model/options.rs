@@ -1,33 +1,33 @@
-//! How a mount behaves.
+//! The options of a mount.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use types::{ByteSize, Path};
 
-/// What a mount may forbid, as mount(8) has it.
+/// A feature that a mount can disable, as in mount(8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refused {
-    /// `nosuid`: programs gain nothing by setuid and setgid.
+    /// `nosuid`: setuid and setgid have no effect.
     Privileges,
-    /// `nodev`: devices are names only.
+    /// `nodev`: device files cannot be opened.
     Devices,
-    /// `noexec`: nothing here is run.
+    /// `noexec`: files cannot be executed.
     Programs,
 }
 
-/// When reading a file changes its access time, as mount(8) has it.
+/// The policy for updating access times, as in mount(8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AccessTimes {
-    /// `noatime`
+    /// `noatime`: never.
     Ignored,
-    /// `relatime`: where a program could notice.
+    /// `relatime`: on the first read after a change, or after a day.
     Relative,
-    /// `strictatime`: with each read that the kernel does not answer by itself.
+    /// `strictatime`: on each read that the page cache does not serve.
     Strict,
 }
 
-/// When a change is durable at the latest.
+/// The latest point at which a change becomes durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
     /// Written data when close(2) returns, and any other change when its call does.
@@ -36,36 +36,37 @@ pub enum Durability {
     Fsync,
 }
 
+/// The configuration of a mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
     /// The name of the cluster in mount(8) and df(1), which show `SOURCE:DIRECTORY`.
     pub source: String,
-    /// What they show instead. `mount -a` recognizes a line of fstab as mounted only by its exact device.
+    /// The name to show instead. `mount -a` recognizes a line of fstab as mounted only by its exact device.
     pub device: Option<String>,
     /// The directory of the namespace that is mounted.
     pub subdir: Path,
     pub read_only: bool,
     pub access_times: AccessTimes,
-    /// A write returns when it is durable.
+    /// Whether a write returns only when it is durable.
     pub synchronous: bool,
     pub durability: Durability,
-    /// What the kernel is to refuse here, whatever the files say.
+    /// The features that the kernel disables, regardless of file modes.
     pub refused: Vec<Refused>,
-    /// Other users than the one who mounts may use it.
+    /// Whether users other than the mounting one have access.
     pub allow_other: bool,
-    /// Uid 0 of this machine is `nobody` in the cluster.
+    /// Whether uid 0 of this machine acts as `nobody` in the cluster.
     pub root_squash: bool,
-    /// `None` follows [`client::PATH_CHECKS_ATTRIBUTE`] of the mounted directory.
+    /// The component that checks paths. `None` follows [`client::PATH_CHECKS_ATTRIBUTE`] of the mounted directory.
     pub path_checks: Option<PathChecks>,
-    /// How long the kernel may use attributes and names without asking. It is told at once of changes that are made
-    /// elsewhere, so this bounds only what is missed when the cluster cannot be reached. What it cannot be told of it uses
-    /// for a second at most. Zero: it always asks.
+    /// The time for which the kernel may cache attributes and names. Remote changes invalidate them at once, so this
+    /// bounds staleness only while the cluster is unreachable. Unwatched entries are cached for at most a second. Zero
+    /// disables caching.
     pub attr_timeout: Duration,
     /// How long a request waits for the cluster before it fails. After that, requests fail at once until a namenode answers.
     pub timeout: Duration,
-    /// Memory for data that is not written yet, of all files together.
+    /// The memory for dirty data, over all files.
     pub write_memory: ByteSize,
-    /// Threads that take requests from the kernel.
+    /// The number of threads that read requests from the kernel.
     pub threads: usize,
     /// The socket of a [`Keeper`](crate::Keeper). The mount then outlives its process, and a new one at the same point resumes it.
     pub keeper: Option<PathBuf>,

@@ -1,10 +1,10 @@
-//! A mount that acts as one user of the cluster, who may have another number on this machine.
+//! Id mapping for a mount that acts as one user of the cluster, whose local ids may differ.
 
 use client::User;
 
 use crate::model::caller::NOBODY;
 
-/// The two numbers of the user and of its first group.
+/// The uid and primary gid of the user, in the cluster and on this machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PersonalIds {
     cluster: (u32, u32),
@@ -16,8 +16,8 @@ impl PersonalIds {
         Self { cluster: (cluster.uid, cluster.gid), local: (local.uid, local.gid) }
     }
 
-    /// Returns the owner and the group of a file as this machine is to see them. Others who have the user's local number in the
-    /// cluster are nobody here.
+    /// Maps the owner and group of a file to local ids. Other cluster ids that equal the user's local ones become
+    /// `nobody`.
     pub(crate) fn to_local(self, (uid, gid): (u32, u32)) -> (u32, u32) {
         let map = |id: u32, cluster: u32, local: u32| match id {
             _ if id == cluster => local,
@@ -27,7 +27,7 @@ impl PersonalIds {
         (map(uid, self.cluster.0, self.local.0), map(gid, self.cluster.1, self.local.1))
     }
 
-    /// Returns the owner and the group that a program here wants for a file, if it wants others.
+    /// Maps the arguments of chown(2) to cluster ids. `None` means unchanged.
     pub(crate) fn to_cluster(self, (uid, gid): (Option<u32>, Option<u32>)) -> (Option<u32>, Option<u32>) {
         let map = |id: Option<u32>, cluster, local| id.map(|id| if id == local { cluster } else { id });
         (map(uid, self.cluster.0, self.local.0), map(gid, self.cluster.1, self.local.1))
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_owns_the_same_files_under_two_numbers() {
+    fn ids_map_in_both_directions() {
         let user = |uid, gid| User { uid, gid, groups: Vec::new() };
         let ids = PersonalIds::new(&user(1001, 100), &user(501, 20));
         assert_eq!(ids.to_local((1001, 100)), (501, 20));

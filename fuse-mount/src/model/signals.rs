@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 /// The interval at which `/proc` is read.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a request waits before signals other than `SIGKILL` interrupt it.
-const PATIENCE: Duration = Duration::from_secs(1);
+const INTERRUPT_DELAY: Duration = Duration::from_secs(1);
 
 const KILL: u64 = bit(libc::SIGKILL);
-/// Signals that ask a program to end.
-const ENDING: u64 = KILL | bit(libc::SIGHUP) | bit(libc::SIGINT) | bit(libc::SIGQUIT) | bit(libc::SIGTERM);
+/// The signals that request the termination of a program.
+const TERMINATING: u64 = KILL | bit(libc::SIGHUP) | bit(libc::SIGINT) | bit(libc::SIGQUIT) | bit(libc::SIGTERM);
 
 const fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
@@ -20,9 +20,9 @@ const fn bit(signal: i32) -> u64 {
 
 /// Pending signals that a thread neither blocks nor ignores, as a bit mask; bit 0 is signal 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Pending(u64);
+struct PendingSignals(u64);
 
-impl Pending {
+impl PendingSignals {
     fn of(thread: u32) -> Self {
         let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
         Self::read(&status)
@@ -40,19 +40,19 @@ impl Pending {
 
 /// Resolves when a thread has any pending signal.
 pub(crate) async fn any(thread: u32) {
-    while Pending::of(thread) == Pending(0) {
-        tokio::time::sleep(LOOK).await;
+    while PendingSignals::of(thread) == PendingSignals(0) {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Resolves when a thread is killed, or unless `only_killed` has another signal of [`ENDING`] pending after [`PATIENCE`]. Programs do not expect `EINTR` from
+/// Resolves when a thread is killed, or unless `only_killed` has another signal of [`TERMINATING`] pending after [`INTERRUPT_DELAY`]. Programs do not expect `EINTR` from
 /// file operations for other signals. A signal whose default action ends the program appears as `SIGKILL` of its threads.
 pub(crate) async fn ending(thread: u32, only_killed: bool) {
-    let waits = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     loop {
-        tokio::time::sleep(LOOK).await;
-        let ends = if only_killed || waits.elapsed() < PATIENCE { KILL } else { ENDING };
-        if Pending::of(thread).0 & ends != 0 {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let mask = if only_killed || started.elapsed() < INTERRUPT_DELAY { KILL } else { TERMINATING };
+        if PendingSignals::of(thread).0 & mask != 0 {
             return;
         }
     }
@@ -66,12 +66,12 @@ mod tests {
     fn blocked_and_ignored_signals_are_not_pending() {
         let status = "Name:\tcat\nSigPnd:\t0000000000000100\nShdPnd:\t0000000000004003\n\
                       SigBlk:\t0000000000000001\nSigIgn:\t0000000000000002\nSigCgt:\t0000000000000000\n";
-        assert_eq!(Pending::read(status), Pending(KILL | bit(libc::SIGTERM)));
+        assert_eq!(PendingSignals::read(status), PendingSignals(KILL | bit(libc::SIGTERM)));
     }
 
     #[test]
-    fn a_thread_that_cannot_be_seen_has_no_signals() {
-        assert_eq!(Pending::of(u32::MAX), Pending(0));
-        assert_eq!(Pending::of(0), Pending(0));
+    fn invisible_thread_has_no_signals() {
+        assert_eq!(PendingSignals::of(u32::MAX), PendingSignals(0));
+        assert_eq!(PendingSignals::of(0), PendingSignals(0));
     }
 }

@@ -1,4 +1,4 @@
-//! As whom the mount acts in the cluster for the users of this machine.
+//! The cluster identities under which the mount acts for local users.
 
 use std::ops::RangeInclusive;
 
@@ -11,16 +11,16 @@ use crate::model::options::PathChecks;
 /// Maps the users of this machine to those of the cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct UserMap {
-    /// Who the mount itself is in the cluster.
+    /// The mount's own user in the cluster.
     own: User,
-    /// For whom else it acts. A personal mount has none, and does everything as its own user.
+    /// The other uids for which it may act. A personal mount has none, and does everything as its own user.
     others: Vec<RangeInclusive<u32>>,
     root_squash: bool,
     path_checks: PathChecks,
 }
 
 impl UserMap {
-    /// `acts_for` is that of the mount's key, and `local` the uid of this process.
+    /// Creates the map. `acts_for` comes from the mount's key, and `local` is the uid of this process.
     pub(crate) fn new(own: User, acts_for: &[RangeInclusive<u32>], local: u32, root_squash: bool) -> Self {
         let is_root = acts_for.is_empty() && own.uid == 0 && local == 0;
         let others = if is_root { vec![0..=u32::MAX] } else { acts_for.to_vec() };
@@ -42,7 +42,8 @@ impl UserMap {
         self.others.is_empty().then_some(&self.own)
     }
 
-    /// Whether a user of this machine is nobody in the cluster, so that the checks of the kernel do not count.
+    /// Returns whether a local user acts as `nobody` in the cluster, so that the kernel's permission checks are not
+    /// sufficient.
     pub(crate) fn is_squashed(&self, uid: u32) -> bool {
         match uid {
             0 => self.root_squash,
@@ -58,12 +59,12 @@ impl UserMap {
         self.own.uid != 0 && !self.others.is_empty()
     }
 
-    /// Returns who reads, writes and locks what a user has opened.
+    /// Returns the identity for reads, writes and locks on the files that a user has opened.
     pub(crate) fn actor(&self, user: &User) -> Actor {
         Actor::new(self.needs_actors().then(|| self.in_cluster(user)))
     }
 
-    /// Returns who watches a directory for all users: its owner, or else a member of its group.
+    /// Returns the identity that watches a directory for all users: its owner, or else a member of its group.
     pub(crate) fn actor_for_directory(&self, (uid, gid): (u32, u32)) -> Actor {
         let member = self.others.first().filter(|_| self.is_squashed(uid)).map(|range| *range.end());
         self.actor(&User { uid: member.unwrap_or(uid), gid, groups: Vec::new() })

@@ -1,8 +1,8 @@
-//! A directory being read.
+//! Reads an open directory page by page.
 //!
-//! The kernel names a place in a directory by a number that we choose: the count of entries before it. Numbers stay good
-//! for as long as the directory is open, however it changes: for each page the name that it began behind is kept, and a
-//! name says where to go on. So memory is a name for each thousand entries, and one page.
+//! The offset of an entry is the number of entries before it. Offsets stay usable while the directory is open, even if
+//! it changes, because the name that precedes each page is kept and a listing resumes from a name. This takes memory
+//! for one page, and one name for each thousand entries.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -13,124 +13,128 @@ use types::{Code, InodeId};
 use write_back::AttributeCache as _;
 
 use crate::coherence::{Coherence, CompleteListing, Ticket};
-use crate::model::errno::Failure;
+use crate::model::errno::FuseError;
 
-/// `.` and `..` come first.
+/// The number of entries that precede the real ones: `.` and `..`.
 const DOTS: u64 = 2;
 
 /// An open directory.
 #[derive(Debug)]
-pub(crate) struct Directory {
+pub(crate) struct DirectoryReader {
     pub(crate) inode: InodeId,
-    stream: Mutex<Stream>,
+    cursor: Mutex<ListingCursor>,
 }
 
 #[derive(Debug, Default)]
-struct Stream {
-    /// Where each page began: the number of its first entry, and the name before that.
+struct ListingCursor {
+    /// The start of each page: the index of its first entry, and the preceding name.
     starts: Vec<(u64, Vec<u8>)>,
-    /// The page at hand: the number of its first entry, the entries, and whether more follow.
-    page: Option<Arc<Page>>,
-    /// When the first page was asked for, and since when the kernel has the attributes of all that was told so far, if it has.
+    /// The current page.
+    page: Option<Arc<ListedPage>>,
+    /// The ticket of the first page, and the time since which the kernel has had the attributes of all entries so far;
+    /// `None` if it lacks any.
     since: Option<(Ticket, Instant)>,
 }
 
 #[derive(Debug)]
-struct Page {
-    /// When it was asked for.
+struct ListedPage {
+    /// The ticket of the request for this page.
     ticket: Ticket,
     first: u64,
     entries: Vec<Entry>,
     more: bool,
-    /// Since when the kernel has had the attributes of all of these, when it was first told without.
-    told: OnceLock<Option<Instant>>,
+    /// The time since which the kernel has had the attributes of all entries. Computed when the page is first read
+    /// without attributes.
+    cached_at: OnceLock<Option<Instant>>,
 }
 
-impl Directory {
+impl DirectoryReader {
     pub(crate) fn new(inode: InodeId) -> Self {
-        Self { inode, stream: Mutex::default() }
+        Self { inode, cursor: Mutex::default() }
     }
 
-    /// Entries from number `from` on, as many as are at hand; none at the end. `from` counts `.` and `..`. `plus`: they are told
-    /// with attributes.
+    /// Returns the entries from offset `from` to the end of their page, or none at the end of the directory. `from`
+    /// counts `.` and `..`. `plus` is set if the reply includes attributes.
     pub(crate) async fn read(
         &self,
         client: &Client,
         coherence: &Arc<Coherence>,
         from: u64,
         plus: bool,
-    ) -> Result<Part, Failure> {
-        let at = from.saturating_sub(DOTS);
-        let mut stream = self.stream.lock().await;
-        if at == 0 {
-            // rewinddir(3): what is there now.
-            *stream = Stream::default();
+    ) -> Result<ListingSlice, FuseError> {
+        let position = from.saturating_sub(DOTS);
+        let mut cursor = self.cursor.lock().await;
+        if position == 0 {
+            // After rewinddir(3), the listing must show the current content.
+            *cursor = ListingCursor::default();
         }
-        let page = stream.page_with(client, coherence, self.inode, at).await?;
-        if at == 0 {
-            stream.since = stream.page.as_ref().map(|page| (page.ticket, Instant::now()));
+        let page = cursor.page_with(client, coherence, self.inode, position).await?;
+        if position == 0 {
+            cursor.since = cursor.page.as_ref().map(|page| (page.ticket, Instant::now()));
         }
         if let Some(page) = page.as_ref().filter(|_| !plus) {
             let names = page.entries.iter().map(|entry| entry.name.as_bytes());
-            let told = *page.told.get_or_init(|| coherence.told_since(self.inode, names));
-            stream.since = stream.since.zip(told).map(|((ticket, since), told)| (ticket, since.min(told)));
+            let cached_at = *page.cached_at.get_or_init(|| coherence.cached_since(self.inode, names));
+            cursor.since =
+                cursor.since.zip(cached_at).map(|((ticket, since), cached_at)| (ticket, since.min(cached_at)));
         }
-        let whole = |(ticket, since)| CompleteListing { ticket, since, entries: at };
-        let whole = stream.since.filter(|_| page.is_none()).map(whole);
+        let complete = |(ticket, since)| CompleteListing { ticket, since, entries: position };
+        let complete = cursor.since.filter(|_| page.is_none()).map(complete);
         let ticket = page.as_ref().map_or_else(|| coherence.ticket(), |page| page.ticket);
-        Ok(Part { directory: self.inode, ticket, from, page, whole })
+        Ok(ListingSlice { directory: self.inode, ticket, from, page, complete })
     }
 }
 
-/// Some of the entries of a directory.
+/// Consecutive entries of a directory, for one reply.
 #[derive(Debug)]
-pub(crate) struct Part {
+pub(crate) struct ListingSlice {
     pub(crate) directory: InodeId,
-    /// When they were asked for.
+    /// The ticket of the request for these entries.
     pub(crate) ticket: Ticket,
     from: u64,
-    page: Option<Arc<Page>>,
-    /// This is the end, and the kernel has the attributes of everything.
-    pub(crate) whole: Option<CompleteListing>,
+    page: Option<Arc<ListedPage>>,
+    /// Set at the end of the directory, if the kernel has the attributes of all entries.
+    pub(crate) complete: Option<CompleteListing>,
 }
 
-impl Part {
-    /// `.` and `..`, where they come first, each with the number of the entry behind it.
+impl ListingSlice {
+    /// Returns `.` and `..` if the slice includes them, each with the offset of the next entry.
     pub(crate) fn dots(&self) -> impl Iterator<Item = (u64, &'static str)> {
         [(1, "."), (2, "..")].into_iter().filter(|(number, _)| *number > self.from)
     }
 
-    /// The others, each with the number of the one behind it.
+    /// Returns the real entries, each with the offset of the next one.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u64, &Entry)> {
-        let at = self.from.saturating_sub(DOTS);
-        let (first, entries) = self.page.as_deref().map_or((at, &[][..]), |page| (page.first, &page.entries));
-        let skipped = usize::try_from(at - first).expect("a page is small");
+        let position = self.from.saturating_sub(DOTS);
+        let (first, entries) = self.page.as_deref().map_or((position, &[][..]), |page| (page.first, &page.entries));
+        let skipped = usize::try_from(position - first).expect("a page is small");
         entries.iter().enumerate().skip(skipped).map(move |(index, entry)| (first + index as u64 + 1 + DOTS, entry))
     }
 }
 
-impl Stream {
-    /// The page that holds entry `at`; nothing behind the end.
+impl ListingCursor {
+    /// Returns the page that contains the entry at `position`, or `None` past the end.
     async fn page_with(
         &mut self,
         client: &Client,
         coherence: &Arc<Coherence>,
         inode: InodeId,
-        at: u64,
-    ) -> Result<Option<Arc<Page>>, Failure> {
+        position: u64,
+    ) -> Result<Option<Arc<ListedPage>>, FuseError> {
         loop {
-            let held = self.page.as_ref().map(|page| (page.first, page.first + page.entries.len() as u64, page.more));
-            match held {
-                Some((first, end, _)) if (first..end).contains(&at) => return Ok(self.page.clone()),
-                Some((_, end, false)) if at >= end => return Ok(None),
-                Some((first, end, true)) if at >= end && first <= at => {
+            let current =
+                self.page.as_ref().map(|page| (page.first, page.first + page.entries.len() as u64, page.more));
+            match current {
+                Some((first, end, _)) if (first..end).contains(&position) => return Ok(self.page.clone()),
+                Some((_, end, false)) if position >= end => return Ok(None),
+                Some((first, end, true)) if position >= end && first <= position => {
                     let page = self.page.as_ref().expect("just seen");
                     let last = page.entries.last().expect("an empty page promises no more");
                     let after = last.name.as_bytes().to_vec();
                     self.fetch(client, coherence, inode, (end, after)).await?;
                 }
                 _ => {
-                    let start = self.starts.iter().rev().find(|(first, _)| *first <= at).cloned();
+                    let start = self.starts.iter().rev().find(|(first, _)| *first <= position).cloned();
                     let (first, after) = start.unwrap_or_default();
                     self.fetch(client, coherence, inode, (first, after)).await?;
                 }
@@ -144,18 +148,18 @@ impl Stream {
         coherence: &Arc<Coherence>,
         inode: InodeId,
         (first, after): (u64, Vec<u8>),
-    ) -> Result<(), Failure> {
-        let ticket = coherence.ask_for_all(inode).await;
-        // The kernel lets nobody search who may not.
+    ) -> Result<(), FuseError> {
+        let ticket = coherence.listing_ticket(inode).await;
+        // The kernel enforces the search permission.
         let (entries, more) = match client.list_readable(inode, &after).await {
-            // It was removed while it is open: nothing is in it.
+            // A directory that was removed while open is empty.
             Err(error) if error.code() == Code::NotFound => (Vec::new(), false),
             listed => listed?,
         };
         if self.starts.last().is_none_or(|(last, _)| *last < first) {
             self.starts.push((first, after));
         }
-        self.page = Some(Arc::new(Page { ticket, first, entries, more, told: OnceLock::new() }));
+        self.page = Some(Arc::new(ListedPage { ticket, first, entries, more, cached_at: OnceLock::new() }));
         Ok(())
     }
 }

@@ -7,80 +7,80 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use write_back::Outage;
 
-use crate::model::errno::Failure;
+use crate::model::errno::FuseError;
 
 /// How long a query waits for a new value if an older one is known.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// The same for [`LATE`] after a query has waited in vain: `ls -l` sends several.
-const IMPATIENCE: Duration = Duration::from_millis(20);
-const LATE: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for [`BACKOFF_PERIOD`] after a query has timed out, because `ls -l` sends several.
+const BACKOFF_TIMEOUT: Duration = Duration::from_millis(20);
+const BACKOFF_PERIOD: Duration = Duration::from_secs(10);
 
 /// Chooses between a new value and an older one.
 #[derive(Debug)]
-pub(crate) struct Freshness {
+pub(crate) struct StaleFallback {
     outage: Arc<Outage>,
-    /// When a query waited in vain, unless a later one did not.
-    late: Mutex<Option<Instant>>,
+    /// The time of the first failed query since the last successful one.
+    failing_since: Mutex<Option<Instant>>,
 }
 
-impl Freshness {
+impl StaleFallback {
     pub(crate) fn new(outage: Arc<Outage>) -> Self {
-        Self { outage, late: Mutex::default() }
+        Self { outage, failing_since: Mutex::default() }
     }
 
-    fn late(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.late.lock()
+    fn failing_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.failing_since.lock()
     }
 
-    fn patience(&self) -> Duration {
-        let mut late = self.late();
-        *late = late.filter(|since| since.elapsed() < LATE);
-        if late.is_some() { IMPATIENCE } else { PATIENCE }
+    fn query_timeout(&self) -> Duration {
+        let mut failing_since = self.failing_since();
+        *failing_since = failing_since.filter(|since| since.elapsed() < BACKOFF_PERIOD);
+        if failing_since.is_some() { BACKOFF_TIMEOUT } else { QUERY_TIMEOUT }
     }
 
-    /// The value that `asked` returns, or the known one if no namenode answers.
-    pub(crate) async fn new_or<T>(
+    /// Returns the result of `query`, or `known` if no namenode responds in time.
+    pub(crate) async fn query_or<T>(
         &self,
         known: Option<T>,
-        asked: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, Failure> {
-        let answer = match known {
+        query: impl Future<Output = Result<T, FuseError>>,
+    ) -> Result<T, FuseError> {
+        let value = match known {
             Some(known) if self.outage.is_declared() => return Ok(known),
-            Some(known) => match tokio::time::timeout(self.patience(), asked).await {
+            Some(known) => match tokio::time::timeout(self.query_timeout(), query).await {
                 Ok(Err(failure)) if !failure.is_temporary() => return Err(failure),
-                Ok(Ok(answer)) => answer,
+                Ok(Ok(value)) => value,
                 Ok(Err(_)) | Err(_) => {
-                    self.late().get_or_insert_with(Instant::now);
+                    self.failing_since().get_or_insert_with(Instant::now);
                     return Ok(known);
                 }
             },
-            None => asked.await?,
+            None => query.await?,
         };
-        *self.late() = None;
-        Ok(answer)
+        *self.failing_since() = None;
+        Ok(value)
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct LastKnown<T> {
-    freshness: Freshness,
+    freshness: StaleFallback,
     known: Mutex<T>,
 }
 
 impl<T: Clone> LastKnown<T> {
     pub(crate) fn new(outage: Arc<Outage>, known: T) -> Self {
-        Self { freshness: Freshness::new(outage), known: Mutex::new(known) }
+        Self { freshness: StaleFallback::new(outage), known: Mutex::new(known) }
     }
 
     fn known(&self) -> MutexGuard<'_, T> {
         self.known.lock()
     }
 
-    /// The value that `asked` returns, or the last known one if no namenode answers.
-    pub(crate) async fn or(&self, asked: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    /// Returns the result of `query`, or the last known value if no namenode responds in time.
+    pub(crate) async fn refresh(&self, query: impl Future<Output = Result<T, FuseError>>) -> Result<T, FuseError> {
         let known = self.known().clone();
-        let answer = self.freshness.new_or(Some(known), asked).await?;
-        self.known().clone_from(&answer);
-        Ok(answer)
+        let value = self.freshness.query_or(Some(known), query).await?;
+        self.known().clone_from(&value);
+        Ok(value)
     }
 }

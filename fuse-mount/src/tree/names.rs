@@ -1,4 +1,4 @@
-//! The tree: names, attributes, directories.
+//! The operations on names, attributes and directories.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,46 +12,45 @@ use fuser::{Errno, FileHandle, INodeNo, RenameFlags, Request, TimeOrNow};
 use nonpoison::Mutex;
 use types::{Code, InodeId, Name};
 
-use crate::coherence::{Coherence, Slot};
-use crate::handles::files::{Files, first_handle};
-use crate::handles::registration::{Access, Registration};
-use crate::model::attributes::Numbers;
+use crate::coherence::{Coherence, DentryKey};
+use crate::handles::files::{FileTable, first_handle};
+use crate::handles::registration::{HoldAccess, Registration};
+use crate::model::attributes::KernelIds;
 use crate::model::caller;
-use crate::model::errno::Failure;
+use crate::model::errno::FuseError;
 use crate::model::users::UserMap;
-use crate::tree::directory::{Directory, Part};
+use crate::tree::directory::{DirectoryReader, ListingSlice};
 use crate::tree::last_known::LastKnown;
 use crate::tree::removed_directories::RemovedDirectories;
 use crate::tree::stale_retries::RETRY_WINDOW;
-use crate::tree::statfs::{BLOCK, FreeSpace, RoomCache};
+use crate::tree::statfs::{BLOCK, FreeSpace, SpaceCache};
 
-/// What `setattr` asks for.
+/// The changes that a `setattr` requests.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct AttributesWanted {
+pub(crate) struct SetattrRequest {
     pub(crate) mode: Option<u32>,
     pub(crate) uid: Option<u32>,
     pub(crate) gid: Option<u32>,
     pub(crate) size: Option<u64>,
     pub(crate) atime: Option<TimeOrNow>,
     pub(crate) mtime: Option<TimeOrNow>,
-    /// A change of the size takes setuid and setgid away.
+    /// Whether a change of the size clears setuid and setgid.
     pub(crate) clear_suid: bool,
 }
 
-/// The mode that a program gives a new object, and what its umask takes away where the directory has no default access
-/// control list.
+/// The mode and umask of a new inode. The umask applies only if the directory has no default access control list.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct NewObject {
+pub(crate) struct CreationMode {
     pub(crate) mode: u32,
     pub(crate) umask: u32,
 }
 
-impl NewObject {
+impl CreationMode {
     pub(crate) fn permissions(self) -> u32 {
         self.mode & 0o7777
     }
 
-    /// A new file of `user`.
+    /// Returns the options for a new file that `user` owns.
     pub(crate) fn file(self, user: &User) -> NewHandleFile {
         let uid = Some(user.uid);
         let gid = Some(user.gid);
@@ -59,37 +58,38 @@ impl NewObject {
     }
 }
 
+/// The mounted part of the namespace, and its open directories.
 #[derive(Debug)]
-pub(crate) struct Names {
+pub(crate) struct MountedTree {
     client: Client,
-    pub(crate) files: Arc<Files>,
-    room: RoomCache,
+    pub(crate) files: Arc<FileTable>,
+    space_cache: SpaceCache,
     root: LastKnown<Attributes>,
     pub(crate) users: UserMap,
-    pub(crate) numbers: Numbers,
-    directories: Mutex<HashMap<u64, Arc<OpenDirectory>>>,
+    pub(crate) numbers: KernelIds,
+    directories: Mutex<HashMap<u64, Arc<DirectoryHandle>>>,
     pub(crate) removed: RemovedDirectories,
     next_handle: AtomicU64,
 }
 
 #[derive(Debug)]
-struct OpenDirectory {
-    directory: Directory,
+struct DirectoryHandle {
+    directory: DirectoryReader,
     client: Client,
 }
 
-impl Names {
-    /// `root`: what is mounted.
+impl MountedTree {
+    /// Creates the tree. `root` has the attributes of the mounted directory.
     pub(crate) fn new(
         client: Client,
-        files: Arc<Files>,
-        (root, numbers): (Attributes, Numbers),
+        files: Arc<FileTable>,
+        (root, numbers): (Attributes, KernelIds),
         users: UserMap,
     ) -> Self {
         Self {
             users,
             client,
-            room: RoomCache::new(files.outage.clone(), root.inode),
+            space_cache: SpaceCache::new(files.outage.clone(), root.inode),
             root: LastKnown::new(files.outage.clone(), root),
             files,
             numbers,
@@ -99,11 +99,11 @@ impl Names {
         }
     }
 
-    /// In units of [`BLOCK`].
-    pub(crate) async fn room(&self, user: &User, inode: INodeNo) -> Result<FreeSpace, Failure> {
-        let above = self.files.coherence.above(self.numbers.of_kernel(inode));
+    /// Returns the space that is available at an inode, in units of [`BLOCK`].
+    pub(crate) async fn free_space(&self, user: &User, inode: INodeNo) -> Result<FreeSpace, FuseError> {
+        let ancestry = self.files.coherence.ancestry(self.numbers.of_kernel(inode));
         let client = self.users.actor(user).client(&self.client);
-        self.room.get(&client, &above, BLOCK.into()).await
+        self.space_cache.get(&client, &ancestry, BLOCK.into()).await
     }
 
     /// Returns the parent of a directory if it is known.
@@ -113,18 +113,18 @@ impl Names {
     }
 
     /// Fails with `ENOSPC` if fewer bytes are free. Reserves nothing.
-    pub(crate) async fn check_room(&self, user: &User, inode: INodeNo, bytes: u64) -> Result<(), Failure> {
-        let is_there = bytes == 0 || self.room(user, inode).await?.free.saturating_mul(BLOCK.into()) >= bytes;
-        if is_there { Ok(()) } else { Err(Errno::ENOSPC.into()) }
+    pub(crate) async fn check_space(&self, user: &User, inode: INodeNo, bytes: u64) -> Result<(), FuseError> {
+        let fits = bytes == 0 || self.free_space(user, inode).await?.free.saturating_mul(BLOCK.into()) >= bytes;
+        if fits { Ok(()) } else { Err(Errno::ENOSPC.into()) }
     }
 
-    /// On whose behalf the kernel asks, as the cluster knows that user.
+    /// Returns the user of a request; on a personal mount, always the mount's own.
     pub(crate) fn caller(&self, request: &Request) -> User {
-        self.users.only_user().cloned().unwrap_or_else(|| caller::of(request))
+        self.users.only_user().cloned().unwrap_or_else(|| caller::user_of(request))
     }
 
-    /// The client, asking on behalf of `user`.
-    pub(crate) fn of(&self, user: &User) -> Client {
+    /// Returns a client that acts on behalf of `user`.
+    pub(crate) fn client_for(&self, user: &User) -> Client {
         if self.users.only_user().is_some() {
             self.client.clone()
         } else if self.users.has_checked_paths(user.uid) {
@@ -138,39 +138,40 @@ impl Names {
         self.users.is_squashed(user.uid)
     }
 
-    /// Has the cluster check the rights in the `mask` of access(2) if the user is squashed. The kernel has checked all others.
-    pub(crate) async fn check_squashed(&self, user: &User, inode: InodeId, mask: i32) -> Result<(), Failure> {
+    /// Checks the rights in the `mask` of access(2) with the cluster, if the user is squashed. The kernel has checked
+    /// all others.
+    pub(crate) async fn check_squashed(&self, user: &User, inode: InodeId, mask: i32) -> Result<(), FuseError> {
         if self.is_squashed(user) {
-            self.of(user).access(inode, mask.cast_unsigned()).await?;
+            self.client_for(user).access(inode, mask.cast_unsigned()).await?;
         }
         Ok(())
     }
 
-    /// Whether a change of content by a user takes setuid and setgid away. The cluster decides where it is asked on behalf of
-    /// that user; what is open here is changed in the name of the mount.
+    /// Returns whether a change of content by the caller clears setuid and setgid. The cluster cannot decide this for
+    /// open files, which are changed under the mount's identity.
     pub(crate) fn clears_privileges(&self, request: &Request) -> bool {
         let uid = self.users.only_user().map_or_else(|| caller::uid(request), |user| user.uid);
         uid != 0 || self.users.is_squashed(uid)
     }
 
-    pub(crate) fn in_directory(&self, parent: INodeNo, name: &[u8]) -> Result<(InodeId, Name), Failure> {
+    pub(crate) fn in_directory(&self, parent: INodeNo, name: &[u8]) -> Result<(InodeId, Name), FuseError> {
         Ok((self.numbers.of_kernel(parent), self::name(name)?))
     }
 
-    /// `is_retry`: the kernel repeats a system call after `ESTALE`.
+    /// Looks up a name. `is_retry` is set if the kernel is repeating a system call after `ESTALE`.
     pub(crate) async fn lookup(
         &self,
         user: &User,
         parent: INodeNo,
         name: &[u8],
         is_retry: bool,
-    ) -> Result<Attributes, Failure> {
-        let client = self.of(user);
+    ) -> Result<Attributes, FuseError> {
+        let client = self.client_for(user);
         let place = self.in_directory(parent, name)?;
         // The kernel does not check the rights of a squashed user, and a retry must see the present.
         let may_prefetch = !is_retry && !self.is_squashed(user);
         if may_prefetch && let Some(found) = self.prefetched(&client, place.0, name).await {
-            return Ok(self.files.seen(found));
+            return Ok(self.files.overlay(found));
         }
         let mut found = client.lstat(place.clone()).await?;
         if may_prefetch && !found.is_directory() {
@@ -182,13 +183,13 @@ impl Names {
         if self.files.settle(found.inode).await? {
             found = client.lstat(place).await?;
         }
-        Ok(self.files.seen(found))
+        Ok(self.files.overlay(found))
     }
 
     /// Returns the attributes of a name from a listing of its directory, whose next page is read if it is due.
     async fn prefetched(&self, client: &Client, directory: InodeId, name: &[u8]) -> Option<Attributes> {
         let coherence = &self.files.coherence;
-        let slot = Slot { directory, name: name.to_vec() };
+        let slot = DentryKey { directory, name: name.to_vec() };
         let found = coherence.take_prefetched(&slot);
         // Dirty data can outlive the kernel's reference to its file, and would be stored after the page was read.
         if found.is_some() || self.files.write_back.is_dirty() {
@@ -200,8 +201,8 @@ impl Names {
 
     /// Looks a file up and opens it in one step, so that it outlives its name for [`RETRY_WINDOW`].
     async fn pin(&self, user: &User, place: (InodeId, Name)) -> Option<Attributes> {
-        let (file, session) = self.of(user).open_handle(place, HandleOptions::default()).await.ok()?;
-        let registration = Registration { session, access: Access::Read };
+        let (file, session) = self.client_for(user).open_handle(place, HandleOptions::default()).await.ok()?;
+        let registration = Registration { session, access: HoldAccess::Read };
         let hold = self.files.holds.adopt(file.inode, registration, &self.users.actor(user));
         tokio::spawn(async move {
             tokio::time::sleep(RETRY_WINDOW).await;
@@ -210,27 +211,28 @@ impl Names {
         Some(file)
     }
 
-    pub(crate) async fn attributes(&self, user: &User, inode: INodeNo) -> Result<Attributes, Failure> {
+    pub(crate) async fn attributes(&self, user: &User, inode: INodeNo) -> Result<Attributes, FuseError> {
         if inode == INodeNo::ROOT {
-            let client = self.of(user);
-            return self.root.or(async { Ok(client.lstat(self.numbers.root).await?) }).await;
+            let client = self.client_for(user);
+            return self.root.refresh(async { Ok(client.lstat(self.numbers.root).await?) }).await;
         }
         let inode = self.numbers.of_kernel(inode);
         if let Some(attributes) = self.removed.with(inode, |directory| directory.attributes.clone()) {
             return Ok(attributes);
         }
         if !self.is_squashed(user)
-            && let Some((attributes, _)) = self.files.known(inode).filter(|(attributes, _)| attributes.links == 1)
+            && let Some((attributes, _)) =
+                self.files.cached_attributes(inode).filter(|(attributes, _)| attributes.links == 1)
         {
-            return Ok(self.files.seen(attributes));
+            return Ok(self.files.overlay(attributes));
         }
         self.files.settle(inode).await?;
-        match (self.of(user).lstat(inode).await, self.files.of_inode(inode)) {
+        match (self.client_for(user).lstat(inode).await, self.files.of_inode(inode)) {
             // Another machine removed it before the cluster knew that it is open here.
             (Err(error), Some(file)) if error.code() == Code::NotFound => {
                 Ok(Attributes { links: 0, ..file.attributes() })
             }
-            (found, _) => Ok(self.files.seen(found?)),
+            (found, _) => Ok(self.files.overlay(found?)),
         }
     }
 
@@ -238,13 +240,13 @@ impl Names {
         &self,
         user: &User,
         inode: INodeNo,
-        wanted: AttributesWanted,
-    ) -> Result<Attributes, Failure> {
-        let AttributesWanted { mode, uid, gid, size, atime, mtime, clear_suid } = wanted;
+        request: SetattrRequest,
+    ) -> Result<Attributes, FuseError> {
+        let SetattrRequest { mode, uid, gid, size, atime, mtime, clear_suid } = request;
         let clear_suid = clear_suid || self.is_squashed(user);
         let number = self.numbers.of_kernel(inode);
         let open = self.files.of_inode(number);
-        let _changing = self.files.coherence.changing(number);
+        let _changing = self.files.coherence.mark_changing(number);
         if size.is_some() && open.is_some() {
             self.check_squashed(user, number, libc::W_OK).await?;
         }
@@ -256,9 +258,9 @@ impl Names {
             }
             (Some(size), None) => {
                 let options = ContentOptions { clear_suid, ..ContentOptions::default() };
-                resized = Some(self.of(user).truncate(number, size, options).await?);
+                resized = Some(self.client_for(user).truncate(number, size, options).await?);
             }
-            // Times that are set now must not be overtaken by those of what was written before.
+            // Flush first, or earlier writes would overwrite the times that are set now.
             (None, Some(file)) if atime.is_some() || mtime.is_some() => file.flush().await?,
             (None, _) => {}
         }
@@ -274,18 +276,19 @@ impl Names {
         if atime.is_some() {
             self.files.accesses.forget(number).await;
         }
-        let given = |time: Option<TimeOrNow>| match time {
+        let explicit = |time: Option<TimeOrNow>| match time {
             Some(TimeOrNow::SpecificTime(time)) => Some(time.into()),
             Some(TimeOrNow::Now) | None => None,
         };
-        // The present is the cluster's, and whoever may write may have both times set to it.
+        // "Now" is passed as a flag: it uses the cluster's clock, and setting both times to it requires only write
+        // permission.
         let now = |time: Option<TimeOrNow>| matches!(time, Some(TimeOrNow::Now));
         let change = AttrChange {
             mode: mode.map(|mode| mode & 0o7777),
             uid,
             gid,
-            atime: given(atime),
-            mtime: given(mtime),
+            atime: explicit(atime),
+            mtime: explicit(mtime),
             atime_now: now(atime),
             mtime_now: now(mtime),
             ..AttrChange::default()
@@ -293,7 +296,7 @@ impl Names {
         if let Some(attributes) = self.removed.with(number, |directory| directory.change(&change)) {
             return Ok(attributes);
         }
-        Ok(self.files.seen(self.of(user).set_attr(number, change).await?))
+        Ok(self.files.overlay(self.client_for(user).set_attr(number, change).await?))
     }
 
     pub(crate) async fn make_directory(
@@ -301,20 +304,20 @@ impl Names {
         user: &User,
         parent: INodeNo,
         name: &[u8],
-        new: NewObject,
-    ) -> Result<Attributes, Failure> {
+        new: CreationMode,
+    ) -> Result<Attributes, FuseError> {
         if let Some(directory) = client::snapshots_of(self.numbers.of_kernel(parent)) {
             return self.create_snapshot(user, directory, name).await;
         }
         let uid = Some(user.uid);
         let gid = Some(user.gid);
         let options = MkdirOptions { parents: false, mode: new.permissions(), umask: new.umask, uid, gid };
-        Ok(self.of(user).mkdir(self.in_directory(parent, name)?, options).await?)
+        Ok(self.client_for(user).mkdir(self.in_directory(parent, name)?, options).await?)
     }
 
     /// Takes a snapshot that includes the data which is still buffered in this mount.
-    async fn create_snapshot(&self, user: &User, directory: InodeId, name: &[u8]) -> Result<Attributes, Failure> {
-        let client = self.of(user);
+    async fn create_snapshot(&self, user: &User, directory: InodeId, name: &[u8]) -> Result<Attributes, FuseError> {
+        let client = self.client_for(user);
         let name = str::from_utf8(name).map_err(|_| Errno::EINVAL)?;
         self.files.write_back.flush().await;
         let snapshot = client.create_snapshot(directory, name).await?;
@@ -327,12 +330,12 @@ impl Names {
         parent: INodeNo,
         name: &[u8],
         target: Vec<u8>,
-    ) -> Result<Attributes, Failure> {
-        Ok(self.of(user).symlink(&target, self.in_directory(parent, name)?).await?)
+    ) -> Result<Attributes, FuseError> {
+        Ok(self.client_for(user).symlink(&target, self.in_directory(parent, name)?).await?)
     }
 
-    pub(crate) async fn read_link(&self, user: &User, inode: INodeNo) -> Result<Vec<u8>, Failure> {
-        Ok(self.of(user).read_link(self.numbers.of_kernel(inode)).await?)
+    pub(crate) async fn read_link(&self, user: &User, inode: INodeNo) -> Result<Vec<u8>, FuseError> {
+        Ok(self.client_for(user).read_link(self.numbers.of_kernel(inode)).await?)
     }
 
     pub(crate) async fn link(
@@ -341,24 +344,24 @@ impl Names {
         inode: INodeNo,
         parent: INodeNo,
         name: &[u8],
-    ) -> Result<Attributes, Failure> {
+    ) -> Result<Attributes, FuseError> {
         let place = self.in_directory(parent, name)?;
         self.store_before_naming(self.numbers.of_kernel(inode)).await;
-        let _changing = self.files.coherence.changing(self.numbers.of_kernel(inode));
-        let attributes = self.of(user).link(self.numbers.of_kernel(inode), place).await?;
-        Ok(self.files.seen(attributes))
+        let _changing = self.files.coherence.mark_changing(self.numbers.of_kernel(inode));
+        let attributes = self.client_for(user).link(self.numbers.of_kernel(inode), place).await?;
+        Ok(self.files.overlay(attributes))
     }
 
-    /// mknod(2): a FIFO, a socket, a device, or an empty file.
+    /// Implements mknod(2) for a FIFO, a socket, a device or an empty file.
     pub(crate) async fn make_node(
         &self,
         user: &User,
         parent: INodeNo,
         name: &[u8],
-        new: NewObject,
+        new: CreationMode,
         device: u32,
-    ) -> Result<Attributes, Failure> {
-        let client = self.of(user);
+    ) -> Result<Attributes, FuseError> {
+        let client = self.client_for(user);
         let place = self.in_directory(parent, name)?;
         let kind = match new.mode & libc::S_IFMT {
             libc::S_IFIFO => Kind::Fifo,
@@ -381,13 +384,13 @@ impl Names {
         parent: INodeNo,
         name: &[u8],
         directory: bool,
-    ) -> Result<(), Failure> {
-        let client = self.of(user);
+    ) -> Result<(), FuseError> {
+        let client = self.client_for(user);
         let place = self.in_directory(parent, name)?;
         if let Some(owner) = client::snapshots_of(place.0).filter(|_| directory) {
             return Ok(client.delete_snapshot(owner, &String::from_utf8_lossy(name)).await?);
         }
-        if !directory && self.files.coherence.is_file(&Slot { directory: place.0, name: name.to_vec() }) {
+        if !directory && self.files.coherence.is_file(&DentryKey { directory: place.0, name: name.to_vec() }) {
             self.settle_holds().await?;
             return Ok(client.remove_file(place).await?);
         }
@@ -397,20 +400,20 @@ impl Names {
             (false, true) => Err(Errno::EISDIR.into()),
             (true, false) => Err(Errno::ENOTDIR.into()),
             _ => {
-                // Whoever has it open keeps it.
+                // Open files must be registered first, so that they survive the removal.
                 self.settle_holds().await?;
                 if !directory {
                     return Ok(client.remove_file(place).await?);
                 }
                 client.remove_directory(place).await?;
-                self.note_removed(found);
+                self.record_removed(found);
                 Ok(())
             }
         }
     }
 
-    /// Fails in an outage: after it, names may stand for something else.
-    async fn settle_holds(&self) -> Result<(), Failure> {
+    /// Waits until all open files are registered. Fails in an outage, after which the name might refer to another file.
+    async fn settle_holds(&self) -> Result<(), FuseError> {
         tokio::select! {
             biased;
             () = self.files.outage.declared() => Err(Errno::EIO.into()),
@@ -424,15 +427,15 @@ impl Names {
         from: (INodeNo, &[u8]),
         to: (INodeNo, &[u8]),
         flags: RenameFlags,
-    ) -> Result<(), Failure> {
-        let client = self.of(user);
+    ) -> Result<(), FuseError> {
+        let client = self.client_for(user);
         let from = self.in_directory(from.0, from.1)?;
         let to = self.in_directory(to.0, to.1)?;
         self.store_before_move(&client, from.clone()).await;
         if flags == RenameFlags::RENAME_EXCHANGE {
             self.store_before_move(&client, to.clone()).await;
         }
-        // Whoever has open what is replaced keeps it.
+        // Open files must be registered first, so that they survive being replaced.
         self.settle_holds().await?;
         let leaves_whiteout = flags.contains(RenameFlags::RENAME_WHITEOUT);
         match flags - RenameFlags::RENAME_WHITEOUT {
@@ -446,7 +449,7 @@ impl Names {
                 replaced
                     .into_iter()
                     .filter(Attributes::is_directory)
-                    .for_each(|directory| self.note_removed(directory));
+                    .for_each(|directory| self.record_removed(directory));
             }
             _ => return Err(Errno::EINVAL.into()),
         }
@@ -483,13 +486,13 @@ impl Names {
 
     pub(crate) fn open_directory(&self, user: User, inode: INodeNo) -> FileHandle {
         let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
-        let directory = Directory::new(self.numbers.of_kernel(inode));
-        let open = OpenDirectory { directory, client: self.of(&user) };
+        let directory = DirectoryReader::new(self.numbers.of_kernel(inode));
+        let open = DirectoryHandle { directory, client: self.client_for(&user) };
         self.directories.lock().insert(handle, Arc::new(open));
         FileHandle(handle)
     }
 
-    /// Returns false for a handle of a predecessor.
+    /// Returns whether a directory handle is open. A handle of a predecessor is not.
     pub(crate) fn is_open_directory(&self, handle: FileHandle) -> bool {
         self.directories.lock().contains_key(&handle.0)
     }
@@ -499,26 +502,26 @@ impl Names {
         drop(closed);
     }
 
-    fn note_removed(&self, directory: Attributes) {
+    fn record_removed(&self, directory: Attributes) {
         self.removed.insert(directory, |inode| self.files.coherence.is_held(inode));
     }
 
-    /// Entries of an open directory, from where the kernel is.
+    /// Returns entries of an open directory, from offset `from` on.
     pub(crate) async fn read_directory(
         &self,
         coherence: &Arc<Coherence>,
         handle: FileHandle,
         from: u64,
         plus: bool,
-    ) -> Result<Part, Failure> {
+    ) -> Result<ListingSlice, FuseError> {
         let open = self.directories.lock().get(&handle.0).cloned();
         let open = open.ok_or(Errno::ESTALE)?;
         open.directory.read(&open.client, coherence, from, plus).await
     }
 }
 
-/// A name that the kernel gave: it has no slashes, but may be too long.
-fn name(bytes: &[u8]) -> Result<Name, Failure> {
+/// Validates a name from the kernel, which has no slashes but may be too long.
+fn name(bytes: &[u8]) -> Result<Name, FuseError> {
     Name::new(bytes).map_err(|error| match error {
         types::PathError::NameTooLong { .. } | types::PathError::PathTooLong { .. } => Errno::ENAMETOOLONG.into(),
         types::PathError::EmptyName | types::PathError::DotName { .. } | types::PathError::BadByte => {

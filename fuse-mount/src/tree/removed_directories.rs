@@ -19,7 +19,7 @@ pub(crate) struct RemovedDirectories(Mutex<HashMap<InodeId, RemovedDirectory>>);
 #[derive(Debug)]
 pub(crate) struct RemovedDirectory {
     pub(crate) attributes: Attributes,
-    /// Only those that were set after the removal.
+    /// The extended attributes that were set after the removal.
     pub(crate) xattrs: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 

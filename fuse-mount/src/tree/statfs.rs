@@ -10,19 +10,19 @@ use nonpoison::{Mutex, MutexGuard};
 use types::InodeId;
 use write_back::Outage;
 
-use crate::model::errno::Failure;
-use crate::tree::last_known::Freshness;
+use crate::model::errno::FuseError;
+use crate::tree::last_known::StaleFallback;
 
 /// The unit in which `statfs` counts.
 pub(crate) const BLOCK: u32 = 4096;
-/// Programs ask often; disks fill slowly.
-const FRESH: Duration = Duration::from_secs(5);
-/// There is no bound on the number of files: this many more fit, whatever there is.
+/// The time for which a result is cached. Programs query often, and disks fill slowly.
+const CACHE_TTL: Duration = Duration::from_secs(5);
+/// The number of free inodes that is reported, since the cluster has no limit.
 const FILES_FREE: u64 = 1 << 40;
-/// Directories in the cache.
-const REMEMBERED: usize = 1 << 10;
+/// The maximum number of cached directories.
+const MAX_CACHED: usize = 1 << 10;
 
-/// In blocks of `unit` bytes.
+/// The figures of statfs(2). Space is counted in blocks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct FreeSpace {
     pub(crate) blocks: u64,
@@ -32,68 +32,68 @@ pub(crate) struct FreeSpace {
 }
 
 impl FreeSpace {
-    /// Limits it by a quota.
+    /// Returns the figures limited by a quota, for files with `copies` replicas and blocks of `unit` bytes.
     fn within(self, quota: Quota, usage: Usage, copies: u64, unit: u64) -> Self {
-        let mut room = self;
+        let mut space = self;
         if let Some(bytes) = quota.raw_bytes {
             let in_units = |bytes: u64| bytes / copies / unit;
-            room.blocks = room.blocks.min(in_units(bytes));
-            room.free = room.free.min(in_units(bytes.saturating_sub(usage.raw_bytes)));
+            space.blocks = space.blocks.min(in_units(bytes));
+            space.free = space.free.min(in_units(bytes.saturating_sub(usage.raw_bytes)));
         }
         if let Some(inodes) = quota.inodes {
             let used = usage.files + usage.directories;
-            room.files = room.files.min(inodes);
-            room.files_free = room.files_free.min(inodes.saturating_sub(used));
+            space.files = space.files.min(inodes);
+            space.files_free = space.files_free.min(inodes.saturating_sub(used));
         }
-        room
+        space
     }
 }
 
 /// Caches the space of directories.
 #[derive(Debug)]
-pub(crate) struct RoomCache {
+pub(crate) struct SpaceCache {
     /// The mounted directory.
     root: InodeId,
-    known: Mutex<HashMap<InodeId, (Instant, FreeSpace)>>,
-    freshness: Freshness,
+    cache: Mutex<HashMap<InodeId, (Instant, FreeSpace)>>,
+    freshness: StaleFallback,
 }
 
-impl RoomCache {
+impl SpaceCache {
     pub(crate) fn new(outage: Arc<Outage>, root: InodeId) -> Self {
-        Self { root, known: Mutex::default(), freshness: Freshness::new(outage) }
+        Self { root, cache: Mutex::default(), freshness: StaleFallback::new(outage) }
     }
 
-    fn known(&self) -> MutexGuard<'_, HashMap<InodeId, (Instant, FreeSpace)>> {
-        self.known.lock()
+    fn cache(&self) -> MutexGuard<'_, HashMap<InodeId, (Instant, FreeSpace)>> {
+        self.cache.lock()
     }
 
-    /// The space of a directory, given with those above it, the nearest first. If no namenode answers, it is the last known one of the nearest
-    /// directory that has one.
-    pub(crate) async fn get(&self, client: &Client, above: &[InodeId], unit: u64) -> Result<FreeSpace, Failure> {
-        let nearest = above.first().copied().unwrap_or(self.root);
+    /// Returns the space of a directory, given with its ancestors, nearest first. If no namenode responds, returns the
+    /// last known value of the nearest one that has any.
+    pub(crate) async fn get(&self, client: &Client, ancestry: &[InodeId], unit: u64) -> Result<FreeSpace, FuseError> {
+        let nearest = ancestry.first().copied().unwrap_or(self.root);
         let last = {
-            let known = self.known();
-            match known.get(&nearest) {
-                Some((when, room)) if when.elapsed() < FRESH => return Ok(*room),
-                _ => above.iter().find_map(|directory| known.get(directory)).map(|(_, room)| *room),
+            let cache = self.cache();
+            match cache.get(&nearest) {
+                Some((cached_at, space)) if cached_at.elapsed() < CACHE_TTL => return Ok(*space),
+                _ => ancestry.iter().find_map(|directory| cache.get(directory)).map(|(_, space)| *space),
             }
         };
-        let asked = async {
-            let room = ask(client, above, unit).await?;
-            let mut known = self.known();
-            if known.len() >= REMEMBERED {
-                known.retain(|directory, _| *directory == self.root);
+        let query = async {
+            let space = query_space(client, ancestry, unit).await?;
+            let mut cache = self.cache();
+            if cache.len() >= MAX_CACHED {
+                cache.retain(|directory, _| *directory == self.root);
             }
-            known.insert(nearest, (Instant::now(), room));
-            Ok(room)
+            cache.insert(nearest, (Instant::now(), space));
+            Ok(space)
         };
-        self.freshness.new_or(last, asked).await
+        self.freshness.query_or(last, query).await
     }
 }
 
 /// Queries the space for files with the replication of the first of these inodes: its own, or that of its policy.
-async fn ask(client: &Client, above: &[InodeId], unit: u64) -> Result<FreeSpace, Failure> {
-    let places = try_join_all(above.iter().map(|place| client.lstat(*place))).await?;
+async fn query_space(client: &Client, ancestry: &[InodeId], unit: u64) -> Result<FreeSpace, FuseError> {
+    let places = try_join_all(ancestry.iter().map(|place| client.lstat(*place))).await?;
     let replication = match places.first() {
         Some(directory) if directory.is_directory() => {
             // A user without the right to search the directory creates no files in it.
@@ -107,10 +107,10 @@ async fn ask(client: &Client, above: &[InodeId], unit: u64) -> Result<FreeSpace,
     let files = usage.files + usage.directories;
     let blocks = writable.capacity.get() / unit;
     let free = writable.free.get() / unit;
-    let room = FreeSpace { blocks, free, files: files + FILES_FREE, files_free: FILES_FREE };
+    let space = FreeSpace { blocks, free, files: files + FILES_FREE, files_free: FILES_FREE };
     let copies = u64::from(writable.replication.max(1));
     let quotas = places.into_iter().filter_map(|Attributes { quota, usage, .. }| quota.zip(usage));
-    Ok(quotas.fold(room, |room, (quota, usage)| room.within(quota, usage, copies, unit)))
+    Ok(quotas.fold(space, |space, (quota, usage)| space.within(quota, usage, copies, unit)))
 }
 
 #[cfg(test)]
@@ -118,14 +118,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quota_bounds_what_is_shown() {
-        let room = FreeSpace { blocks: 1000, free: 800, files: 5000, files_free: 4000 };
+    fn quota_limits_reported_space() {
+        let space = FreeSpace { blocks: 1000, free: 800, files: 5000, files_free: 4000 };
         let usage = Usage { raw_bytes: 3 * 40 * 4096, files: 6, directories: 1, ..Usage::default() };
         let quota = |raw_bytes, inodes| Quota { raw_bytes, inodes };
-        let within = |quota| room.within(quota, usage, 3, 4096);
-        assert_eq!(within(quota(None, None)), room);
-        assert_eq!(within(quota(Some(3 * 100 * 4096), None)), FreeSpace { blocks: 100, free: 60, ..room });
+        let within = |quota| space.within(quota, usage, 3, 4096);
+        assert_eq!(within(quota(None, None)), space);
+        assert_eq!(within(quota(Some(3 * 100 * 4096), None)), FreeSpace { blocks: 100, free: 60, ..space });
         assert_eq!(within(quota(Some(4096), Some(5))), FreeSpace { blocks: 0, free: 0, files: 5, files_free: 0 });
-        assert_eq!(within(quota(Some(u64::MAX), Some(10))), FreeSpace { files: 10, files_free: 3, ..room });
+        assert_eq!(within(quota(Some(u64::MAX), Some(10))), FreeSpace { files: 10, files_free: 3, ..space });
     }
 }

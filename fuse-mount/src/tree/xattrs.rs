@@ -1,46 +1,47 @@
-//! Extended attributes, as setxattr(2) and its family have them.
+//! Extended attributes, with the semantics of setxattr(2) and related calls.
 
 use client::{User, XattrMode};
 use fuser::{Errno, INodeNo};
 use types::Code;
 
-use crate::model::errno::Failure;
-use crate::tree::names::Names;
+use crate::model::errno::FuseError;
+use crate::tree::names::MountedTree;
 
 const CAPABILITY: &[u8] = b"security.capability";
 const LABEL: &[u8] = b"security.selinux";
-const BOTH: i32 = libc::XATTR_CREATE | libc::XATTR_REPLACE;
+const CREATE_AND_REPLACE: i32 = libc::XATTR_CREATE | libc::XATTR_REPLACE;
 
-/// The first part of a name alone is no name, which is another mistake than a first part that nobody knows.
-fn check_name(name: &[u8]) -> Result<(), Failure> {
+/// Rejects a bare namespace prefix with `EINVAL`. An unknown namespace has a different error.
+fn check_name(name: &[u8]) -> Result<(), FuseError> {
     match name {
         b"user." | b"trusted." | b"security." => Err(Errno::EINVAL.into()),
         _ => Ok(()),
     }
 }
 
-/// Whether there may be attributes of such a name. The kernel has checked who may read it.
-fn is_known(name: &[u8]) -> bool {
+/// Returns whether a name is in a supported namespace. The kernel has checked the permission to read it.
+fn is_supported(name: &[u8]) -> bool {
     let classes: [&[u8]; 4] = [b"user.", b"trusted.", b"security.", b"system.posix_acl_"];
     classes.iter().any(|class| name.starts_with(class))
 }
 
-/// The error for an attribute that something without any does not have. `ls -l` asks for the label of each file, unless it learns that the
-/// file system has none.
+/// Returns the error for an attribute of an inode that has none. `ls -l` requests the label of each file, unless the
+/// error shows that labels are unsupported.
 fn missing(name: &[u8]) -> Errno {
     if name == LABEL { Errno::EOPNOTSUPP } else { Errno::ENODATA }
 }
 
-impl Names {
-    /// Returns the error for an attribute that is missing for sure, without asking the cluster or looking at the user.
+impl MountedTree {
+    /// Returns the error for an attribute that is known to be missing, without a request or a permission check.
     pub(crate) fn missing_xattr(&self, inode: INodeNo, name: &[u8]) -> Option<Errno> {
-        let is_missing = is_known(name) && self.files.coherence.is_bare(self.numbers.of_kernel(inode));
+        let is_missing = is_supported(name) && self.files.coherence.is_bare(self.numbers.of_kernel(inode));
         (is_missing && check_name(name).is_ok()).then(|| missing(name))
     }
 
-    /// Whether something has neither extended attributes nor access control lists, for sure. `ls -l` asks twice for each file, and the
-    /// kernel before the first write. Of the root it is known in an outage too, so that `ls -l` of the directory above does not hang.
-    async fn is_bare(&self, user: &User, inode: INodeNo) -> Result<bool, Failure> {
+    /// Returns whether an inode is known to have neither extended attributes nor access control lists. `ls -l` queries
+    /// them twice for each file, and the kernel before the first write. For the root this also works in an outage, so
+    /// that `ls -l` of its parent does not hang.
+    async fn is_bare(&self, user: &User, inode: INodeNo) -> Result<bool, FuseError> {
         let is_bare = self.files.coherence.is_bare(self.numbers.of_kernel(inode));
         if is_bare || inode != INodeNo::ROOT {
             return Ok(is_bare);
@@ -49,10 +50,10 @@ impl Names {
         Ok(root.no_xattrs && !root.access_acl && !root.default_acl)
     }
 
-    /// What is written takes a program's capabilities away, but not before it is in the cluster.
+    /// Stores the dirty data of a file, because a write clears its capabilities only when it reaches the cluster.
     async fn settle_capabilities(&self, inode: INodeNo) {
         if let Some(file) = self.files.of_inode(self.numbers.of_kernel(inode)) {
-            // Whoever has it open is told of a failure.
+            // A failure is reported to the writer.
             drop(file.flush().await);
         }
     }
@@ -64,13 +65,13 @@ impl Names {
         name: &[u8],
         value: &[u8],
         flags: i32,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), FuseError> {
         check_name(name)?;
-        let client = self.of(user);
+        let client = self.client_for(user);
         let mode = match flags {
             0 => XattrMode::Any,
-            // It must be there, and must not: the second is looked at first.
-            BOTH => {
+            // Both flags together always fail: with `ENODATA` if the attribute is missing, and otherwise with `EEXIST`.
+            CREATE_AND_REPLACE => {
                 client.xattr(self.numbers.of_kernel(inode), name).await?;
                 return Err(Errno::EEXIST.into());
             }
@@ -79,45 +80,45 @@ impl Names {
             _ => return Err(Errno::EINVAL.into()),
         };
         let inode = self.numbers.of_kernel(inode);
-        let _changing = self.files.coherence.changing(inode);
-        self.files.coherence.changing_xattrs(inode);
+        let _changing = self.files.coherence.mark_changing(inode);
+        self.files.coherence.mark_xattrs_changing(inode);
         if let Some(set) = self.removed.with(inode, |directory| directory.set_xattr(name, value, mode)) {
             return Ok(set?);
         }
         let set = client.set_xattr(inode, name, value, mode).await;
-        self.files.coherence.changing_xattrs(inode);
+        self.files.coherence.mark_xattrs_changing(inode);
         match set {
-            // The kernel lets no value pass that is too long: there are too many.
+            // The kernel rejects oversized values, so the inode has too many attributes.
             Err(error) if error.code() == Code::TooLarge => Err(Errno::ENOSPC.into()),
             set => Ok(set?),
         }
     }
 
-    pub(crate) async fn xattr(&self, user: &User, inode: INodeNo, name: &[u8]) -> Result<Vec<u8>, Failure> {
+    pub(crate) async fn xattr(&self, user: &User, inode: INodeNo, name: &[u8]) -> Result<Vec<u8>, FuseError> {
         check_name(name)?;
         if let Some(value) =
             self.removed.with(self.numbers.of_kernel(inode), |removed| removed.xattrs.get(name).cloned())
         {
             return Ok(value.ok_or(missing(name))?);
         }
-        if is_known(name) && self.is_bare(user, inode).await? {
+        if is_supported(name) && self.is_bare(user, inode).await? {
             return Err(missing(name).into());
         }
         if name == CAPABILITY {
             self.settle_capabilities(inode).await;
         }
-        Ok(self.of(user).xattr(self.numbers.of_kernel(inode), name).await?)
+        Ok(self.client_for(user).xattr(self.numbers.of_kernel(inode), name).await?)
     }
 
-    /// The names, each with a zero byte behind it.
-    pub(crate) async fn xattr_names(&self, user: &User, inode: INodeNo) -> Result<Vec<u8>, Failure> {
+    /// Returns the names of all attributes, each terminated by a zero byte.
+    pub(crate) async fn xattr_names(&self, user: &User, inode: INodeNo) -> Result<Vec<u8>, FuseError> {
         let number = self.numbers.of_kernel(inode);
         let names = match self.removed.with(number, |directory| directory.xattrs.keys().cloned().collect()) {
             Some(names) => names,
             None if self.is_bare(user, inode).await? => Vec::new(),
             None => {
                 self.settle_capabilities(inode).await;
-                self.of(user).xattr_names(number).await?
+                self.client_for(user).xattr_names(number).await?
             }
         };
         let mut list = Vec::new();
@@ -128,13 +129,13 @@ impl Names {
         Ok(list)
     }
 
-    pub(crate) async fn remove_xattr(&self, user: &User, inode: INodeNo, name: &[u8]) -> Result<(), Failure> {
+    pub(crate) async fn remove_xattr(&self, user: &User, inode: INodeNo, name: &[u8]) -> Result<(), FuseError> {
         check_name(name)?;
         let inode = self.numbers.of_kernel(inode);
-        let _changing = self.files.coherence.changing(inode);
+        let _changing = self.files.coherence.mark_changing(inode);
         if let Some(value) = self.removed.with(inode, |directory| directory.xattrs.remove(name)) {
             return Ok(value.map(drop).ok_or(Errno::ENODATA)?);
         }
-        Ok(self.of(user).remove_xattr(inode, name).await?)
+        Ok(self.client_for(user).remove_xattr(inode, name).await?)
     }
 }
