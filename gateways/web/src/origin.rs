@@ -110,7 +110,7 @@ mod tests {
         }
         // The credentials were already sent in plain text, so a redirect would hide the mistake.
         assert_eq!(refused(OTHER, None, "POST /sign-in", &[host]), Some((403, None)), "invariant 1");
-        assert_eq!(refused(OTHER, None, "GET /", &[]), Some((403, None)), "nobody knows where to");
+        assert_eq!(refused(OTHER, None, "GET /", &[]), Some((403, None)), "no host to redirect to");
         for line in ["GET /livez", "GET /healthz"] {
             assert_eq!(refused(OTHER, None, line, &[host]), None);
         }

@@ -52,7 +52,7 @@ async fn get(server: &HttpServer, path: &str) -> String {
 }
 
 async fn open() -> HttpServer {
-    HttpServer::open(&settings(), role(), CancellationToken::new()).await.expect("opens").expect("it is said where")
+    HttpServer::open(&settings(), role(), CancellationToken::new()).await.expect("opens").expect("an address is set")
 }
 
 #[tokio::test]
@@ -64,7 +64,7 @@ async fn healthz_fails_only_when_unavailable() {
     assert!(healthy.starts_with("HTTP/1.1 200") && healthy.contains(r#"{"health":"healthy","reasons":[]}"#));
     assert!(degraded.starts_with("HTTP/1.1 200") && degraded.contains(r#""reasons":["trouble 0"]"#), "{degraded}");
     assert!(unavailable.starts_with("HTTP/1.1 503") && unavailable.contains("unavailable"), "{unavailable}");
-    assert!(get(&server, "/livez").await.ends_with("alive\n"), "it lives nevertheless");
+    assert!(get(&server, "/livez").await.ends_with("alive\n"), "liveness does not depend on health");
     server.close().await;
 }
 
@@ -89,7 +89,7 @@ async fn metrics_include_samples_and_health() {
 async fn documented_metrics_exist() {
     let role = Role { verdict_of: "cluster", ..role() };
     let server =
-        HttpServer::open(&settings(), role, CancellationToken::new()).await.expect("opens").expect("said where");
+        HttpServer::open(&settings(), role, CancellationToken::new()).await.expect("opens").expect("an address is set");
     let metrics = get(&server, "/metrics").await;
     for prefix in ["ashlar_cluster_", "ashlar_http_"] {
         let exported = telemetry::names_in(&metrics, prefix);
@@ -135,8 +135,7 @@ async fn listening_is_optional_and_needs_loopback_or_tls() {
     let outside = Settings { listen: Some(([0, 0, 0, 0], 0).into()), ..Settings::default() };
     let refused = HttpServer::open(&outside, role(), CancellationToken::new()).await.expect_err("invariant 1");
     assert!(matches!(refused, Error::Config(_)), "{refused}");
-    let none =
-        HttpServer::open(&Settings::default(), role(), CancellationToken::new()).await.expect("nothing is wrong");
+    let none = HttpServer::open(&Settings::default(), role(), CancellationToken::new()).await.expect("valid settings");
     assert!(none.is_none());
 }
 

@@ -180,7 +180,8 @@ pub(super) async fn file(State(site): State<Arc<Site>>, caller: ApiCaller, uri: 
         match attributes.kind {
             Kind::Directory => {
                 let (found, has_more) = client.list_page(&path, &after).await?;
-                (entries, more) = (Some(found), Some(has_more));
+                entries = Some(found);
+                more = Some(has_more);
             }
             Kind::File => {
                 let (found, _) = site.blocks(&client, &path).await?;

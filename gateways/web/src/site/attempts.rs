@@ -95,7 +95,7 @@ mod tests {
         for _ in 0..10 {
             assert_eq!(attempts.begin(address, "K", now), Ok(()));
         }
-        let wait = attempts.begin(address, "OTHER", now).expect_err("the address has been wrong too often");
+        let wait = attempts.begin(address, "OTHER", now).expect_err("the address has reached the limit");
         assert!(wait <= DECAY_INTERVAL, "{wait:?}");
         assert!(attempts.begin(other_address, "K", now).is_err(), "and so has the key");
         assert_eq!(attempts.begin(other_address, "OTHER", now), Ok(()));

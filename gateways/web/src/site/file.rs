@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn unreachable_and_damaged_replicas_are_marked() {
-        let mut datanodes = healthy().datanodes.expect("they are known");
+        let mut datanodes = healthy().datanodes.expect("the sample has datanodes");
         datanodes[1].liveness = Liveness::Dead;
         let place = |node: u64| ReplicaPlace {
             node: NodeId::new(node),

@@ -219,6 +219,6 @@ mod tests {
             (card.description.as_str(), card.percent, card.progress.as_str()),
             ("decommission datanode 3", 0, "")
         );
-        assert!(!card.is_pausable, "a button that is always refused is none");
+        assert!(!card.is_pausable, "a drain cannot be paused");
     }
 }

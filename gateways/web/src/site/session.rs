@@ -247,7 +247,7 @@ mod tests {
     #[test]
     fn cookie_identifies_session_until_sign_out() {
         let sessions = SessionStore::new(Duration::from_secs(60));
-        let cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("drawn");
+        let cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("random bytes");
         let text = cookie.to_str().expect("text");
         assert!(text.contains("HttpOnly") && text.contains("SameSite=Strict") && text.contains("Path=/"), "{text}");
         let headers = headers(&cookie);
@@ -266,7 +266,7 @@ mod tests {
     #[test]
     fn tls_cookie_is_secure_and_host_only() {
         let sessions = SessionStore::new(Duration::from_secs(60));
-        let cookie = sessions.begin(user(), "K".to_owned(), false, true).expect("drawn");
+        let cookie = sessions.begin(user(), "K".to_owned(), false, true).expect("random bytes");
         let text = cookie.to_str().expect("text");
         assert!(text.starts_with("__Host-ashlar_session=") && text.contains("; Secure"), "{text}");
         assert!(sessions.find(&headers(&cookie), true).is_some());
@@ -277,14 +277,14 @@ mod tests {
     #[test]
     fn sessions_expire_and_are_bounded() {
         let sessions = SessionStore::new(Duration::ZERO);
-        let cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("drawn");
+        let cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("random bytes");
         assert!(sessions.find(&headers(&cookie), false).is_none());
         let sessions = SessionStore::new(Duration::from_secs(60));
-        let first = sessions.begin(user(), "K".to_owned(), false, false).expect("drawn");
+        let first = sessions.begin(user(), "K".to_owned(), false, false).expect("random bytes");
         for _ in 0..MAX_SESSIONS {
-            sessions.begin(user(), "K".to_owned(), false, false).expect("drawn");
+            sessions.begin(user(), "K".to_owned(), false, false).expect("random bytes");
         }
         assert_eq!(sessions.lock().len(), MAX_SESSIONS);
-        assert!(sessions.find(&headers(&first), false).is_none(), "the oldest had to go");
+        assert!(sessions.find(&headers(&first), false).is_none(), "the oldest is evicted");
     }
 }

@@ -13,7 +13,7 @@ use crate::origin::RequestOrigin;
 /// Returns a site whose cluster is unreachable.
 fn site() -> Arc<Site> {
     let dir = tempfile::tempdir().expect("a directory");
-    let sealing = SealingKey::create(&dir.path().join("secrets.key")).expect("made");
+    let sealing = SealingKey::create(&dir.path().join("secrets.key")).expect("a key");
     // Nothing listens on port 1.
     let op_timeout = Duration::from_millis(20);
     let config = Config { namenodes: vec!["127.0.0.1:1".to_owned()], op_timeout, ..Config::default() };
@@ -28,10 +28,10 @@ fn origin() -> RequestOrigin {
 /// Opens a session, and returns its cookie and form token.
 fn sign_in(site: &Site, uid: u32) -> (String, String) {
     let user = User { uid, gid: uid, groups: Vec::new() };
-    let cookie = site.sessions.begin(user, "KEY".to_owned(), uid == 0, false).expect("drawn");
+    let cookie = site.sessions.begin(user, "KEY".to_owned(), uid == 0, false).expect("random bytes");
     let cookie = cookie.to_str().expect("text").split(';').next().expect("a pair").to_owned();
     let mut headers = HeaderMap::new();
-    headers.insert(COOKIE, cookie.parse().expect("legal"));
+    headers.insert(COOKIE, cookie.parse().expect("valid"));
     let token = site.sessions.find(&headers, false).expect("signed in").form_token;
     (cookie, token)
 }
@@ -44,21 +44,22 @@ async fn send(site: &Arc<Site>, method: &str, path: &str, cookie: Option<&str>, 
     let mut request = request
         .header("content-type", "application/x-www-form-urlencoded")
         .body(Body::from(form.to_owned()))
-        .expect("legal");
+        .expect("valid");
     request.extensions_mut().insert(origin());
     let response = router(Arc::clone(site)).oneshot(request).await.expect("never fails");
     (response.status(), response)
 }
 
 async fn text(response: Response) -> String {
-    let bytes = response.into_body().collect().await.expect("whole").to_bytes();
+    let bytes = response.into_body().collect().await.expect("a body").to_bytes();
     String::from_utf8(bytes.to_vec()).expect("text")
 }
 
 /// Checks invariant 1 for every route and method.
 #[tokio::test]
 async fn every_route_requires_a_session() {
-    let (site, other) = (site(), site());
+    let other = site();
+    let site = site();
     let (ended, token) = sign_in(&site, 0);
     send(&site, "POST", "/sign-out", Some(&ended), &format!("form_token={token}")).await;
     let invented = format!("ashlar_session={}", "0".repeat(64));
@@ -93,10 +94,10 @@ async fn changes_require_the_form_token() {
     }
     let (status, response) = send(&site, "POST", "/sign-out", Some(&cookie), &format!("form_token={token}")).await;
     let expired_cookie =
-        response.headers().get(SET_COOKIE).expect("the cookie goes").to_str().expect("text").to_owned();
+        response.headers().get(SET_COOKIE).expect("the cookie is deleted").to_str().expect("text").to_owned();
     assert!(status.is_redirection() && expired_cookie.contains("Max-Age=0"), "{expired_cookie}");
     let (status, _) = send(&site, "GET", "/sign-in", Some(&cookie), "").await;
-    assert_eq!(status, StatusCode::OK, "nobody is signed in any more");
+    assert_eq!(status, StatusCode::OK, "the session has ended");
 }
 
 #[tokio::test]
@@ -182,17 +183,17 @@ async fn rejected_form_keeps_path_and_input() {
         assert!(page.contains(part), "{part} is not in {page}");
     }
     let (_, response) = send(&site, "GET", "/make-directory/photos/2026", Some(&cookie), "").await;
-    assert_eq!(response.headers().get(LOCATION).expect("a way"), "/files/photos/2026", "to who loads it again");
+    assert_eq!(response.headers().get(LOCATION).expect("a redirect"), "/files/photos/2026", "after a reload");
     let (_, response) = send(&site, "GET", "/files/photos/2026", Some(&cookie), "").await;
-    assert!(text(response).await.contains("href=\"/files/photos\""), "the way up is there");
+    assert!(text(response).await.contains("href=\"/files/photos\""), "the parent is linked");
 }
 
 #[tokio::test]
 async fn sign_in_returns_to_the_page_of_the_form() {
     let site = site();
-    let mut request = Request::post("/make-directory/a").body(Body::empty()).expect("legal");
-    request.headers_mut().insert("referer", "http://127.0.0.1:8030/files/a?after=b".parse().expect("legal"));
+    let mut request = Request::post("/make-directory/a").body(Body::empty()).expect("valid");
+    request.headers_mut().insert("referer", "http://127.0.0.1:8030/files/a?after=b".parse().expect("valid"));
     request.extensions_mut().insert(origin());
     let response = router(site).oneshot(request).await.expect("never fails");
-    assert_eq!(response.headers().get(LOCATION).expect("a way"), "/sign-in?next=%2Ffiles%2Fa%3Fafter%3Db");
+    assert_eq!(response.headers().get(LOCATION).expect("a redirect"), "/sign-in?next=%2Ffiles%2Fa%3Fafter%3Db");
 }
