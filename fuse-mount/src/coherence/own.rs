@@ -100,7 +100,7 @@ mod tests {
         let mut own = OwnDirectories::default();
         own.record_creation(&slot("elsewhere"));
         own.complete(DIRECTORY, std::iter::empty());
-        assert!(!own.is_absent(&slot("a")), "it was not made here");
+        assert!(!own.is_absent(&slot("a")), "the directory is not tracked");
         own.track(DIRECTORY);
         own.record_creation(&slot("early"));
         assert!(own.needs_listing(DIRECTORY) && !own.is_absent(&slot("a")), "others may have been faster");

@@ -266,7 +266,7 @@ impl HoldRegistry {
         let next = self.lock().next;
         self.settling.notify_waiters();
         let mut registered = self.registered.subscribe();
-        registered.wait_for(|below| *below >= next).await.expect("the sender is in this");
+        registered.wait_for(|below| *below >= next).await.expect("self owns the sender");
     }
 
     /// Returns the current time and ticket if a file that is closed now may stay registered.

@@ -128,7 +128,7 @@ impl ListingCursor {
                 Some((first, end, _)) if (first..end).contains(&position) => return Ok(self.page.clone()),
                 Some((_, end, false)) if position >= end => return Ok(None),
                 Some((first, end, true)) if position >= end && first <= position => {
-                    let page = self.page.as_ref().expect("just seen");
+                    let page = self.page.as_ref().expect("a page is loaded");
                     let last = page.entries.last().expect("an empty page promises no more");
                     let after = last.name.as_bytes().to_vec();
                     self.fetch(client, coherence, inode, (end, after)).await?;

@@ -75,7 +75,7 @@ fn change(names: &[&str], children: &[(InodeId, bool)]) -> Changed {
 fn names(invalidations: &Invalidations) -> Vec<String> {
     let name = |notice: &KernelNotice| match notice {
         KernelNotice::Name(slot) => String::from_utf8(slot.name.clone()).expect("text"),
-        other => panic!("{other:?} is no name"),
+        other => panic!("{other:?} is not a name"),
     };
     invalidations.names.iter().map(name).collect()
 }
@@ -85,21 +85,21 @@ fn names(invalidations: &Invalidations) -> Vec<String> {
 fn long_lifetime_needs_a_watch_and_a_current_ticket() {
     let mut state = watched(&[]);
     let early = now(&state);
-    assert_eq!(grant(&mut state, early, &slot("f"), &file()), (false, false), "nobody watches");
+    assert_eq!(grant(&mut state, early, &slot("f"), &file()), (false, false), "not watched");
     let mut state = watched(&[DIRECTORY]);
-    assert_eq!(grant(&mut state, early, &slot("f"), &file()), (false, false), "it was asked for before");
+    assert_eq!(grant(&mut state, early, &slot("f"), &file()), (false, false), "the ticket is too old");
     let ticket = now(&state);
     assert_eq!(grant(&mut state, ticket, &slot("f"), &file()), (true, true));
     assert!(state.is_fresh(FILE, ticket));
     state.apply_change(change(&[], &[(FILE, false)]));
-    assert!(!state.is_fresh(FILE, ticket), "the answer was overtaken");
+    assert!(!state.is_fresh(FILE, ticket), "a notification overtook the reply");
     assert_eq!(grant(&mut state, ticket, &slot("f"), &file()), (false, false));
     let ticket = now(&state);
     assert_eq!(grant(&mut state, ticket, &slot("f"), &file()), (true, true));
     assert!(state.is_fresh(FILE, ticket));
-    assert_eq!(grant(&mut state, ticket, &slot("other"), &file()), (false, false), "one name of each is noted");
+    assert_eq!(grant(&mut state, ticket, &slot("other"), &file()), (false, false), "only one name is tracked");
     let many = attributes(InodeId::new(9), Kind::File, WATCHED_NAMES + 1);
-    assert_eq!(grant(&mut state, ticket, &slot("many"), &many), (true, false), "its directories are not told of it");
+    assert_eq!(grant(&mut state, ticket, &slot("many"), &many), (true, false), "too many links to watch");
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn notification_invalidates_affected_entries() {
     assert_eq!(names(&invalidations), ["f", "new"]);
     assert_eq!((invalidations.attributes, invalidations.pages), (vec![FILE, DIRECTORY, FILE], vec![]));
     assert_eq!(state.name_count, 0);
-    assert!(!state.is_fresh(FILE, now(&state)), "it is somewhere else now, or nowhere");
+    assert!(!state.is_fresh(FILE, now(&state)), "it was renamed or removed");
 }
 
 #[test]
@@ -195,18 +195,18 @@ fn negative_dentry_lasts_until_the_name_is_created() {
     let start = Instant::now();
     let until = start + Duration::from_secs(60);
     let early = now(&state);
-    assert!(!state.grant_absence(early, &slot("f"), start, until), "nobody watches");
+    assert!(!state.grant_absence(early, &slot("f"), start, until), "not watched");
     let mut state = watched(&[DIRECTORY]);
-    assert!(!state.grant_absence(early, &slot("f"), start, until), "it was asked for before");
+    assert!(!state.grant_absence(early, &slot("f"), start, until), "the ticket is too old");
     let ticket = now(&state);
     assert!(state.grant_absence(ticket, &slot("f"), start, until));
     assert_eq!(names(&state.apply_change(change(&["f"], &[]))), ["f"]);
-    assert!(!state.grant_absence(ticket, &slot("f"), start, until), "the answer was overtaken");
-    assert_eq!(names(&state.invalidate_all()), Vec::<String>::new(), "the kernel knows nothing any more");
+    assert!(!state.grant_absence(ticket, &slot("f"), start, until), "a notification overtook the reply");
+    assert_eq!(names(&state.invalidate_all()), Vec::<String>::new(), "nothing is cached");
     let ticket = now(&state);
     assert!(state.grant_absence(ticket, &slot("f"), start, until));
     assert_eq!(grant(&mut state, ticket, &slot("f"), &file()), (true, true));
-    assert_eq!(names(&state.invalidate_all()), ["f"], "once, as what it stands for");
+    assert_eq!(names(&state.invalidate_all()), ["f"], "only the positive entry remains");
     let ticket = now(&state);
     assert!(state.grant_absence(ticket, &slot("g"), start, until));
     assert_eq!(names(&state.invalidate_all()), ["g"]);
@@ -229,7 +229,7 @@ fn absence_of_xattrs_is_cached_until_a_change() {
     assert!(state.grant_attributes(ticket, &file(), Instant::now()) && state.is_bare(FILE));
     state.mark_xattrs_changing(FILE);
     assert!(!state.is_bare(FILE));
-    assert!(state.grant_attributes(ticket, &file(), Instant::now()) && !state.is_bare(FILE), "it was asked for before");
+    assert!(state.grant_attributes(ticket, &file(), Instant::now()) && !state.is_bare(FILE), "the ticket is too old");
     let ticket = now(&state);
     assert!(state.grant_attributes(ticket, &file(), Instant::now()) && state.is_bare(FILE));
     for with_xattrs in [
@@ -289,7 +289,7 @@ fn own_directory_is_complete_until_a_remote_change() {
     state.own.track(DIRECTORY);
     state.apply_change(change(&[], &[(FILE, false)]));
     state.complete_own_directory(DIRECTORY, ticket, empty());
-    assert!(!state.own.is_absent(&slot("f")), "the list is older than the news");
+    assert!(!state.own.is_absent(&slot("f")), "the listing predates the notification");
     let create_and_list = |state: &mut CacheState| {
         let ticket = now(state);
         state.own.track(DIRECTORY);
@@ -309,7 +309,7 @@ fn own_directory_is_complete_until_a_remote_change() {
     assert!(!state.own.is_absent(&slot("f")));
     state.own.track(DIRECTORY);
     state.complete_own_directory(DIRECTORY, ticket, Ok((Vec::new(), true)));
-    assert!(!state.own.is_absent(&slot("f")), "there is more than the list has");
+    assert!(!state.own.is_absent(&slot("f")), "the listing is incomplete");
 }
 
 /// Checks invariant 2 for listings.
@@ -319,22 +319,22 @@ fn listing_is_cached_until_it_changes_or_expires() {
     let early = now(&state);
     let start = Instant::now();
     let later = start + Duration::from_secs(5);
-    assert!(!state.is_listed(DIRECTORY, start), "nothing was told");
+    assert!(!state.is_listed(DIRECTORY, start), "never listed");
     state.record_listing(DIRECTORY, early, start, 1);
-    assert!(!state.is_listed(DIRECTORY, start), "what is in it could not be kept");
+    assert!(!state.is_listed(DIRECTORY, start), "its entry is not tracked");
     state.record_listing(DIRECTORY, early, start, 0);
     assert!(state.is_listed(DIRECTORY, start) && !state.is_listed(DIRECTORY, later));
     state.apply_change(change(&[], &[(FILE, true)]));
-    assert!(!state.is_listed(DIRECTORY, start), "something in it has other attributes");
+    assert!(!state.is_listed(DIRECTORY, start), "an entry has changed");
     state.record_listing(DIRECTORY, early, later, 0);
-    assert!(!state.is_listed(DIRECTORY, start), "it was asked for before the news");
+    assert!(!state.is_listed(DIRECTORY, start), "the ticket predates the notification");
     let ticket = now(&state);
     state.record_listing(DIRECTORY, ticket, later, 0);
     assert!(state.is_listed(DIRECTORY, later));
     state.invalidate_all();
     assert!(!state.is_listed(DIRECTORY, later));
     state.record_listing(InodeId::new(9), ticket, later, 0);
-    assert!(!state.is_listed(InodeId::new(9), later), "nobody watches");
+    assert!(!state.is_listed(InodeId::new(9), later), "not watched");
 }
 
 /// A listing without attributes is as old as the oldest cached attributes of its entries.
@@ -353,7 +353,7 @@ fn listing_is_as_old_as_its_oldest_attributes() {
     state.grant(ticket, &slot("f"), &file(), at(1));
     state.grant(ticket, &slot("g"), &other, at(2));
     assert_eq!((since(&state, &["g"]), since(&state, &["f", "g"])), (Some(at(2)), Some(at(1))));
-    assert!(state.grant_attributes(ticket, &file(), at(3)), "asked for by number");
+    assert!(state.grant_attributes(ticket, &file(), at(3)), "a getattr");
     assert_eq!((since(&state, &["f", "g"]), since(&state, &["f", "x"])), (Some(at(2)), None));
     state.apply_change(change(&[], &[(FILE, false)]));
     assert_eq!(since(&state, &["f"]), None, "the kernel dropped them");
@@ -429,7 +429,7 @@ fn local_and_remote_changes_outdate_attributes() {
     state.mark_changing(FILE);
     let ticket = now(&state);
     grant(&mut state, early, &slot("f"), &file());
-    assert!(!state.is_unchanged(FILE, early), "it was changed before it was noted");
+    assert!(!state.is_unchanged(FILE, early), "it was changed before it was tracked");
     assert!(state.is_unchanged(FILE, ticket));
     state.mark_changing(InodeId::new(9));
     assert!(state.is_unchanged(FILE, ticket));
