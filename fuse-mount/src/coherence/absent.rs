@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use types::InodeId;
 
-use super::slot::DentryKey;
+use super::dentry_key::DentryKey;
 
 /// The maximum number of tracked names, over all directories.
 const MAX_DENTRIES: usize = 1 << 16;

@@ -16,20 +16,22 @@
 //!    exist.
 
 mod absent;
-mod kept;
+mod cache_state;
+mod dentry_key;
+mod local_changes;
 mod locator;
 mod notices;
 mod own;
 mod prefetch;
 mod prefetched;
 mod recent;
-mod slot;
+mod replies;
 mod watches;
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use client::{Attributes, Client, Event, Kind, Watcher};
+use client::{Client, Event, Watcher};
 use fuser::{INodeNo, Notifier};
 use nonpoison::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, mpsc};
@@ -39,10 +41,10 @@ use types::{InodeId, Name, SNAPSHOT_DIRECTORY};
 pub(crate) use write_back::Ticket;
 use write_back::{Actor, AttributeCache};
 
-use kept::{CacheState, KernelNotice};
+use cache_state::{CacheState, KernelNotice};
+pub(crate) use dentry_key::DentryKey;
 pub(crate) use notices::NoticeQueues;
 use notices::{QUEUE_CAPACITY, send_notices};
-pub(crate) use slot::DentryKey;
 use watches::yield_idle;
 
 use crate::model::attributes::KernelIds;
@@ -63,13 +65,6 @@ pub(crate) struct CompleteListing {
     /// The time since which the kernel has had the attributes of all entries.
     pub(crate) since: Instant,
     pub(crate) entries: u64,
-}
-
-/// The times for which the kernel may cache the parts of a reply.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Lifetimes {
-    pub(crate) name: Duration,
-    pub(crate) attributes: Duration,
 }
 
 /// Grants cache lifetimes to the kernel, and invalidates its caches when the cluster reports changes.
@@ -178,33 +173,13 @@ impl Coherence {
     /// Makes the kernel write back the pages of a file that were changed through a mapping. This also drops the cached
     /// pages.
     pub(crate) async fn write_out_pages(&self, inode: InodeId) {
-        let (Some(notifier), number) = (self.notifier.get().cloned(), self.numbers.to_kernel(inode)) else { return };
+        let Some(notifier) = self.notifier.get().cloned() else { return };
+        let number = self.numbers.to_kernel(inode);
         // The call blocks until this mount has replied to the writes.
         let written = tokio::task::spawn_blocking(move || notifier.inval_inode(number, 0, 0)).await;
         if !matches!(written, Ok(Ok(()))) {
             debug!(%inode, ?written, "the kernel did not write out mapped pages");
         }
-    }
-
-    /// Records a directory that this mount created. Until another client changes it, lookups of missing names need no
-    /// request.
-    pub(crate) fn record_new_directory(self: &Arc<Self>, directory: InodeId) {
-        let mut state = self.lock();
-        self.ensure_watch(&mut state, directory);
-        if state.directories.contains_key(&directory) {
-            state.own.track(directory);
-        }
-    }
-
-    /// Records a name that this mount is about to create. Must be called before the request is sent (invariant 6).
-    pub(crate) fn record_creation(&self, slot: &DentryKey) {
-        self.lock().own.record_creation(slot);
-    }
-
-    /// Records that this mount has removed a name.
-    pub(crate) fn record_removal(&self, slot: &DentryKey) {
-        self.lock().own.record_removal(slot);
-        self.record_move(std::slice::from_ref(slot));
     }
 
     /// Returns whether a name is valid and known not to exist.
@@ -230,87 +205,9 @@ impl Coherence {
         });
     }
 
-    fn evict_names(&self, state: &mut CacheState) {
-        let evicted = state.evict_oldest();
-        if !evicted.is_empty() {
-            self.notify_later(&self.evicted, evicted);
-        }
-    }
-
     /// Records that the kernel has dropped an evicted name.
     fn finish_eviction(&self) {
         self.lock().evicting -= 1;
-    }
-
-    /// Calls `reply` with the lifetimes of an entry, under the lock (invariant 3).
-    pub(crate) fn reply_entry(
-        self: &Arc<Self>,
-        ticket: Ticket,
-        slot: &DentryKey,
-        attributes: &Attributes,
-        reply: impl FnOnce(Lifetimes),
-    ) {
-        let mut state = self.lock();
-        if attributes.kind == Kind::Directory {
-            self.ensure_watch(&mut state, attributes.inode);
-        }
-        self.evict_names(&mut state);
-        reply(self.lifetimes(state.grant(ticket, slot, attributes, Instant::now())));
-    }
-
-    /// Calls `reply` with the lifetime of a negative dentry, or with `None` if the kernel must not cache it.
-    pub(crate) fn reply_absent(&self, ticket: Ticket, slot: &DentryKey, reply: impl FnOnce(Option<Duration>)) {
-        let mut state = self.lock();
-        let now = Instant::now();
-        let lifetime = self.absent;
-        let is_long_lived = self.long > self.short && state.grant_absence(ticket, slot, now, now + lifetime);
-        reply(is_long_lived.then_some(lifetime));
-    }
-
-    /// Calls `reply` to send entries of one directory that were all requested at `ticket`.
-    pub(crate) fn reply_entries(&self, ticket: Ticket, directory: InodeId, reply: impl FnOnce(PendingReply<'_>)) {
-        let mut state = self.lock();
-        let now = Instant::now();
-        self.evict_names(&mut state);
-        reply(PendingReply { coherence: self, state, ticket, directory, now });
-    }
-
-    /// Calls `reply` with the lifetime of attributes that were requested at `ticket`.
-    pub(crate) fn reply_attributes(
-        self: &Arc<Self>,
-        ticket: Ticket,
-        attributes: &Attributes,
-        reply: impl FnOnce(Duration),
-    ) {
-        let mut state = self.lock();
-        if attributes.kind == Kind::Directory {
-            self.ensure_watch(&mut state, attributes.inode);
-            if let Some(place) = state.places.get_mut(&attributes.inode) {
-                (place.has_quota, place.owner) = (attributes.quota.is_some(), (attributes.uid, attributes.gid));
-            }
-        }
-        let is_long_lived = state.grant_attributes(ticket, attributes, Instant::now());
-        reply(if is_long_lived { self.long } else { self.short });
-    }
-
-    fn lifetimes(&self, (name, attributes): (bool, bool)) -> Lifetimes {
-        let lifetime = |is_long_lived| if is_long_lived { self.long } else { self.short };
-        Lifetimes { name: lifetime(name), attributes: lifetime(attributes) }
-    }
-
-    /// Calls `reply` with whether the kernel may keep its cached pages of a file that is being opened.
-    pub(crate) fn reply_opened(&self, inode: InodeId, ticket: Ticket, reply: impl FnOnce(bool)) {
-        let mut state = self.lock();
-        if !state.lookups.contains_key(&inode) {
-            // The kernel got this inode from a predecessor, and has missed all changes since.
-            self.drop_attributes([inode]);
-        }
-        let is_fresh = state.is_fresh(inode, ticket);
-        let has_pages = match state.nodes.get_mut(&inode) {
-            Some(node) if is_fresh => std::mem::replace(&mut node.pages, true),
-            Some(_) | None => false,
-        };
-        reply(has_pages);
     }
 
     /// Probes the leader, at most once a second. Call it when serving from a cache: a mount that sends no requests
@@ -329,17 +226,6 @@ impl Coherence {
     /// Returns whether there was neither a notification nor a local change of the attributes since `ticket`.
     pub(crate) fn is_unchanged(&self, inode: InodeId, ticket: Ticket) -> bool {
         self.lock().is_unchanged(inode, ticket)
-    }
-
-    /// Marks the attributes of an inode as changing until the guard is dropped. Writes do not use this.
-    pub(crate) fn mark_changing(&self, inode: InodeId) -> AttributeChangeGuard<'_> {
-        self.lock().mark_changing(inode);
-        AttributeChangeGuard { coherence: self, inode }
-    }
-
-    /// Records a local change of extended attributes or access control lists. Must be called both before and after it.
-    pub(crate) fn mark_xattrs_changing(&self, inode: InodeId) {
-        self.lock().mark_xattrs_changing(inode);
     }
 
     /// Returns whether an inode is known to have neither extended attributes nor access control lists. For an unwatched
@@ -422,37 +308,6 @@ impl Coherence {
         *self.lock().lookups.entry(inode).or_default() += 1;
     }
 
-    /// Stops tracking names that this mount has renamed or removed. It gets no notification of its own changes.
-    pub(crate) fn record_move(&self, slots: &[DentryKey]) {
-        let mut state = self.lock();
-        let mut moved = Vec::new();
-        for slot in slots {
-            state.clock += 1;
-            let clock = state.clock;
-            if let Some(directory) = state.directories.get_mut(&slot.directory) {
-                directory.last_change = clock;
-                directory.moved = clock;
-            }
-            if let Some(inode) = state.drop_name(slot) {
-                state.places.remove(&inode);
-                moved.push(inode);
-            }
-            state.absent.drop_name(slot);
-        }
-        drop(state);
-        self.drop_attributes(moved);
-    }
-
-    /// Invalidates the negative dentry of a name whose creation failed. The name may exist if only the reply was lost.
-    pub(crate) fn creation_failed(&self, slot: DentryKey) {
-        if self.lock().absent.drop_name(&slot) {
-            let names = self.names.clone();
-            // Asynchronous, because the invalidation waits for the reply to the current request. The queue closes at
-            // unmount.
-            self.runtime.spawn(async move { drop(names.send(KernelNotice::Name(slot)).await) });
-        }
-    }
-
     /// Invalidates the attributes and pages of a file. The pages are dropped after the requests in progress have been
     /// answered.
     pub(crate) fn invalidate_pages(&self, inode: InodeId) {
@@ -524,51 +379,9 @@ impl AttributeCache for Coherence {
     }
 }
 
-/// A guard for a local change of attributes. Until it is dropped, replies about the inode may predate the change.
-#[derive(Debug)]
-pub(crate) struct AttributeChangeGuard<'a> {
-    coherence: &'a Coherence,
-    inode: InodeId,
-}
-
-impl Drop for AttributeChangeGuard<'_> {
-    fn drop(&mut self) {
-        self.coherence.lock().mark_changing(self.inode);
-    }
-}
-
 /// Returns the kernel's release, or an empty string if it is unknown.
 fn kernel_release() -> String {
     std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default()
-}
-
-/// A `readdirplus` reply under construction. It holds the lock (invariant 3).
-#[derive(Debug)]
-pub(crate) struct PendingReply<'a> {
-    coherence: &'a Coherence,
-    state: MutexGuard<'a, CacheState>,
-    ticket: Ticket,
-    directory: InodeId,
-    now: Instant,
-}
-
-impl PendingReply<'_> {
-    /// Records an entry of the reply, and returns its lifetime.
-    pub(crate) fn entry(&mut self, name: &[u8], attributes: &Attributes) -> Duration {
-        let slot = DentryKey { directory: self.directory, name: name.to_vec() };
-        let lifetimes = self.coherence.lifetimes(self.state.grant(self.ticket, &slot, attributes, self.now));
-        // A program that has removed a file must not find it again.
-        if self.state.has_moved(self.directory, self.ticket) {
-            Duration::ZERO
-        } else {
-            lifetimes.name.min(lifetimes.attributes)
-        }
-    }
-
-    /// Reverts the lookup count of an entry that did not fit into the reply.
-    pub(crate) fn revert_entry(&mut self, inode: InodeId) {
-        self.state.forget(inode, 1);
-    }
 }
 
 /// Applies notifications until the client is closed or the mount is dropped.

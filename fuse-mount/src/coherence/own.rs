@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 
 use types::InodeId;
 
-use super::slot::DentryKey;
+use super::dentry_key::DentryKey;
 
 /// The maximum number of names, over all directories.
 const MAX_NAMES: usize = 1 << 16;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use client::{Attributes, Entry};
 use types::InodeId;
 
-use super::slot::DentryKey;
+use super::dentry_key::DentryKey;
 
 /// The number of lookups at a namenode after which a page is listed.
 const MISSES_PER_PAGE: u32 = 8;
@@ -75,7 +75,8 @@ impl PrefetchedEntries {
             threshold: MISSES_PER_PAGE,
             used: now,
         });
-        (scan.misses, scan.used) = (scan.misses.saturating_add(1), now);
+        scan.misses = scan.misses.saturating_add(1);
+        scan.used = now;
     }
 
     /// Returns the name after which to list a page, if one is due. The caller must then call [`Self::end_page`].
@@ -85,7 +86,8 @@ impl PrefetchedEntries {
             return None;
         }
         let after = scan.cursor.clone()?;
-        (scan.misses, scan.used) = (0, now);
+        scan.misses = 0;
+        scan.used = now;
         let idle = self.directories.iter().filter(|(_, scan)| now.duration_since(scan.used) >= IDLE_TIMEOUT);
         for directory in idle.map(|(inode, _)| *inode).collect::<Vec<_>>() {
             self.drop_directory(directory);
@@ -161,7 +163,7 @@ mod tests {
     use types::Name;
 
     use super::*;
-    use crate::coherence::kept::tests::attributes;
+    use crate::coherence::cache_state::tests::attributes;
 
     const DIRECTORY: InodeId = InodeId::new(7);
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use client::Watcher;
 use types::InodeId;
 
-use super::kept::{CacheState, KernelNotice, WatchedDirectory};
+use super::cache_state::{CacheState, KernelNotice, WatchedDirectory};
 use super::{Coherence, SHORT_LIFETIME, Ticket};
 
 /// The maximum number of watched directories. It is below the namenode's limit for one client.

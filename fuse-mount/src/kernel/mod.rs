@@ -1,6 +1,6 @@
 //! Decodes the requests of the kernel and sends the replies.
 
-pub(crate) mod answer;
 pub(crate) mod filesystem;
 pub(crate) mod intake;
 pub(crate) mod mounted;
+pub(crate) mod reply;

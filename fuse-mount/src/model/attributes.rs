@@ -76,21 +76,23 @@ pub(crate) fn dot_entry(ino: INodeNo) -> FileAttr {
 
 fn of_number(ino: INodeNo) -> FileAttr {
     let epoch = SystemTime::UNIX_EPOCH;
-    let size = 0;
-    let blocks = 0;
-    let nlink = 1;
-    let uid = 0;
-    let gid = 0;
-    let rdev = 0;
-    let flags = 0;
-    let kind = FileType::Directory;
-    let perm = 0;
-    let blksize = PREFERRED_IO;
-    let atime = epoch;
-    let mtime = epoch;
-    let ctime = epoch;
-    let crtime = epoch;
-    FileAttr { ino, size, blocks, atime, mtime, ctime, crtime, kind, perm, nlink, uid, gid, rdev, blksize, flags }
+    FileAttr {
+        ino,
+        size: 0,
+        blocks: 0,
+        atime: epoch,
+        mtime: epoch,
+        ctime: epoch,
+        crtime: epoch,
+        kind: FileType::Directory,
+        perm: 0,
+        nlink: 1,
+        uid: 0,
+        gid: 0,
+        rdev: 0,
+        blksize: PREFERRED_IO,
+        flags: 0,
+    }
 }
 
 /// Returns `st_blocks`, rounded up to whole pages. Only files and directories occupy any.

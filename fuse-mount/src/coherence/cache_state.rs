@@ -11,10 +11,10 @@ use types::{InodeId, WATCHED_NAMES};
 use write_back::Ticket;
 
 use super::absent::NegativeDentries;
+use super::dentry_key::DentryKey;
 use super::own::OwnDirectories;
 use super::prefetched::PrefetchedEntries;
 use super::recent::RecentlyBare;
-use super::slot::DentryKey;
 
 /// The maximum number of tracked names. Each takes about 300 bytes here, and more than a kilobyte in the kernel.
 pub(super) const MAX_NAMES: usize = 1 << 20;

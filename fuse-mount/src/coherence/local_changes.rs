@@ -1,0 +1,86 @@
+//! Records the changes that this mount makes. The cluster does not notify a client of its own changes.
+
+use std::sync::Arc;
+
+use types::InodeId;
+
+use super::cache_state::KernelNotice;
+use super::{Coherence, DentryKey};
+
+impl Coherence {
+    /// Records a directory that this mount created. Until another client changes it, lookups of missing names need no
+    /// request.
+    pub(crate) fn record_new_directory(self: &Arc<Self>, directory: InodeId) {
+        let mut state = self.lock();
+        self.ensure_watch(&mut state, directory);
+        if state.directories.contains_key(&directory) {
+            state.own.track(directory);
+        }
+    }
+
+    /// Records a name that this mount is about to create. Must be called before the request is sent (invariant 6).
+    pub(crate) fn record_creation(&self, slot: &DentryKey) {
+        self.lock().own.record_creation(slot);
+    }
+
+    /// Invalidates the negative dentry of a name whose creation failed. The name may exist if only the reply was lost.
+    pub(crate) fn creation_failed(&self, slot: DentryKey) {
+        if self.lock().absent.drop_name(&slot) {
+            let names = self.names.clone();
+            // Asynchronous, because the invalidation waits for the reply to the current request. The queue closes at
+            // unmount.
+            self.runtime.spawn(async move { drop(names.send(KernelNotice::Name(slot)).await) });
+        }
+    }
+
+    /// Records that this mount has removed a name.
+    pub(crate) fn record_removal(&self, slot: &DentryKey) {
+        self.lock().own.record_removal(slot);
+        self.record_move(std::slice::from_ref(slot));
+    }
+
+    /// Stops tracking names that this mount has renamed or removed. It gets no notification of its own changes.
+    pub(crate) fn record_move(&self, slots: &[DentryKey]) {
+        let mut state = self.lock();
+        let mut moved = Vec::new();
+        for slot in slots {
+            state.clock += 1;
+            let clock = state.clock;
+            if let Some(directory) = state.directories.get_mut(&slot.directory) {
+                directory.last_change = clock;
+                directory.moved = clock;
+            }
+            if let Some(inode) = state.drop_name(slot) {
+                state.places.remove(&inode);
+                moved.push(inode);
+            }
+            state.absent.drop_name(slot);
+        }
+        drop(state);
+        self.drop_attributes(moved);
+    }
+
+    /// Marks the attributes of an inode as changing until the guard is dropped. Writes do not use this.
+    pub(crate) fn mark_changing(&self, inode: InodeId) -> AttributeChangeGuard<'_> {
+        self.lock().mark_changing(inode);
+        AttributeChangeGuard { coherence: self, inode }
+    }
+
+    /// Records a local change of extended attributes or access control lists. Must be called both before and after it.
+    pub(crate) fn mark_xattrs_changing(&self, inode: InodeId) {
+        self.lock().mark_xattrs_changing(inode);
+    }
+}
+
+/// A guard for a local change of attributes. Until it is dropped, replies about the inode may predate the change.
+#[derive(Debug)]
+pub(crate) struct AttributeChangeGuard<'a> {
+    coherence: &'a Coherence,
+    inode: InodeId,
+}
+
+impl Drop for AttributeChangeGuard<'_> {
+    fn drop(&mut self) {
+        self.coherence.lock().mark_changing(self.inode);
+    }
+}

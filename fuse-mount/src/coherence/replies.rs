@@ -1,0 +1,128 @@
+//! Chooses the cache lifetime of each reply, and records what the kernel may then cache.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use client::{Attributes, Kind};
+use nonpoison::MutexGuard;
+use types::InodeId;
+
+use super::cache_state::CacheState;
+use super::{Coherence, DentryKey, Ticket};
+
+/// The times for which the kernel may cache the parts of a reply.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Lifetimes {
+    pub(crate) name: Duration,
+    pub(crate) attributes: Duration,
+}
+
+impl Coherence {
+    /// Calls `reply` with the lifetimes of an entry, under the lock (invariant 3).
+    pub(crate) fn reply_entry(
+        self: &Arc<Self>,
+        ticket: Ticket,
+        slot: &DentryKey,
+        attributes: &Attributes,
+        reply: impl FnOnce(Lifetimes),
+    ) {
+        let mut state = self.lock();
+        if attributes.kind == Kind::Directory {
+            self.ensure_watch(&mut state, attributes.inode);
+        }
+        self.evict_names(&mut state);
+        reply(self.lifetimes(state.grant(ticket, slot, attributes, Instant::now())));
+    }
+
+    /// Calls `reply` with the lifetime of a negative dentry, or with `None` if the kernel must not cache it.
+    pub(crate) fn reply_absent(&self, ticket: Ticket, slot: &DentryKey, reply: impl FnOnce(Option<Duration>)) {
+        let mut state = self.lock();
+        let now = Instant::now();
+        let lifetime = self.absent;
+        let is_long_lived = self.long > self.short && state.grant_absence(ticket, slot, now, now + lifetime);
+        reply(is_long_lived.then_some(lifetime));
+    }
+
+    /// Calls `reply` to send entries of one directory that were all requested at `ticket`.
+    pub(crate) fn reply_entries(&self, ticket: Ticket, directory: InodeId, reply: impl FnOnce(PendingReply<'_>)) {
+        let mut state = self.lock();
+        let now = Instant::now();
+        self.evict_names(&mut state);
+        reply(PendingReply { coherence: self, state, ticket, directory, now });
+    }
+
+    /// Calls `reply` with the lifetime of attributes that were requested at `ticket`.
+    pub(crate) fn reply_attributes(
+        self: &Arc<Self>,
+        ticket: Ticket,
+        attributes: &Attributes,
+        reply: impl FnOnce(Duration),
+    ) {
+        let mut state = self.lock();
+        if attributes.kind == Kind::Directory {
+            self.ensure_watch(&mut state, attributes.inode);
+            if let Some(place) = state.places.get_mut(&attributes.inode) {
+                place.has_quota = attributes.quota.is_some();
+                place.owner = (attributes.uid, attributes.gid);
+            }
+        }
+        let is_long_lived = state.grant_attributes(ticket, attributes, Instant::now());
+        reply(if is_long_lived { self.long } else { self.short });
+    }
+
+    /// Calls `reply` with whether the kernel may keep its cached pages of a file that is being opened.
+    pub(crate) fn reply_opened(&self, inode: InodeId, ticket: Ticket, reply: impl FnOnce(bool)) {
+        let mut state = self.lock();
+        if !state.lookups.contains_key(&inode) {
+            // The kernel got this inode from a predecessor, and has missed all changes since.
+            self.drop_attributes([inode]);
+        }
+        let is_fresh = state.is_fresh(inode, ticket);
+        let has_pages = match state.nodes.get_mut(&inode) {
+            Some(node) if is_fresh => std::mem::replace(&mut node.pages, true),
+            Some(_) | None => false,
+        };
+        reply(has_pages);
+    }
+
+    fn lifetimes(&self, (name, attributes): (bool, bool)) -> Lifetimes {
+        let lifetime = |is_long_lived| if is_long_lived { self.long } else { self.short };
+        Lifetimes { name: lifetime(name), attributes: lifetime(attributes) }
+    }
+
+    fn evict_names(&self, state: &mut CacheState) {
+        let evicted = state.evict_oldest();
+        if !evicted.is_empty() {
+            self.notify_later(&self.evicted, evicted);
+        }
+    }
+}
+
+/// A `readdirplus` reply under construction. It holds the lock (invariant 3).
+#[derive(Debug)]
+pub(crate) struct PendingReply<'a> {
+    coherence: &'a Coherence,
+    state: MutexGuard<'a, CacheState>,
+    ticket: Ticket,
+    directory: InodeId,
+    now: Instant,
+}
+
+impl PendingReply<'_> {
+    /// Records an entry of the reply, and returns its lifetime.
+    pub(crate) fn entry(&mut self, name: &[u8], attributes: &Attributes) -> Duration {
+        let slot = DentryKey { directory: self.directory, name: name.to_vec() };
+        let lifetimes = self.coherence.lifetimes(self.state.grant(self.ticket, &slot, attributes, self.now));
+        // A program that has removed a file must not find it again.
+        if self.state.has_moved(self.directory, self.ticket) {
+            Duration::ZERO
+        } else {
+            lifetimes.name.min(lifetimes.attributes)
+        }
+    }
+
+    /// Reverts the lookup count of an entry that did not fit into the reply.
+    pub(crate) fn revert_entry(&mut self, inode: InodeId) {
+        self.state.forget(inode, 1);
+    }
+}
