@@ -1,4 +1,4 @@
-//! What the system promises, against real processes. One binary, so that it links once.
+//! Tests of the system's guarantees against real processes. They share one binary to save link time.
 
 mod background_tasks;
 mod backup;
@@ -39,6 +39,7 @@ mod linearizable;
 mod linearizable_delegations;
 mod local_users;
 mod lost_writer;
+mod manual_lists;
 mod margins;
 mod membership;
 mod memory;
